@@ -30,7 +30,9 @@ class MlcacheStore < ActiveSupport::Cache::RedisCacheStore
       pools = -> { base.connection_handler.connection_pool_list(*(role unless legacy)) }
       return block.call(pools.call) if legacy && base.current_role == role
 
-      base.connected_to(role: role) { block.call(pools.call) }
+      # With nil, each class keeps the caller's ban on writes.
+      ban = base.current_preventing_writes if legacy
+      base.connected_to(role: role, prevent_writes: ban) { block.call(pools.call) }
     end
 
     # It may have an old snapshot, or writes that nobody else is to see.  This takes no connection.

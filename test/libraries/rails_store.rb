@@ -77,6 +77,14 @@ Page.cache do
 end
 change.call('new')
 
+cache.delete(key)
+ApplicationRecord.connected_to(role: :reading) do
+  cache.fetch(key) { Page.where(name: 'none').delete_all }
+  raise 'a block has written under the reading role'
+rescue ActiveRecord::ReadOnlyError
+  nil
+end
+
 Renamed = Struct.new(:a)
 cache.fetch(key) { Renamed.new }
 Object.send(:remove_const, :Renamed)
