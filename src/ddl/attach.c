@@ -300,10 +300,14 @@ mlc_attach_restored(bool inserted)
 
 /* ---- attach and detach ---- */
 
-/* Others must not get to lock the table. */
+/* Before the table is locked, which others must not do, and after, since it may be gone by then. */
 static void
 require_owner(Oid relid)
 {
+	if (get_rel_name(relid) == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_TABLE),
+				 errmsg("relation with OID %u does not exist", relid)));
 	if (!mlc_is_table_owner(relid, GetUserId()))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
 }
@@ -382,6 +386,7 @@ attach_rule(void *arg)
 	MlcRule    *rule;
 
 	mlc_firing_lock_writers(attach->relid);
+	require_owner(attach->relid);
 	relation = table_open(attach->relid, NoLock);
 
 	/* one at a time, so that each sees the rules that are there */

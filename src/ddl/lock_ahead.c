@@ -13,16 +13,22 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "base/compat.h"
 #include "base/list.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "ddl/document.h"
 #include "ddl/document_ddl.h"
 #include "ddl/holder.h"
 #include "ddl/lock_ahead.h"
 #include "ddl/locks.h"
 #include "ddl/obstacles.h"
 #include "miscadmin.h"
+#include "rule/ended.h"
 #include "rule/match.h"
 #include "storage/lmgr.h"
+#include "utils/lsyscache.h"
 
 static List *
 add_document(List *locks, const MlcRule *document, bool with_reads)
@@ -130,6 +136,68 @@ lock_together(List *tables, List *locks)
 	}
 }
 
+/*
+ * CREATE OR REPLACE VIEW locks its tables before the view, and only its parse knows them.  So
+ * nothing is kept: the statement just begins once other migrations have left the documents.
+ */
+static void
+await_documents_of_view(const RangeVar *name)
+{
+	Oid			view = get_relname_relid(name->relname, RangeVarGetCreationNamespace(name));
+
+	if (get_rel_relkind(view) != RELKIND_VIEW || !mlc_is_table_owner(view, GetUserId()))
+		return;
+	foreach_ptr(MlcRule, document, mlc_obstacles_documents_of(view))
+	{
+		MlcTableLock lock = {document->relid, ShareUpdateExclusiveLock};
+
+		if (ConditionalLockRelationOid(lock.relid, lock.mode))
+			UnlockRelationOid(lock.relid, lock.mode);
+		else
+			(void) mlc_locks_run_as_victim(await_lock, &lock);
+	}
+}
+
+/* The documents whose own views the statement names. */
+static List *
+named_documents(const MlcObstacles *obstacles)
+{
+	List	   *named = NIL;
+
+	foreach_ptr(MlcRule, document, obstacles->documents)
+	{
+		if (list_member_oid(obstacles->tables, document->relid))
+			named = lappend(named, document);
+	}
+	return named;
+}
+
+/* Only detaching finds out which triggers go, so for DROP VIEW that is done ahead too. */
+static void
+detach_dropped(void *statement)
+{
+	MlcObstacles obstacles = mlc_obstacles_find(statement, false);
+	List	   *detached = NIL;
+	ListCell   *lc;
+
+	foreach(lc, obstacles.tables)
+		mlc_locks_need_one(lfirst_oid(lc), AccessExclusiveLock);
+	foreach_ptr(MlcRule, document, obstacles.documents)
+		mlc_locks_need(add_document(NIL, document, true));
+	foreach_ptr(MlcRule, document, named_documents(&obstacles))
+	{
+		if (!mlc_rule_exists(document->id))
+			continue;
+		mlc_document_forget(document);
+		detached = lappend(detached, document);
+	}
+
+	/* An attempt that gives way is not to warn. */
+	foreach_ptr(MlcRule, document, detached)
+		mlc_ended_query(document);
+	CommandCounterIncrement();
+}
+
 void
 mlc_lock_ahead(const MlcStatement *statement)
 {
@@ -140,11 +208,18 @@ mlc_lock_ahead(const MlcStatement *statement)
 	bool		required;
 	ErrorData  *deadlock;
 
+	if (IsA(node, ViewStmt) && ((ViewStmt *) node)->replace && mlc_match_any_rule())
+		await_documents_of_view(((ViewStmt *) node)->view);
 	if (statement->alter == NULL && !IsA(node, RenameStmt) && !IsA(node, AlterObjectSchemaStmt) && !IsA(node, DropStmt))
 		return;
 	if (!mlc_match_any_rule())
 		return;
 	obstacles = mlc_obstacles_find(statement, false);
+	if (IsA(node, DropStmt) && ((DropStmt *) node)->removeType == OBJECT_VIEW && named_documents(&obstacles) != NIL)
+	{
+		mlc_locks_run(detach_dropped, unconstify(MlcStatement *, statement));
+		obstacles = mlc_obstacles_find(statement, false);
+	}
 	foreach_ptr(MlcRule, document, obstacles.documents)
 		locks = add_document(locks, document, true);
 	locks = add_loaders(locks, obstacles.holders);

@@ -12,7 +12,7 @@
 
 #include "ddl/statement.h"
 
-/* Before any DDL. */
+/* Before any DDL.  For DROP VIEW of a document, it also detaches that. */
 extern void mlc_lock_ahead(const MlcStatement *statement);
 
 #endif							/* MLC_DDL_LOCK_AHEAD_H */

@@ -222,6 +222,16 @@ mlc_obstacles_find(const MlcStatement *statement, bool locks)
 }
 
 List *
+mlc_obstacles_documents_of(Oid relid)
+{
+	ObstacleWalk walk = {.seen = new_object_addresses()};
+
+	visit(&walk, RelationRelationId, relid);
+	free_object_addresses(walk.seen);
+	return walk.found.documents;
+}
+
+List *
 mlc_obstacles_add_dependents(ObjectAddresses * objects, Oid class, Oid object)
 {
 	ObstacleWalk walk = {.seen = objects};

@@ -28,6 +28,9 @@ typedef struct MlcObstacles
  */
 extern MlcObstacles mlc_obstacles_find(const MlcStatement *statement, bool locks);
 
+/* The documents that PostgreSQL knows to read a relation.  Takes no lock. */
+extern List *mlc_obstacles_documents_of(Oid relid);
+
 /* Adds an object and all that depends on it, up to our views and bound functions.  Returns their schemas. */
 extern List *mlc_obstacles_add_dependents(ObjectAddresses * objects, Oid class, Oid object);
 

@@ -17,7 +17,6 @@
 
 #include "base/compat.h"
 #include "base/list.h"
-#include "catalog/pg_inherits.h"
 #include "ddl/locks.h"
 #include "ddl/purge.h"
 #include "ddl/ready.h"
@@ -29,30 +28,21 @@
 #include "redis/server.h"
 #include "rule/spi.h"
 #include "rule/succession.h"
-#include "storage/lmgr.h"
 #include "utils/acl.h"
 #include "utils/lsyscache.h"
 
-static void
-lock_strong_writers(List *rules)
+/* The locks that hold off the writers of the strong ones among the rules. */
+static List *
+strong_tables(List *rules)
 {
 	List	   *locks = NIL;
-	ListCell   *lc;
 
 	foreach_ptr(MlcRule, rule, rules)
 	{
-		if (rule->consistency != MLC_STRONG || rule->document == rule->id)
-			continue;
-		foreach(lc, find_all_inheritors(rule->relid, NoLock, NULL))
-		{
-			MlcTableLock *lock = palloc0(sizeof(MlcTableLock));
-
-			lock->relid = lfirst_oid(lc);
-			lock->mode = ShareLock;
-			locks = lappend(locks, lock);
-		}
+		if (rule->consistency == MLC_STRONG && rule->document != rule->id)
+			locks = mlc_locks_add_tree(locks, rule->relid, ShareLock);
 	}
-	(void) mlc_locks_acquire(locks, true);
+	return locks;
 }
 
 /* The rules with this key or tag, and behind them the sources of a document. */
@@ -98,8 +88,7 @@ mlc_rule_servers_set(const char *key, Oid relid, char **servers, int nservers)
 	int			count = 0;
 
 	mlc_ready_servers(servers, nservers, first->tag ? NULL : mlc_claim_template(key, first->template, first->origin));
-	lock_strong_writers(rules);
-	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
+	mlc_locks_need(mlc_locks_add(strong_tables(rules), mlc_rule_relid(), ShareUpdateExclusiveLock));
 	foreach_ptr(MlcRule, rule, owned_rules(key, relid))
 	{
 		ids = lappend(ids, psprintf("%d", rule->id));
@@ -140,7 +129,7 @@ follow_rename(const char *from, const char *to)
 	const char *was = mlc_spi_text(from);
 	const char *is = mlc_spi_text(to);
 
-	lock_strong_writers(followers);
+	mlc_locks_need(strong_tables(followers));
 
 	/* These have lost a server of the new name, and gain this one. */
 	foreach_ptr(MlcRule, rule, rules_naming(to))

@@ -73,5 +73,35 @@ SQL
 	$_->run('ROLLBACK') for $application, $admin;
 }
 
+$t->sql(<<'SQL');
+CREATE VIEW recent AS TABLE fence;
+SELECT mlcache.attach_query('news:{id}', 'SELECT p.n FROM post p JOIN recent r ON r.n = p.id WHERE p.id = {id}');
+CREATE TABLE account (id int PRIMARY KEY);
+SELECT mlcache.attach('account', 'account:{id}', consistency => 'strong');
+SQL
+
+# What another transaction has done, the statement that waits for it, and what must be free meanwhile.
+for (
+	[ 'TABLE reply', 'DROP VIEW "page:{id}_document"', 'LOCK "page:{id}_document" IN ACCESS SHARE MODE' ],
+	[ 'ALTER TABLE post ADD more int', 'CREATE OR REPLACE VIEW recent AS TABLE fence', 'LOCK recent IN ACCESS SHARE MODE' ],
+	[ q{SELECT mlcache.attach('fence', 'gate:{n}')}, q{SELECT mlcache.set_servers('account:{id}', '{redis}')}, 'LOCK account' ],
+  )
+{
+	my ($before, $statement, $lock) = @$_;
+
+	$application->run("BEGIN; $before");
+	ok($admin->start($statement), "$statement waits");
+	is($application->error_of($lock) . $application->error_of('COMMIT') . $admin->finish, '', '...and holds nothing meanwhile');
+}
+
+for my $call (q{attach('doomed', 'd:{id}')}, q{attach('doomed', tag => 'd')}, q{alter_rule('doomed')}, q{detach('doomed')})
+{
+	$t->sql('CREATE TABLE doomed (id int PRIMARY KEY)');
+	$application->run('BEGIN; DELETE FROM doomed');
+	$admin->start("SELECT mlcache.$call");
+	$application->run('DROP TABLE doomed; COMMIT');
+	like($admin->finish, qr/does not exist/, "the table is dropped while $call waits");
+}
+
 $t->stop;
 done_testing();
