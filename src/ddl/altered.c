@@ -54,15 +54,16 @@ static void
 compare_columns(MlcAltered *altered, MemoryContext result)
 {
 	Oid			relid = altered->relid;
+	List	   *had = mlc_definition_rows(MLC_BEFORE, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, relid);
+	List	   *has = mlc_definition_rows(MLC_AFTER, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, relid);
+	MemoryContext scratch = MemoryContextSwitchTo(result);
 	ListCell   *before;
 	ListCell   *after;
 
-	forboth(before, mlc_definition_rows(MLC_BEFORE, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, relid),
-			after, mlc_definition_rows(MLC_AFTER, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, relid))
+	forboth(before, had, after, has)
 	{
 		Form_pg_attribute was = (Form_pg_attribute) GETSTRUCT((HeapTuple) lfirst(before));
 		Form_pg_attribute is = (Form_pg_attribute) GETSTRUCT((HeapTuple) lfirst(after));
-		MemoryContext scratch = MemoryContextSwitchTo(result);
 
 		if (!is->attisdropped && mlc_template_type(was->atttypid) != MLC_KEY_TEXT &&
 			mlc_template_type(is->atttypid) == MLC_KEY_TEXT)
@@ -74,9 +75,16 @@ compare_columns(MlcAltered *altered, MemoryContext result)
 			old->attnum = was->attnum;
 			old->name = was->attname;
 			altered->old_names = lappend(altered->old_names, old);
+			altered->new_names = lappend(altered->new_names, pstrdup(NameStr(is->attname)));
 		}
-		MemoryContextSwitchTo(scratch);
 	}
+	for_each_from(after, has, list_length(had))
+	{
+		Form_pg_attribute added = (Form_pg_attribute) GETSTRUCT((HeapTuple) lfirst(after));
+
+		altered->new_names = lappend(altered->new_names, pstrdup(NameStr(added->attname)));
+	}
+	MemoryContextSwitchTo(scratch);
 }
 
 /* The lists that it sets are in the context "result". */

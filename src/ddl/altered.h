@@ -32,6 +32,7 @@ typedef struct MlcAltered
 	List	   *joined;			/* Oids of its new parents */
 	List	   *left;			/* and of those that it no longer has */
 	List	   *old_names;		/* of MlcOldName */
+	List	   *new_names;		/* of the columns that were added or renamed */
 	List	   *widened;		/* names of columns that have become texts in
 								 * a key */
 } MlcAltered;

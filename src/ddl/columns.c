@@ -265,6 +265,27 @@ follow_texts(const MlcAltered *table)
 	}
 }
 
+/* A column wins over a list of the same spelling.  The rule's key is still as it was. */
+static void
+warn_of_hidden_lists(const MlcRule *rule, const MlcAltered *table)
+{
+	foreach_ptr(char, name, rule->template->verbatim ? table->new_names : NIL)
+	{
+		const MlcRule *written;
+
+		if (strchr(name, '|') == NULL || !mlc_rule_key_has_column(rule, name) || list_member_int(keyless, rule->id))
+			continue;
+
+		/* The source of a query has followed a rename already. */
+		written = rule->document ? mlc_rule_read(rule->document) : rule;
+		if (written && strstr(written->key, psprintf("{%s}", name)))
+			ereport(WARNING,
+					(errmsg("{%s} in cache rule '%s' is no longer a list", name, written->key),
+					 errdetail("It now means the column of that name, so the keys of its words are not deleted."),
+					 errhint("Attach the rule again with the words in another order.")));
+	}
+}
+
 void
 mlc_columns_follow(const MlcAltered *table)
 {
@@ -274,6 +295,7 @@ mlc_columns_follow(const MlcAltered *table)
 	{
 		Rewrite		rewrite = {.rule = rule,.key = rule->key};
 
+		warn_of_hidden_lists(rule, table);
 		if (rule->document)
 			continue;
 		for (int i = 0; i < rule->ncolumns; i++)

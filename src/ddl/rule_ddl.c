@@ -279,7 +279,7 @@ mlc_rule_ddl_object(MlcStatement *statement, ObjectAccessType access, Oid classi
 
 /* ---- after it ---- */
 
-/* A rule cannot outlive its loader or filter. */
+/* A rule cannot outlive its loader or filter.  Under "delete", no failing read will tell. */
 static void
 detach_bereft(const MlcHolder *holder)
 {
@@ -288,7 +288,7 @@ detach_bereft(const MlcHolder *holder)
 	if (rule == NULL || rule->relid != holder->relid ||
 		!mlc_holder_is_missing(rule, holder->kind))
 		return;
-	ereport(NOTICE,
+	ereport(rule->template->verbatim ? WARNING : NOTICE,
 			(errmsg("cache rule '%s' of table \"%s\" is detached, because its %s was dropped",
 					rule->key, get_rel_name(rule->relid), mlc_bound_kind_name(holder->kind))));
 	mlc_attach_remove_rule(rule);

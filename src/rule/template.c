@@ -106,6 +106,13 @@ check_verbatim(const MlcTemplate *template, const char *key)
 	if (mlc_key_variants(template) > MLC_KEY_MAX_VARIANTS)
 		refuse(key, psprintf("Its lists give more than %d keys for a row.", MLC_KEY_MAX_VARIANTS),
 			   "Split them among several rules.");
+	for (int i = 0; i < template->nlists; i++)
+	{
+		char	   *words = psprintf("|%s|", template->columns[template->ncolumns + i]);
+
+		if (strstr(words, "| ") || strstr(words, " |"))
+			refuse(key, "A word of a list cannot begin or end with a blank.", "Write a list as {en|de}.");
+	}
 }
 
 void

@@ -102,12 +102,16 @@ $t->apply("UPDATE item SET name = 'c'");
 is($t->present('1:name:y'), '', '...which do');
 
 like($t->messages(attach($_, 'trigger')), qr/invalid key template/, "refused: $_")
-  for '{name}', '{name}{x|y}', 'mlc:{name}', '#{name}', 'x' . '{a|b}' x 7;
+  for '{name}', '{name}{x|y}', 'mlc:{name}', '#{name}', 'x:{a | b}', 'x' . '{a|b}' x 7;
 like($t->messages("SELECT mlcache.attach('item', '$_')"), qr/ERROR/, "not for stored entries: $_")
   for 'all', '{number}:x', '{{"n":{number}}}', 'x:{number}:{x|y}';
 $t->sql(attach('{number}:x', '%s'));
 like($t->messages("SELECT mlcache.alter_query('$_', action => 'invalidate')"), qr/ERROR: .*key template/, "...nor later: $_")
   for 'q:{a|b}:{x|y}', '{number}:x';
+
+like($t->messages("BEGIN; ALTER TABLE item $_"), qr/WARNING: .*no longer a list/, $_)
+  for 'ADD "x|y" int', 'RENAME seen TO "x|y"';
+unlike($t->messages("BEGIN; ALTER TABLE item $_"), qr/no longer a list/, $_) for 'ADD more int', 'RENAME number TO "m|n"';
 
 $t->stop;
 

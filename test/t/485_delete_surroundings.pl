@@ -107,6 +107,11 @@ like($t->messages('DROP VIEW "list:{c}_document"'), qr/WARNING: .*no longer dele
 is(severity('query dropped'), 'warning', '...and gives a finding');
 is($t->messages("$list; SELECT mlcache.detach_query('list:{c}')") . severity('query dropped'), '',
 	'...which attach_query ends, and detach_query does not give');
+like($t->messages(<<'SQL'), qr/WARNING: .*is detached/, 'a rule goes with the function of its filter');
+BEGIN; CREATE FUNCTION is_sold(int) RETURNS bool IMMUTABLE RETURN $1 > 0;
+SELECT mlcache.attach('product', 'sold:{id}', action => 'delete', filter => 'is_sold(cat)');
+DROP FUNCTION is_sold CASCADE
+SQL
 like($t->messages('ALTER TABLE users RENAME TO users_old'), qr/WARNING: .*stays with/, 'a table makes room for its copy');
 like($t->messages('DROP TABLE users_old'), qr/WARNING: .*no longer deleted/, '...and is dropped');
 
