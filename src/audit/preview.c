@@ -314,11 +314,13 @@ mlc_preview_sample(MlcPreview *preview, Oid serverid)
 	List	   *keys = NIL;
 
 	preview->complete = true;
+	preview->seen = 0;
 	foreach_ptr(MlcConn, conn, conns)
 	{
 		scan.conn = conn;
 		preview->complete &= find_matches(&scan, preview->timeout / list_length(conns),
 										  preview->most / list_length(conns));
+		preview->seen += list_length(scan.keys);
 		keys = list_concat(keys, preview->foreign_only ? list_truncate(foreign_keys(&scan), scan.wanted) : scan.keys);
 		mlc_conn_close(conn);
 	}

@@ -25,6 +25,7 @@ typedef struct MlcPreview
 	int			lookup_timeout; /* ms for the rows */
 
 	bool		complete;		/* every key has been looked at */
+	int			seen;			/* matches, with those that are left out */
 	List	   *matches;
 	List	   *with_row;		/* both NIL if the rows could not be looked up */
 	List	   *without_row;
@@ -34,8 +35,8 @@ typedef struct MlcPreview
 } MlcPreview;
 
 /*
- * Fills in complete, matches, with_row and without_row.  Changes nothing, and checks no
- * privilege but USAGE on the server.  Raises class 08 where Redis fails.
+ * Fills in complete, seen, matches, with_row and without_row.  Changes nothing, and checks
+ * no privilege but USAGE on the server.  Raises class 08 where Redis fails.
  */
 extern void mlc_preview_sample(MlcPreview *preview, Oid serverid);
 

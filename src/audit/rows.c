@@ -65,6 +65,7 @@ struct MlcRows
 	bool		comparable;
 	bool		has_failed;		/* the loader, and that has been said */
 	bool		probes;			/* it only asks whether there are rows */
+	bool		is_sample;		/* no audit: its keys may be anybody's */
 	bool		hidden;			/* row security applies even to the owner */
 	SPIPlanPtr	plan;			/* of the join; NULL: key by key */
 	SPITupleTable *table;		/* of the last join: payloads lie in it */
@@ -217,6 +218,7 @@ open_rows(MlcRule *rule, bool probes)
 										ALLOCSET_DEFAULT_SIZES);
 	rows->relation = table_open(rule->relid, AccessShareLock);
 	look_at_columns(rows);
+	rows->is_sample = probes;
 	rows->probes = probes || (rule->template->verbatim && !rows->comparable);
 	put_on(&disguise, rows);
 	SPI_connect();
@@ -484,7 +486,8 @@ report_failure(const MlcRule *rule, const MlcCopy *copy, const ErrorData *error)
 											"Its loader fails for keys that are cached, so they were not compared.",
 											psprintf("SELECT * FROM mlcache.audit(%s); -- warns of the error", mlc_hint_regclass(rule->relid)));
 
-	if (is_new || MyBackendType != B_BG_WORKER)
+	/* A key of the application may be a secret, and the error may quote it. */
+	if ((is_new && !rule->template->verbatim) || MyBackendType != B_BG_WORKER)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
 				 errmsg("keys of cache rule '%s' could not be audited: %s", rule->key, error->message),
@@ -529,7 +532,7 @@ mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 		if (mlc_subxact_is_transient(error))
 			ReThrowError(error);
 		keys.wanted[keys.next]->row.state = MLC_ROW_UNKNOWN;
-		if (!rows->has_failed)
+		if (!rows->has_failed && !rows->is_sample)
 			report_failure(rows->rule, keys.wanted[keys.next], error);
 		rows->has_failed = true;
 	}

@@ -16,8 +16,10 @@
 #include "audit/takeover.h"
 #include "base/compat.h"
 #include "base/delays.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "base/subxact.h"
+#include "ddl/carrier.h"
 #include "ddl/document.h"
 #include "ddl/purge.h"
 #include "foreign/foreign.h"
@@ -56,6 +58,7 @@ struct MlcMeetings
 	List	   *servers;		/* of MlcServer */
 	List	   *rules;			/* by id */
 	const char *new_login;		/* the server whose user mapping changes */
+	bool		restores;		/* rules come from a dump of the schema */
 };
 
 /* ---- samples ---- */
@@ -72,6 +75,12 @@ is_thin(const MlcPreview *preview)
 	return preview->rule->template->verbatim && !preview->complete && list_length(preview->matches) < FAIR_SAMPLE;
 }
 
+static bool
+has_seen_nothing(const MlcPreview *preview)
+{
+	return is_thin(preview) && preview->seen == 0;
+}
+
 static void
 judge(TakeoverSample *sample, const MlcPreview *preview)
 {
@@ -79,6 +88,13 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 	const char *server = sample->server->servername;
 	int			matching = list_length(preview->matches);
 	int			without_row = list_length(preview->without_row);
+
+	if (has_seen_nothing(preview))
+	{
+		sample->message = psprintf("could not scan all keys for those that match '%s'", key);
+		sample->reason = psprintf("Server \"%s\" has too many keys to scan now, and none of the first ones matches.", server);
+		return;
+	}
 
 	/* A few keys may stand for many that the scan has not come to. */
 	if (matching < (has_text(sample) || is_thin(preview) ? 1 : FAIR_SAMPLE))
@@ -101,6 +117,16 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 }
 
 static void
+scan(const TakeoverSample *sample, MlcPreview *preview)
+{
+	if (MLC_FAULT_SKIP("takeover-scan-time"))
+		preview->timeout = 0;
+	preview->matches = preview->with_row = preview->without_row = NIL;
+	preview->doubtful = 0;
+	mlc_preview_sample(preview, sample->server->serverid);
+}
+
+static void
 take_sample(void *arg)
 {
 	TakeoverSample *sample = arg;
@@ -116,13 +142,13 @@ take_sample(void *arg)
 		preview.lookup_timeout /= GLANCE;
 	}
 	preview.rule = sample->rule;
-	mlc_preview_sample(&preview, sample->server->serverid);
-	if (is_thin(&preview) && preview.without_row != NIL)
+	scan(sample, &preview);
+
+	/* A new query is sampled while the writers of its tables wait. */
+	if ((is_thin(&preview) && preview.without_row != NIL) || (has_seen_nothing(&preview) && !sample->rule->document))
 	{
 		preview.timeout = LONG_SCAN_TIMEOUT;
-		preview.matches = preview.with_row = preview.without_row = NIL;
-		preview.doubtful = 0;
-		mlc_preview_sample(&preview, sample->server->serverid);
+		scan(sample, &preview);
 	}
 	judge(sample, &preview);
 }
@@ -291,6 +317,18 @@ mlc_takeover_before(void)
 }
 
 MlcMeetings *
+mlc_takeover_before_restore(void)
+{
+	MlcMeetings *meetings;
+
+	if (mlc_shared == NULL || IsBinaryUpgrade || !mlc_carrier_any_waits())
+		return NULL;
+	meetings = mlc_takeover_before();
+	meetings->restores = true;
+	return meetings;
+}
+
+MlcMeetings *
 mlc_takeover_before_ddl(const Node *statement)
 {
 	const char *new_login = NULL;
@@ -298,6 +336,8 @@ mlc_takeover_before_ddl(const Node *statement)
 
 	switch (nodeTag(statement))
 	{
+		case T_CreateEventTrigStmt:
+			return mlc_takeover_before_restore();
 		case T_CreateUserMappingStmt:
 			new_login = ((const CreateUserMappingStmt *) statement)->servername;
 			break;
@@ -361,6 +401,10 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 		TakeoverSample *sample;
 
 		if (rule->template->ncolumns == 0 || !mlc_rule_names(rule->servers, rule->nservers, server->name))
+			continue;
+
+		/* Its tables are empty, so other actions would warn at each restore. */
+		if (before->restores && !can_hold(rule))
 			continue;
 		if (is_known && !(has_new_login && mlc_unconfirmed_on(rule->id, server->name)))
 			continue;

@@ -29,7 +29,10 @@ typedef struct MlcMeetings MlcMeetings;
 extern MlcMeetings *mlc_takeover_before(void);
 extern void mlc_takeover_after(const MlcMeetings *before);
 
-/* The first for a utility statement.  NULL if that concerns no server. */
+/* The first where rules may come from their carriers (ddl/carrier.c).  NULL if none can. */
+extern MlcMeetings *mlc_takeover_before_restore(void);
+
+/* The first for a utility statement.  NULL if that brings no rule to a server. */
 extern MlcMeetings *mlc_takeover_before_ddl(const Node *statement);
 
 /* Releases and purges the held rules with this key, which the caller must own.  Counts them. */

@@ -88,7 +88,7 @@ char *
 mlc_unconfirmed_detail(const char *reason)
 {
 	return psprintf("%s Changed rows lose their keys, but the first purge and that of detach are held back."
-					" Any other purge, as after TRUNCATE, a migration or a write to a table with the reach \"all\","
+					" Any other purge, as after alter_rule, TRUNCATE, a migration or a write to a table with the reach \"all\","
 					" deletes all keys that match.", reason);
 }
 

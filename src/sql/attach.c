@@ -305,5 +305,10 @@ repair_rules(PG_FUNCTION_ARGS)
 Datum
 mlc_repair_rules(PG_FUNCTION_ARGS)
 {
-	return mlc_locks_call(repair_rules, fcinfo);
+	MlcMeetings *meetings = mlc_takeover_before_restore();
+	Datum		repaired = mlc_locks_call(repair_rules, fcinfo);
+
+	if (meetings)
+		mlc_takeover_after(meetings);
+	return repaired;
 }

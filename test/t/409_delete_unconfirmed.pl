@@ -78,6 +78,17 @@ like($t->messages("BEGIN; SELECT mlcache.$_"), $held, "not refused: $_")
   "attach_query('user:{l}', 'SELECT *, {l}::text FROM users', 'delete')",
   "attach_query('user:{a}', 'SELECT * FROM users WHERE a = {a}', 'delete')";
 
+$t->put('odd:secret');
+unlike($t->messages("BEGIN; SELECT mlcache.attach_query('odd:{a}', 'SELECT * FROM users WHERE a = {a} OR {a}::int > 0', 'delete')"),
+	qr/odd:secret|audited/, 'no message names a key for which the query fails');
+
+my @filler = map { "filler:$_" } 1 .. 5000;
+my $hurried = "BEGIN; SET mlcache.fault_points = 'takeover-scan-time=skip'; SELECT mlcache.attach('users', 'queue:{a}', action => 'delete')";
+
+$redis->command('MSET', map { ($_, 1) } @filler);
+like($t->messages($hurried), qr/WARNING:  could not scan.*held back/s, 'a scan that ends early vouches for nothing');
+$redis->command('DEL', @filler);
+
 # ---------- another Redis ----------
 
 my $url = 'unix://' . $redis->socket;
@@ -105,9 +116,17 @@ $t->put(map { "far:$_" } 1 .. 3);
 like($t->messages("BEGIN; SELECT mlcache.attach('talk', 'far:{id}', action => 'delete', servers => '{redis}');"
 		  . " SELECT mlcache.attach('session', 'far:{id}', action => 'delete', servers => '{two}')"),
 	$held, 'a rule vouches only for its own servers');
+my ($schema) = PostgreSQL::Test::Utils::run_command([ 'pg_dump', '--schema-only', $t->node->connstr('postgres') ]);
+
 $t->sql('DROP EXTENSION mlcache CASCADE');
 $t->wait_for('the state to go', sub { !$redis->command('EXISTS', 'mlc:state:two') });
 is($t->present(@logins), $all, 'DROP EXTENSION leaves them too');
+
+$t->sql('DROP TABLE session, talk, users; DROP SCHEMA mlcache');
+$t->put('talk:1');
+like($t->messages($schema), $held, 'a rule that comes with a schema is checked');
+$t->wait_for('the first purge', sub { $t->present('talk:1') eq '' });
+is(logins(), $all, '...and leaves them');
 
 $t->stop;
 
