@@ -9,6 +9,7 @@
  */
 #include "postgres.h"
 
+#include "base/strict.h"
 #include "document/demand.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
@@ -73,7 +74,7 @@ expand(MlcTree *tree, Node *condition, int *budget)
 			arms = lappend(arms, expand(tree, lfirst(lc), budget));
 		return (Node *) makeBoolExpr(((BoolExpr *) condition)->boolop, arms, -1);
 	}
-	present = find_nonnullable_rels(condition);
+	present = mlc_strict_tables(condition);
 	for (int n = -1; arms == NIL && (n = bms_next_member(present, n)) >= 0;)
 	{
 		MlcItem    *item = mlc_tree_item(tree, n);
@@ -131,7 +132,7 @@ hand_to_item(MlcTree *tree, MlcItem *item, List *conditions)
 static void
 hand_to_outer_join(MlcTree *tree, MlcJoin *join, List *above)
 {
-	Bitmapset  *present = find_nonnullable_rels((Node *) above);
+	Bitmapset  *present = mlc_strict_tables((Node *) above);
 	MlcJoin    *sides[2] = {linitial(join->parts), lsecond(join->parts)};
 	bool		nullable[2];
 
