@@ -43,6 +43,9 @@
 
 #define SLICE 100				/* ms that a purge keeps other servers waiting */
 
+/* Ends the nonce of a first purge, so that one which is cut off is still the first. */
+#define FIRST_MARK 'z'
+
 struct MlcArming
 {
 	MlcCommits *commits;		/* whose marks may be lost; NULL: they are
@@ -84,7 +87,7 @@ empty_and_begin(MlcTarget *target, MlcVersion applied)
 	if (!MLC_FAULT_SKIP("relay-purge") && !mlc_purge_all(target, target->emptying.is_first))
 		return false;
 	memset(&target->emptying, 0, sizeof(MlcEmptying));
-	if (!begin(target, pstrdup(target->frontier->nonce), applied))
+	if (!begin(target, mlc_frontier_new_nonce(), applied))
 		return false;
 	target->stat->purges++;
 	return true;
@@ -98,6 +101,8 @@ start_over(MlcTarget *target, MlcVersion applied, const char *reason, bool is_fi
 	ereport(LOG,
 			(errmsg("mlcache: server \"%s\" is purged", target->label),
 			 errdetail("%s", reason)));
+	if (is_first)
+		nonce[MLC_NONCE_LEN - 1] = FIRST_MARK;
 	mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
 	if (!mlc_target_call(target, mlc_call_disarm(target->server->ns, nonce, system_identifier())) ||
 		!mlc_incomplete_all(target))
@@ -334,7 +339,7 @@ mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 	/* A purge stands in for lost commits, and is repeated like them. */
 	if (reason && is_added)
 		reason = "It is a new master, and got keys before the relay knew of it.";
-	else if (reason && (target->arming->was_used || state->sysid[0] != '\0'))
+	else if (reason && (target->arming->was_used || state->sysid[0] != '\0') && !strchr(state->nonce, FIRST_MARK))
 		target->frontier->has_lost_keys = true;
 	target->frontier->was_outdated = reason == too_old && !is_added;
 	target->arming->was_used = true;

@@ -105,9 +105,16 @@ $t->wait_for('the state to go', sub { !has_state() });
 is($t->present(@logins), $all, '...and they stay when that Redis is left');
 
 $t->put('talk:1');
+my $purge = $t->hold('relay-purge');
+
+$t->set_relay_fault('relay-purge=wait');
 like($t->messages("CREATE SERVER two FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=1', namespace 'two')"),
 	$held, 'a new server is checked');
-$t->wait_for('the first purge', sub { $t->present('talk:1') eq '' });
+$t->wait_held('relay-purge');
+$redis->command(qw(CLIENT KILL ID), $_) for $redis->command(qw(CLIENT LIST)) =~ /^id=(\d+) .* db=1 /mg;
+$purge->quit;
+$t->wait_armed('two');
+is($t->present('talk:1', @logins), $all, '...and its first purge spares them, though it was cut off');
 like($t->messages("BEGIN; ALTER SERVER two OPTIONS (SET url '$url.none')"), qr/could not check.*held back/s,
 	'one that is away is held');
 like($t->messages("BEGIN; SELECT mlcache.set_servers('session:{id}', s) FROM (VALUES ('{redis}'::name[]), (NULL)) v (s)"),
