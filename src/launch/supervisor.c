@@ -177,7 +177,7 @@ static const WorkerKind kinds[] = {
 	{
 		.type = "mlcache tracker",.function = "mlc_tracker_main",.scope = PER_DATABASE,.priority = PRIORITY_MEDIUM,
 		.wanted = mlc_tracker_wanted,.delay = 1000,
-		.finding = &no_tracker,.effect = "Reads with min_version or max_age fail, since the lag of subscriptions is not known."
+		.finding = &no_tracker,.effect = "Nobody looks for gaps in subscribed tables, and bounded reads that depend on them fail."
 	},
 	{
 		.type = "mlcache monitor",.function = "mlc_monitor_main",.scope = PER_DATABASE,.priority = PRIORITY_LOW,
