@@ -62,7 +62,8 @@ BEGIN
                               'port', string_agg(coalesce(substring(host FROM ':(\d+)$'), '5432'), ','))
     INTO address FROM string_to_table(main.hosts, ',') host;
     CALL sidecar.create_server('main', 'postgres_fdw',
-        address || jsonb_build_object('dbname', sidecar.unescape(substr(main.path, 2)), 'connect_timeout', 30) ||
+        address || jsonb_build_object('dbname', sidecar.unescape(substr(main.path, 2)), 'connect_timeout', 30,
+                                      'target_session_attrs', 'primary') ||
         main.options || '{"updatable": false, "truncatable": false}');
 
     -- Redis knows a sidecar by the form of its namespace, and forgets those that have gone.
@@ -96,20 +97,38 @@ BEGIN
     RETURN name;
 END $$;
 
+-- A wrong prefix or database number is no error, and would delete nothing.
+CREATE PROCEDURE sidecar.warn_of_no_match(relation regclass, template text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    seen record;
+BEGIN
+    SELECT * INTO seen FROM mlcache.preview(relation, template, timeout => '1 s');
+    IF seen.other_databases <> '{}' THEN
+        RAISE WARNING 'keys that match ''%'' are only in the Redis databases %', template, seen.other_databases
+        USING HINT = 'End MLCACHE_REDIS_URL with the number that your cache uses.';
+    ELSIF seen.matching = 0 THEN
+        RAISE WARNING 'no key was found that matches ''%''', template
+        USING HINT = 'If some are cached, check the prefix. mlcache.preview() shows similar keys.';
+    END IF;
+EXCEPTION WHEN OTHERS THEN
+    RAISE WARNING 'could not look for keys that match ''%'': %', template, SQLERRM;
+END $$;
+
 -- Takes one line of the file of rules.
 CREATE PROCEDURE sidecar.attach(line text)
 LANGUAGE plpgsql SET client_min_messages = warning AS $$
 DECLARE
     rule text := regexp_replace(line, '\s+confirmed$', '');
-    part text[] := regexp_match(rule, '^((?:"[^"]*"|[^\s"])+)\s+(?:''(.+)''|(\S+))$');
+    part text[] := regexp_match(rule, '^((?:"[^"]*"|[^\s"])+)\s+(.+)$');
     name text[] := parse_ident(part[1]);
-    template text := coalesce(part[2], part[3]);
+    template text := coalesce((regexp_match(part[2], '^([''"])(.+)\1$'))[2], substring(part[2] FROM '^\S+$'));
     relation regclass;
     hint text;
 BEGIN
-    IF part IS NULL OR cardinality(name) > 2 THEN
+    IF template IS NULL OR cardinality(name) > 2 THEN
         RAISE 'a rule is a table, a template, and perhaps the word "confirmed"'
-        USING HINT = 'Put a template with blanks into single quotes, and a comment on a line of its own.';
+        USING HINT = 'Put a template with blanks into quotes, and a comment on a line of its own.';
     END IF;
     IF cardinality(name) = 1 THEN
         name := ARRAY['public', name[1]];
@@ -118,11 +137,14 @@ BEGIN
     IF rule <> line THEN
         PERFORM set_config('mlcache.confirm_template', template, true);
     END IF;
+    CALL sidecar.warn_of_no_match(relation, template);
     PERFORM mlcache.attach(relation, template, action => 'delete');
 EXCEPTION WHEN OTHERS THEN
     GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
     IF hint LIKE '%confirm_template%' THEN
-        RAISE '%', SQLERRM USING HINT = 'If all keys that match may be deleted, end the rule''s line with "confirmed".';
+        RAISE '%', SQLERRM USING HINT = 'Row security may hide rows. If all keys that match may be deleted, end the rule''s line with "confirmed".';
+    ELSIF hint ~ 'SERVER redis' THEN
+        RAISE WARNING 'correct the following in MLCACHE_REDIS_URL, and not in SQL; an option is written as in ?cluster=true';
     END IF;
     RAISE;
 END $$;

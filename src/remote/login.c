@@ -36,8 +36,8 @@
 	" fetch_size keep_connections parallel_abort parallel_commit password_required truncatable updatable" \
 	" use_remote_estimate use_scram_passthrough "
 
-/* Both ends notice a dead peer, also while a new slot waits. */
-#define KEEPALIVES "keepalives_idle=15 keepalives_interval=5 keepalives_count=9"
+/* Both ends notice a dead peer, also while a new slot waits.  A dead host is passed over within PATIENCE. */
+#define KEEPALIVES "keepalives_idle=15 keepalives_interval=5 keepalives_count=9 tcp_user_timeout=25000"
 #define SETTINGS \
 	"('tcp_keepalives_idle', '15'), ('tcp_keepalives_interval', '5'), ('tcp_keepalives_count', '9')," \
 	" ('client_connection_check_interval', '2s'), ('wal_sender_timeout', '%1$d'), ('idle_session_timeout', '%1$d')," \

@@ -100,11 +100,14 @@ open_stream(void)
 static void
 renew_asker(void)
 {
+	int64		began_at = mlc_clock_ms();
 	char	   *refusal;
 	WalReceiverConn *conn = mlc_login_connect(conninfo, &refusal);
 
 	is_refused = conn == NULL;
-	reconnect_at = mlc_clock_ms() + (is_refused ? RECONNECT / 5 : RECONNECT);
+
+	/* Deletions wait meanwhile, so slow attempts must be rare. */
+	reconnect_at = mlc_clock_ms() + Max(is_refused ? RECONNECT / 5 : RECONNECT, 5 * (mlc_clock_ms() - began_at));
 	if (is_refused)
 	{
 		mlc_upstream_explain(number, psprintf("The stream goes on, but a new connection fails: %s", refusal),
@@ -162,7 +165,7 @@ find_rule(const MlcSelection *among, int32 id)
 
 /* While DDL holds a foreign table, its rule goes on under the names that it had. */
 static List *
-own_rules(void)
+own_rules(bool *has_all)
 {
 	List	   *followed = NIL;
 
@@ -180,6 +183,8 @@ own_rules(void)
 		}
 		else if (before != NULL && before->rule->template->ncolumns == rule->template->ncolumns)
 			followed = lappend(followed, mlc_followed_renew(rule, before));
+		else
+			*has_all = false;
 	}
 	return followed;
 }
@@ -199,18 +204,36 @@ reason_to_purge(MlcFollowed *now, const MlcFollowed *before)
 	now->writers = mlc_walstream_unfinished(asker, before->writers);
 	if (list_length(now->writers) < list_length(before->writers))
 		return "a writer from before the last purge has ended";
-	if (before->unreadable[0] != '\0')
+	if (before->is_held)
+		return "it has missed a purge while it was not confirmed";
+	if (before->unreadable[0] == '\0')
+		return NULL;
+	if (mlc_pace_allows(&now->pace))
+	{
+		mlc_pace_note(&now->pace);
 		return psprintf("a change cannot be read, since %s", before->unreadable);
+	}
+	strlcpy(now->unreadable, before->unreadable, sizeof(now->unreadable));
+	if (now->problem == NULL)
+	{
+		now->problem = psprintf("A change cannot be read, since %s. It waits for the next purge.", now->unreadable);
+		now->fix = "Correct such rows, or make the key of other columns.";
+	}
 	return NULL;
 }
 
 static void
 purge_if_needed(MlcFollowed *now, const MlcFollowed *before)
 {
-	const char *reason = reason_to_purge(now, before);
+	const char *reason;
+
+	if (before != NULL)
+		now->pace = before->pace;
+	reason = reason_to_purge(now, before);
 
 	/* An unconfirmed rule is a finding until confirm() purges it. */
-	if (reason == NULL || mlc_unconfirmed_servers(now->rule->id) != NIL)
+	now->is_held = reason != NULL && mlc_unconfirmed_servers(now->rule->id) != NIL;
+	if (reason == NULL || now->is_held)
 		return;
 	mlc_xact_add_all(now->rule);
 	ereport(LOG, (errmsg("mlcache: rule '%s' of a foreign table is purged: %s", now->rule->key, reason)));
@@ -264,11 +287,14 @@ look(void)
 	List	   *followed;
 	MlcSelection *next;
 	int64		took;
+	bool		has_all = true;
 
 	StartTransactionCommand();
 	MemoryContextSwitchTo(context);
 	rule_changes = mlc_rule_changes;
-	followed = own_rules();
+	followed = own_rules(&has_all);
+	if (!has_all)
+		mlc_upstream_explain(number, "A transaction here holds a foreign table.", "End that transaction.");
 	follow_options();
 	state = check_stream();
 	took = mlc_clock_ms();
@@ -286,7 +312,7 @@ look(void)
 	replace_selection(next);
 	MemoryContextSwitchTo(TopMemoryContext);
 	look_at = mlc_clock_ms() + Max(LOOK_PAUSE, Min(20 * took, LONGEST_LOOK_PAUSE));
-	if (awaited_at == 0 && !is_refused)
+	if (awaited_at == 0 && has_all && !is_refused)
 	{
 		awaited = state.end_of_wal;
 		awaited_at = began_at;

@@ -130,6 +130,7 @@ copy_slot(MlcWalStream *stream, const char *conninfo)
 {
 	MlcWalStream old = *stream;
 
+	MLC_FAULT("remote-next-slot");
 	stream->conn = mlc_login_connect(conninfo, NULL);
 	name_slot(stream);
 	if (MLC_FAULT_SKIP("remote-copy"))

@@ -126,16 +126,19 @@ key_type_of(Oid output)
 	}
 }
 
-static void
+/* False: one is missing, so no change could give a key. */
+static bool
 check_columns(MlcFollowed *followed, const char *table, char *outputs)
 {
 	const MlcTemplate *template = followed->rule->template;
+	bool		has_all = true;
 
 	for (int i = 0; i < template->ncolumns; i++)
 	{
 		Oid			output = (Oid) strtoul(outputs, &outputs, 10);
 		const char *column = quote_identifier(followed->columns[i]);
 
+		has_all &= OidIsValid(output);
 		followed->is_numeric[i] = output == F_NUMERIC_OUT;
 		if (!OidIsValid(output))
 			note_problem(followed, psprintf("%s has no stored column %s.", table, column),
@@ -148,12 +151,13 @@ check_columns(MlcFollowed *followed, const char *table, char *outputs)
 			note_problem(followed, psprintf("Column %s of %s has another type than in the foreign table, so purges would miss keys.", column, table),
 						 "Give it that type in the foreign table, or restart the sidecar's container.");
 	}
+	return has_all;
 }
 
 static char *
 identity_fix(const char *table)
 {
-	return psprintf("On the primary, make a unique index of NOT NULL columns that has those of the key, and"
+	return psprintf("On the primary, make a unique index, not deferrable, of NOT NULL columns that has those of the key, and"
 					" ALTER TABLE %s REPLICA IDENTITY USING INDEX that index. REPLICA IDENTITY FULL works too, but writes more WAL.", table);
 }
 
@@ -177,8 +181,7 @@ take_table(MlcFollowed *followed, List *row)
 		add_to_fingerprint(followed, list_nth(row, i));
 	for (int i = 0; i < followed->rule->template->ncolumns; i++)
 		add_to_fingerprint(followed, followed->columns[i]);
-	check_columns(followed, table, list_nth(row, LOOK_OUTPUTS));
-	if (kind[0] == RELKIND_PARTITIONED_TABLE)
+	if (!check_columns(followed, table, list_nth(row, LOOK_OUTPUTS)) || kind[0] == RELKIND_PARTITIONED_TABLE)
 		return;
 	if (kind[0] != RELKIND_RELATION || kind[1] != RELPERSISTENCE_PERMANENT)
 		note_problem(followed, psprintf("Changes of %s are not in the primary's WAL.", table),

@@ -12,6 +12,7 @@
 
 #include "model/rule.h"
 #include "remote/login.h"
+#include "remote/upstream.h"
 
 /* The names by which wal2json knows a table, padded with zeros. */
 typedef struct MlcLeafName
@@ -38,6 +39,8 @@ typedef struct MlcFollowed
 
 	/* For the reader. */
 	char		unreadable[64]; /* why a change gave no keys, or "" */
+	MlcPurgePace pace;			/* of the purges for that */
+	bool		is_held;		/* a purge waits for the rule to be confirmed */
 	List	   *writers;		/* xids whose changes the stream may lack */
 } MlcFollowed;
 

@@ -30,8 +30,7 @@
 /* In ms. */
 #define FIRST_PAUSE 1000
 #define LONGEST_PAUSE 120000
-#define CALM 600000				/* without a new stream; then pauses start
-								 * over */
+#define CALM 600000				/* without a purge; then pauses start over */
 #define TOO_LATE MLC_UPSTREAM_LIMIT(10000, 10)
 
 #define NO_ROOM "At most " CppAsString2(MLC_MAX_UPSTREAMS) " pairs of a foreign server and a table's owner are followed."
@@ -40,6 +39,26 @@
 static const MlcTroubleKind crowded = {.name = "too many primaries",.critical = true};
 
 static MlcUpstream *upstreams;
+
+bool
+mlc_pace_allows(const MlcPurgePace *pace)
+{
+	if (MLC_FAULT_SKIP("remote-pause-clock"))
+		return pace->pause == 0;
+	return mlc_clock_ms() >= pace->last_at + pace->pause || MLC_FAULT_SKIP("remote-pause");
+}
+
+void
+mlc_pace_note(MlcPurgePace *pace)
+{
+	int64		now = mlc_clock_ms();
+
+	if (pace->pause == 0 || now - pace->last_at > CALM)
+		pace->pause = FIRST_PAUSE;
+	else
+		pace->pause = Min(2 * pace->pause, LONGEST_PAUSE);
+	pace->last_at = now;
+}
 
 static Size
 area_size(void)
@@ -151,7 +170,7 @@ mlc_upstream_wanted(MlcDemand *demand)
 	wanted = entry->wanted && relay != NULL && relay->wanted;
 	if (!wanted && !demand->runs)
 		memset(entry, 0, sizeof(*entry));
-	if (!demand->runs && mlc_clock_ms() < entry->purged_at + entry->pause && !MLC_FAULT_SKIP("remote-pause"))
+	if (!demand->runs && !mlc_pace_allows(&entry->streams))
 		wanted = false;
 	LWLockRelease(mlc_shared->lock);
 	return wanted ? MLC_WANT_AFTER_DELAY : MLC_WANT_NONE;
@@ -188,15 +207,8 @@ mlc_upstream_has_stream(Oid serverid, Oid owner)
 void
 mlc_upstream_begun(int number)
 {
-	MlcUpstream *entry = &upstreams[number];
-	int64		now = mlc_clock_ms();
-
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
-	if (entry->pause == 0 || now - entry->purged_at > CALM)
-		entry->pause = FIRST_PAUSE;
-	else
-		entry->pause = Min(2 * entry->pause, LONGEST_PAUSE);
-	entry->purged_at = now;
+	mlc_pace_note(&upstreams[number].streams);
 	LWLockRelease(mlc_shared->lock);
 }
 
@@ -241,12 +253,12 @@ mlc_upstream_gap(const MlcUpstream *upstream, bool for_alert)
 		return psprintf("Commits of the last %d s may not have deleted their keys. %s",
 						(int) ((now - upstream->fresh_at) / 1000), upstream->reason);
 	}
-	if (upstream->pause == 0)
+	if (upstream->streams.pause == 0)
 	{
 		if (for_alert && now - upstream->listed_at <= TOO_LATE)
 			return NULL;
 		return psprintf("Its changes delete no keys yet. %s", upstream->reason);
 	}
 	return psprintf("Its changes delete no keys. The next connection ends that with a purge, at least %d s after the last. %s",
-					upstream->pause / 1000, upstream->reason);
+					upstream->streams.pause / 1000, upstream->reason);
 }

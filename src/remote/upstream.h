@@ -20,6 +20,16 @@
 /* A limit that tests can divide. */
 #define MLC_UPSTREAM_LIMIT(value, by) (MLC_FAULT_SKIP("remote-low-limits") ? (value) / (by) : (value))
 
+/* Purges for one cause, with a pause that doubles while they keep coming. */
+typedef struct MlcPurgePace
+{
+	int64		last_at;
+	int			pause;			/* ms; 0: there has been none */
+} MlcPurgePace;
+
+extern bool mlc_pace_allows(const MlcPurgePace *pace);
+extern void mlc_pace_note(MlcPurgePace *pace);
+
 /* A foreign server, with the role whose user mapping logs in.  Times are of mlc_clock_ms(). */
 typedef struct MlcUpstream
 {
@@ -30,8 +40,7 @@ typedef struct MlcUpstream
 	int64		listed_at;
 	int64		fresh_at;		/* the relay has all commits until then; 0:
 								 * there is no stream */
-	int64		purged_at;		/* when the last stream began */
-	int			pause;			/* from then until the next may begin */
+	MlcPurgePace streams;		/* each begins with a purge */
 	char		reason[512];	/* why it is not fresh, or "" */
 	char		advice[512];
 } MlcUpstream;

@@ -111,18 +111,16 @@ class Scenes(unittest.TestCase):
         until(lambda: not finding("primary not followed"), "its stream")
 
     @contextlib.contextmanager
-    def held_before_stream(self):
-        """The reader stops once it has read the catalogs."""
+    def held_at(self, point, cause=lambda: None):
         with contextlib.closing(sidecar.connect()) as holder:
-            execute(
-                holder,
-                "SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('remote-look')",
-            )
-            self.switch("remote-look=wait")
+            lock = "SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock(%s)"
+            execute(holder, lock, point)
+            self.switch(f"{point}=wait")
+            cause()
             until(
                 lambda: sidecar.sql("SELECT count(*) FROM pg_locks WHERE NOT granted"), "the stop"
             )
-            yield holder
+            yield
 
     def test_writes(self):
         for template in "k:{id}:{en|de}", "k:all", "k:{id}":
@@ -243,6 +241,18 @@ class Scenes(unittest.TestCase):
         self.deletes("UPDATE s.t SET id = 3 WHERE id = 1", ["k:1", "k:3"])
         self.assertIn("USING INDEX", finding("table not followed"))
 
+    def test_purges_wait_for_their_pause(self):
+        primary.sql("ALTER TABLE s.t ADD x numeric, REPLICA IDENTITY FULL")
+        settle()
+        self.attach(columns="x numeric", template="k:{x}")
+        self.switch("remote-pause-clock")
+        self.deletes("UPDATE s.t SET n = 1 WHERE id = 1", ["k:5"])
+        self.deletes("UPDATE s.t SET n = 2 WHERE id = 1", [], ["k:5"])
+        self.assertIn("waits for the next purge", finding("table not followed"))
+        sidecar.switch("remote-pause")
+        self.expect(["k:5"])
+        self.assertEqual(finding("table not followed"), "")
+
     def test_table_comes_and_goes(self):
         self.attach()
         for away, back, words in (
@@ -254,7 +264,7 @@ class Scenes(unittest.TestCase):
             self.deletes(f"ALTER TABLE s.{away}", ["k:1"])
             self.assertIn(words, finding("table not followed"))
             warnings = primary.log.read_text().count("no tuple identifier")
-            self.deletes(f"UPDATE s.{back[0]} SET n = 1", [])
+            self.deletes(f"UPDATE s.{back[0]} SET n = 1", [], ["k:9"])
             self.assertEqual(primary.log.read_text().count("no tuple identifier"), warnings)
             self.deletes(f"ALTER TABLE s.{back}", ["k:1"])
             self.assertEqual(finding("table not followed"), "")
@@ -307,17 +317,14 @@ class Scenes(unittest.TestCase):
 
     @rule("remote-copy")
     def test_change_while_the_tables_change(self):
+        def attach_second():
+            settle()
+            sidecar.attach("s.u", "id int", "k:u:{id}")
+
         self.attach()
         primary.sql("CREATE TABLE s.u (id int PRIMARY KEY)")
-        lock = "pg_advisory_{}(classid, objid) FROM mlcache.fault_lock('remote-look')"
-        with self.held_before_stream() as holder:
+        with self.held_at("remote-next-slot", attach_second):
             slots = primary.slots()
-            sidecar.attach("s.u", "id int", "k:u:{id}")
-            execute(holder, f"SELECT {lock.format('unlock')}; SELECT {lock.format('lock')}")
-            until(
-                lambda: sidecar.sql("SELECT count(*) FROM pg_locks WHERE NOT granted"),
-                "the next look",
-            )
             fill("k:1", "k:2")
             primary.sql("UPDATE s.t SET n = 1 WHERE id = 1")
         until(lambda: not set(slots) & set(primary.slots()), "a new slot")
@@ -363,7 +370,7 @@ class Scenes(unittest.TestCase):
             until(lambda: "not visible yet" in finding("primary not followed"), "the lag")
             primary.sql("INSERT INTO s.t SELECT generate_series(10, 20000)")
             until(lambda: "too far behind" in sidecar.log.read_text(), "a new start")
-        with self.held_before_stream():
+        with self.held_at("remote-look"):
             until(
                 lambda: not primary.slots() and finding("primary not followed"),
                 "the end of a silent reader's slot",

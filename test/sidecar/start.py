@@ -116,9 +116,12 @@ class Start(unittest.TestCase):
         primary.sql("CREATE TABLE later (id int PRIMARY KEY)", dbname="raw")
         self.assertEqual(sidecar.healthy().reader(), reader)
 
-    def test_pauses_grow(self):
+    def test_wrong_database_number_and_growing_pauses(self):
         network = Network(primary)
-        sidecar = self.start(network, "product p:{id}")
+        fill("p:1")
+        cache.move("p:1", 3)
+        sidecar = self.start(network, 'product "p:{id}"').healthy()
+        self.assertIn("'p:{id}' are only in the Redis databases {3}", sidecar.log.read_text())
         for pause in 1, 2, 4:
             sidecar.healthy()
             primary.sql("ALTER ROLE cache NOREPLICATION", user="postgres")

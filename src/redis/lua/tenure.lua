@@ -66,7 +66,7 @@ do
 		for _, other in ipairs(redis.call('HKEYS', list)) do
 			local name = 'sidecar.' .. other
 			local claim = claim_of(name, db)
-			if not claim or now_ms() - claim.heard >= SILENCE_MS then
+			if now_ms() - (claim and claim.heard or born) >= SILENCE_MS then
 				drop_claim(name)
 				tags[name], terms[name], visits[claim and claim.visit or ''] = nil, nil, nil
 				redis.call('UNLINK', list .. other)
