@@ -95,6 +95,13 @@ missing_for_rule(const ForeignServer *server, const MlcRule *rule)
 	if (rule->document || (rule->loader && OidIsValid(mlc_bound_function(rule, MLC_BOUND_LOADER))))
 		loaded = mlc_uses_of_rule(rule)->all;
 	grant = missing_for_uses(list_concat(uses, loaded), server->owner);
+
+	/* What a loader reads under a policy is never stored. */
+	foreach_ptr(MlcUse, use, loaded)
+	{
+		if (mlc_use_has_row_security(use, mlc_catalog_owner(rule->relid)))
+			return grant;
+	}
 	return grant ? grant : missing_for_policies(loaded, server->owner);
 }
 

@@ -151,8 +151,11 @@ SQL
 like($t->sql("SELECT mlcache.$_ 'TABLE note'); SELECT source FROM mlcache.last_read()"),
 	qr/secret.*\nrow\z/, "$_...) stores no row there that a policy hides from the owner")
   for q{fetch('k',}, 'query(';
-like(said("BEGIN; SELECT mlcache.attach('film', key => 'note:{id}', loader => 'TABLE note')"),
+like(said("BEGIN; ALTER TABLE film OWNER TO CURRENT_USER; SELECT mlcache.attach('film', key => 'note:{id}', loader => 'TABLE note')"),
 	qr/owner of server "own" may not read/, 'nor does a loader');
+unlike(said("BEGIN; CREATE ROLE keeper; ALTER TABLE film OWNER TO keeper; GRANT SELECT ON note TO keeper;"
+		  . " SELECT mlcache.attach('film', key => 'note:{id}', loader => 'TABLE note')"),
+	qr/ERROR/, 'one that is under the policy itself stores nothing, and is accepted');
 
 $t->sql('REVOKE readers FROM team');
 is($t->sql($finding), 'own|GRANT SELECT ON public.film TO team;', 'health() tells of a right that has gone');
