@@ -31,6 +31,7 @@
 #include "rule/spi.h"
 #include "rule/template.h"
 #include "shm/segment.h"
+#include "storage/proc.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
@@ -126,6 +127,15 @@ scan(const TakeoverSample *sample, MlcPreview *preview)
 	mlc_preview_sample(preview, sample->server->serverid);
 }
 
+/* A transaction that has written may keep writers waiting, as that of a new query does. */
+static bool
+has_time(void)
+{
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		return false;
+	return StatementTimeout == 0 || StatementTimeout >= 5 * LONG_SCAN_TIMEOUT;
+}
+
 static void
 take_sample(void *arg)
 {
@@ -143,9 +153,7 @@ take_sample(void *arg)
 	}
 	preview.rule = sample->rule;
 	scan(sample, &preview);
-
-	/* A new query is sampled while the writers of its tables wait. */
-	if ((is_thin(&preview) && preview.without_row != NIL) || (has_seen_nothing(&preview) && !sample->rule->document))
+	if ((is_thin(&preview) && preview.without_row != NIL) || (has_seen_nothing(&preview) && has_time()))
 	{
 		preview.timeout = LONG_SCAN_TIMEOUT;
 		scan(sample, &preview);
