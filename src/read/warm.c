@@ -336,7 +336,7 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 		if (rule->relid != relid || rule->tag || mlc_rule_is_indirect(rule))
 			continue;
 		nrules++;
-		if (vain || !mlc_match_check(rule->id))
+		if (vain || !mlc_match_check(rule->id) || rule->template->verbatim)
 			continue;
 		mlc_progress_begin("warm", relid,
 						   limit >= 0 && (total == 0 || limit < total) ? limit : total);

@@ -128,5 +128,14 @@ is($t->redis->command('EXISTS', 'h:7'), 1, 'what was hot is in Redis');
 is($t->sql("SELECT mlcache.get('h:7'); SELECT source FROM mlcache.last_read()"),
 	qq({"id":7,"v":7}\nL1), 'and in L1');
 
+$t->sql(<<'SQL');
+CREATE TABLE mixed (id int PRIMARY KEY);
+INSERT INTO mixed VALUES (1);
+SELECT mlcache.attach('mixed', 'theirs:{id}', action => 'delete');
+SELECT mlcache.attach('mixed', 'ours:{id}');
+SQL
+$t->wait_published;
+is($t->sql("SELECT mlcache.warm('mixed')"), 1, 'a rule that only deletes keeps no other from being warmed');
+
 $t->stop;
 done_testing();
