@@ -29,6 +29,7 @@
 #include "miscadmin.h"
 #include "resultcache/invalidate/writes.h"
 #include "rule/disabled.h"
+#include "rule/subscription.h"
 #include "session/link.h"
 #include "utils/fmgroids.h"
 #include "utils/inval.h"
@@ -170,6 +171,7 @@ mlc_switch_on(Oid relid, const char *key)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("caching is disabled in the whole database"),
 				 errhint("SELECT mlcache.enable();")));
+	mlc_subscription_want_tracker();
 	foreach(lc, chosen_rules(relid, key))
 	{
 		MlcRule    *rule = lfirst(lc);

@@ -88,13 +88,28 @@ mlc_subscription_tables(void)
 	return tables;
 }
 
+static bool
+has_any_rule(void)
+{
+	static uint64 read_at = PG_UINT64_MAX;
+	static bool answer;
+	uint64		changes = mlc_rule_changes;
+
+	if (read_at != changes)
+		answer = mlc_rule_every() != NIL;
+	read_at = changes;
+	return answer;
+}
+
 /* A partitioned table counts while there is any rule, since that may be a partition's. */
 bool
 mlc_subscription_counts(Oid relid)
 {
 	if (mlc_watched_any())
 		return true;
-	return (get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE ? mlc_rule_every() : mlc_rule_with_ancestors(relid)) != NIL;
+	if (get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE)
+		return has_any_rule();
+	return mlc_rule_with_ancestors(relid) != NIL;
 }
 
 bool
