@@ -98,31 +98,6 @@ is_listed(const MlcReloads *mailbox, Oid serverid)
 	return false;
 }
 
-/*
- * Is the server sent removals, although this round cannot fill it?  One that is down or
- * paused gets them later, and the keys are then posted again.
- */
-static bool
-is_not_ready(const MlcReloads *mailbox, Oid serverid)
-{
-	const MlcRelayShared *relay = mlc_segment_my_relay();
-	bool		catches_up = false;
-	bool		armed = false;
-
-	LWLockAcquire(mlc_shared->lock, LW_SHARED);
-	for (int i = 0; i < MLC_MAX_TARGETS; i++)
-	{
-		if (relay->targets[i].serverid != serverid)
-			continue;
-		catches_up |= relay->targets[i].state == MLC_TARGET_CATCHUP;
-		armed |= relay->targets[i].state == MLC_TARGET_ARMED;
-	}
-	LWLockRelease(mlc_shared->lock);
-
-	/* It may have been armed since the keys were posted. */
-	return catches_up || (armed && !is_listed(mailbox, serverid));
-}
-
 static void
 connect_node(void *arg)
 {
@@ -167,8 +142,6 @@ find_nodes(ReloadRound *round, Reload *reload)
 	{
 		ReloadLease *lease;
 
-		if (reload->posted->replica && is_not_ready(round->mailbox, link->serverid))
-			reload->missed = true;
 		if (!is_listed(round->mailbox, link->serverid))
 			continue;
 		lease = palloc0(sizeof(ReloadLease));
