@@ -17,6 +17,7 @@
 #include "base/process.h"
 #include "base/wal.h"
 #include "decode/catalogs.h"
+#include "decode/intake.h"
 #include "decode/slot.h"
 #include "deliver/term.h"
 #include "miscadmin.h"
@@ -183,7 +184,7 @@ may_retire(XLogRecPtr end)
 	if (mlc_target_any_live())
 	{
 		alone_since = 0;
-		return mlc_slot_read_up_to() >= end && !mlc_flow_in_flight();
+		return mlc_slot_read_up_to() >= end && !mlc_flow_in_flight() && mlc_batch_is_empty(mlc_intake_batch());
 	}
 	if (alone_since == 0)
 		alone_since = now;
