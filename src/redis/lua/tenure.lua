@@ -68,6 +68,7 @@ do
 			local claim = claim_of(name, db)
 			if now_ms() - (claim and claim.heard or born) >= SILENCE_MS then
 				drop_claim(name)
+				forget_unclaimed(name)
 				tags[name], terms[name], visits[claim and claim.visit or ''] = nil, nil, nil
 				redis.call('UNLINK', list .. other)
 				redis.call('HDEL', list, other)
