@@ -345,6 +345,8 @@ mlc_feed_decode(void)
 	TimestampTz sent_at = mlc_flow_sent_at();
 	bool		ended = decode_some();
 
+	if (MLC_FAULT_SKIP("relay-finish-cut"))
+		return ended;
 	if (must_dispatch() || mlc_flow_sent_at() != sent_at)
 		mlc_flow_finish();
 	return ended;

@@ -45,7 +45,8 @@ sub stale_copies
 }
 
 is(stale_copies(), 0, 'every part arrives');
-$t->ok_soon(sub { stale_copies('relay-rewind-cut=skip') > 0 }, 'without the safeguard a part is lost');
+is(stale_copies('relay-finish-cut=skip'), 0, 'also if the relay reconnects before the first part has landed');
+$t->ok_soon(sub { stale_copies('relay-finish-cut=skip', 'relay-rewind-cut=skip') > 0 }, 'without the safeguard a part is lost');
 
 $t->stop;
 done_testing();

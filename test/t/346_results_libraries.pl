@@ -37,6 +37,7 @@ CREATE FUNCTION scaled_in(cstring) RETURNS scaled IMMUTABLE STRICT LANGUAGE inte
 CREATE FUNCTION scaled_out(scaled) RETURNS cstring IMMUTABLE STRICT LANGUAGE c AS '$library';
 CREATE TYPE scaled (input = scaled_in, output = scaled_out, like = int);
 CREATE TABLE measure AS SELECT '{7}'::scaled[] AS sizes;
+CREATE FUNCTION dice() RETURNS float8 IMMUTABLE LANGUAGE internal AS 'drandom';
 CREATE FUNCTION alias(text, bool) RETURNS text IMMUTABLE STRICT LANGUAGE internal AS 'show_config_by_name_missing_ok';
 CREATE FUNCTION in_body() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN public.scaled_sum(1, 1); END';
 SQL
@@ -190,6 +191,10 @@ a: SET app.tenant = 1
 a! SELECT public.alias('app.tenant', true)
 a!
 b!
+a: SET seed = 0
+a! SELECT public.dice()
+a!
+a!
 
 # contrib is cached, but not what depends on a switch of the session
 a: SELECT public.max(id::text::public.citext), '978-0-393-04002-9'::public.isbn FROM t
