@@ -103,7 +103,10 @@ LANGUAGE plpgsql AS $$
 DECLARE
     seen record;
 BEGIN
-    SELECT * INTO seen FROM mlcache.preview(relation, template, timeout => '1 s');
+    -- An empty twin of the table keeps the search for rows away from the primary.
+    EXECUTE format('CREATE TABLE sidecar.twin (LIKE %s)', relation);
+    SELECT * INTO seen FROM mlcache.preview('sidecar.twin'::text::regclass, template, timeout => '1 s');
+    DROP TABLE sidecar.twin;
     IF seen.other_databases <> '{}' THEN
         RAISE WARNING 'keys that match ''%'' are only in the Redis databases %', template, seen.other_databases
         USING HINT = 'End MLCACHE_REDIS_URL with the number that your cache uses.';
