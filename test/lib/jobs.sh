@@ -41,7 +41,7 @@ mlc_tier_first()
 
 # Costly variants of what other files test.  Only the third tier runs them, some in their long form.
 MLC_LATE_TAP=(tap:{213,092,162,212})
-MLC_ONLY_LONG_TAP=(tap:{214,036,091})
+MLC_ONLY_LONG_TAP=(tap:{214,036,091,265,093,035})
 
 # The other variants and faults.  A TAP file is here unless it is listed above.
 # Those from 500 to 599 run on the plain build.
@@ -49,7 +49,7 @@ mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; s/^/plain:/'
-	echo sidecar:{scenes,start} tap:{265,093,080} history plain:installcheck clients:examples tap:{410,276,035,260,010,323,362,345}
+	echo sidecar:{scenes,start} tap:080 history plain:installcheck clients:examples tap:{410,276,260,010,323,362,345}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool} django:{commands,sharing}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
 	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
@@ -77,7 +77,7 @@ mlc_tier_third()
 
 	# These have a long form.
 	echo long:{plain:installcheck,history,storefront,clients:{files,sessions,node,tenants},django:{commands,sharing}} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
-	echo long:tap:{410,345,362,395,398,277,322,080,093,265,035,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
+	echo long:tap:{410,345,362,395,398,277,322,080,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:plain:tap:{520,521,522,523}
 	echo long:plain:{tap:{543,511},sidecar:history} long:sidecar:scenes
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
