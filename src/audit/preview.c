@@ -310,9 +310,16 @@ void
 mlc_preview_sample(MlcPreview *preview, Oid serverid)
 {
 	PreviewScan scan = {.preview = preview,.server = mlc_server_load(serverid)};
-	List	   *conns = connect_all(scan.server);
+	MlcRedisOptions *options = &scan.server->options;
+	List	   *conns;
 	List	   *keys = NIL;
 
+	if (preview->patience > 0)
+	{
+		options->connect_timeout = Min(options->connect_timeout, preview->patience);
+		options->timeout = Min(options->timeout, preview->patience);
+	}
+	conns = connect_all(scan.server);
 	preview->complete = true;
 	preview->seen = 0;
 	foreach_ptr(MlcConn, conn, conns)

@@ -20,6 +20,7 @@ typedef struct MlcPreview
 	/* set by the caller */
 	MlcRule    *rule;			/* it need not be stored */
 	int			timeout;		/* ms for the scans of one server */
+	int			patience;		/* ms; if set, it caps the server's timeouts */
 	int			most;			/* matches after which they end */
 	bool		foreign_only;	/* leave out what is ours already */
 	int			lookup_timeout; /* ms for the rows */

@@ -40,6 +40,8 @@
 #define SCAN_TIMEOUT 500		/* ms */
 #define LONG_SCAN_TIMEOUT 2000	/* ms, where that has left a doubt */
 #define LOOKUP_TIMEOUT 2000		/* ms */
+#define NEW_SERVER_TIMEOUT 3000 /* ms for which its DDL waits for a silent
+								 * server */
 #define GLANCE 10				/* times shorter, where little depends on it */
 
 /* What a sample says of one rule on one server. */
@@ -48,6 +50,7 @@ typedef struct TakeoverSample
 	const MlcAttach *attach;
 	MlcRule    *rule;			/* NULL until it is made from the former */
 	ForeignServer *server;
+	int			patience;		/* as in MlcPreview */
 	ErrorData  *error;
 	const char *message;		/* NULL: there is no doubt */
 	const char *reason;
@@ -151,6 +154,7 @@ take_sample(void *arg)
 		preview.timeout /= GLANCE;
 		preview.lookup_timeout /= GLANCE;
 	}
+	preview.patience = sample->patience;
 	preview.rule = sample->rule;
 	scan(sample, &preview);
 	if ((is_thin(&preview) && preview.without_row != NIL) || (has_seen_nothing(&preview) && has_time()))
@@ -163,13 +167,14 @@ take_sample(void *arg)
 
 /* outage is the error with which this server has just failed, or NULL. */
 static TakeoverSample *
-sample_server(const MlcAttach *attach, MlcRule *rule, ForeignServer *server, ErrorData *outage)
+sample_server(const MlcAttach *attach, MlcRule *rule, ForeignServer *server, int patience, ErrorData *outage)
 {
 	TakeoverSample *sample = palloc0(sizeof(TakeoverSample));
 
 	sample->attach = attach;
 	sample->rule = rule;
 	sample->server = server;
+	sample->patience = patience;
 	if (strcmp(attach->key, mlc_confirm_template) == 0)
 		return sample;
 	sample->error = outage ? outage : mlc_subxact_try(take_sample, sample);
@@ -261,7 +266,7 @@ mlc_takeover_sample(const MlcAttach *attach, bool is_document)
 	foreach_ptr(ForeignServer, server, mlc_preview_servers(attach))
 	{
 		MlcRule    *rule = is_document ? mlc_document_rule(attach->key) : NULL;
-		TakeoverSample *sample = sample_server(attach, rule, server, NULL);
+		TakeoverSample *sample = sample_server(attach, rule, server, 0, NULL);
 
 		if (sample->message)
 			doubts = lappend(doubts, sample);
@@ -416,7 +421,7 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 			continue;
 		if (is_known && !(has_new_login && mlc_unconfirmed_on(rule->id, server->name)))
 			continue;
-		sample = sample_server(&attach, rule, GetForeignServer(server->serverid), outage);
+		sample = sample_server(&attach, rule, GetForeignServer(server->serverid), NEW_SERVER_TIMEOUT, outage);
 		if (sample->error && ERRCODE_TO_CATEGORY(sample->error->sqlerrcode) == ERRCODE_CONNECTION_EXCEPTION)
 			outage = sample->error;
 		if (sample->message == NULL)

@@ -40,6 +40,7 @@ my $hole = IO::Socket::UNIX->new(Local => $path, Listen => 5) or die "$path: $!"
 chmod 0777, $path;
 $t->sql("CREATE SERVER hole FOREIGN DATA WRAPPER mlcache OPTIONS"
 	  . " (url 'unix://$path', connect_timeout '3600000', timeout '3600000')");
+$hole->accept;	# the check of the rule's keys, which has given up
 ok(IO::Select->new($hole)->can_read(60), 'the relay has connected');
 my $silent = $hole->accept;
 sysread($silent, my $word, 4);
