@@ -47,6 +47,8 @@
 #include "utils/timestamp.h"
 
 #define TICK 500				/* ms between turns that no reader asks for */
+#define REST 2000				/* ms between turns on which no read depends */
+#define LINGER 10000			/* ms after a read in which more are expected */
 #define PATIENCE 5000			/* ms for a publisher to answer */
 #define CHORES_MIN 3000			/* ms between two rounds of chores */
 #define CHORES_MAX 20000		/* less than a finding lasts */
@@ -498,6 +500,8 @@ do_chores(void)
 	foreach_ptr(Publisher, publisher, publishers)
 	{
 		unasked = list_delete_oid(unasked, publisher->subscription.oid);
+		if (!vouches && publisher->conn == NULL)
+			ask(publisher, false);
 		if (publisher->conn)
 			list_tables(publisher);
 
@@ -532,9 +536,9 @@ forget_findings(void)
 	mlc_trouble_clear(MyDatabaseId, &partial, NULL);
 }
 
-/* Returns the ms until the next turn. */
+/* Returns the ms until the next turn.  A read that needs a turn wakes us. */
 static long
-work(void)
+work(TimestampTz woken_at)
 {
 	bool		awaiting = turn() && vouches;
 
@@ -542,17 +546,26 @@ work(void)
 	if (awaiting && !TimestampDifferenceExceeds(asked_at, GetCurrentTimestamp(), TICK))
 		return 5;
 	do_chores();
-	return awaiting ? TICK / 5 : TICK;
+	if (vouches && (relay->wanted || !TimestampDifferenceExceeds(woken_at, GetCurrentTimestamp(), LINGER)))
+		return awaiting ? TICK / 5 : TICK;
+
+	/* Findings alone are not worth one of the publisher's WAL senders. */
+	foreach_ptr(Publisher, publisher, publishers)
+		disconnect(publisher);
+	return REST;
 }
 
 static void
 run(void)
 {
+	TimestampTz woken_at = 0;
+
 	/* A new launcher knows nothing of us, and starts another. */
 	while (mlc_relay_enabled && mlc_shared->launcher_pid == MyBgworkerEntry->bgw_notify_pid)
 	{
 		uint32		calls = pg_atomic_read_u32(&relay->tracker_calls);
 		long		pause;
+		TimestampTz slept_at;
 
 		(void) mlc_process_reload();
 		StartTransactionCommand();
@@ -561,10 +574,13 @@ run(void)
 			break;
 		if (!vouches && followed == NIL && pg_atomic_compare_exchange_u32(&relay->tracker_calls, &calls, 0))
 			break;
-		pause = work();
+		pause = work(woken_at);
 		PopActiveSnapshot();
 		CommitTransactionCommand();
+		slept_at = GetCurrentTimestamp();
 		mlc_process_nap(pause);
+		if (!TimestampDifferenceExceeds(slept_at, GetCurrentTimestamp(), (int) pause))
+			woken_at = slept_at;
 	}
 	pg_atomic_write_u64(&relay->published_at, 0);
 	pg_atomic_write_u64(&relay->covered_lsn, InvalidXLogRecPtr);

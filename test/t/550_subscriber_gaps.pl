@@ -96,6 +96,8 @@ $t->sql('SELECT mlcache.cache_results()');
 $t->is_soon($trackers, 1, 'and comes back unasked');
 $t->is_soon(q{SELECT string_agg(finding || substring(detail, ': \S+'), ' ' ORDER BY finding) FROM mlcache.health() WHERE finding ~ '^table'},
 	'table copied under row security: public.note. table not published: public.tagging.', 'incomplete tables are named, and a local one is not');
+$t->is_soon(sub { there("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'mlcache tracker'") },
+	0, 'findings alone keep no connection');
 there('ALTER ROLE replicator BYPASSRLS');
 $t->sql("SELECT mlcache.cache_results(except_tables => '{tagging}')");
 $t->is_soon($findings, 'table copied under row security', 'an exclusion ends one finding, but BYPASSRLS alone brings no rows');
