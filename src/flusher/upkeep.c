@@ -28,6 +28,7 @@
 #include "storage/lock.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
+#include "utils/inval.h"
 #include "utils/memutils.h"
 
 #define VACUUM_ROWS 10000
@@ -44,7 +45,7 @@ static uint64 pruned_after = 0; /* MlcFlushShared.finished at the last pruning *
 
 /* Returns the stamp of the oldest change. */
 static MlcStamp
-look_at_queue(void)
+look_at_queue(bool restoring)
 {
 	const MlcMergeTable *slowest = NULL;
 	int64		count = 0;
@@ -71,7 +72,7 @@ look_at_queue(void)
 	if (slowest && mlc_alert_lag > 0 && age > (int64) mlc_alert_lag + mlc_flush_interval)
 		(void) mlc_trouble_report(MyDatabaseId, &waiting, MLC_QUEUE_WRITER,
 								  psprintf("A change of %s has waited for %lld s. %s", mlc_merge_table_name(slowest), (long long) age / 1000,
-										   mlc_queue_is_being_restored() ? "The session that restored it is still open." :
+										   restoring ? "The session that restored it is still open." :
 										   "Its row or table is locked, or the flusher cannot keep up."),
 								  "SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY xact_start;");
 	else
@@ -98,15 +99,23 @@ look_at_rejected(void)
 static void
 look(void *horizon)
 {
-	MlcStamp	oldest = look_at_queue();
-	uint64		finished = pg_atomic_read_u64(&mlc_flush_here()->finished);
+	/*
+	 * A restore brings changes before their rule, without which they are not
+	 * seen here.
+	 */
+	bool		restoring = mlc_queue_is_being_restored();
+	MlcStamp	oldest;
+	uint64		finished;
 
+	AcceptInvalidationMessages();
+	oldest = look_at_queue(restoring);
+	finished = pg_atomic_read_u64(&mlc_flush_here()->finished);
 	look_at_rejected();
 	MLC_FAULT("flusher-before-prune");
 	held_back = mlc_horizon_held_back() > 0;
 
 	/* Pruning also gives a prepared deletion the time of its commit. */
-	if (!held_back || finished != pruned_after)
+	if (!restoring && (!held_back || finished != pruned_after))
 		dead_rows += mlc_stamp_prune(Min(oldest, *(MlcStamp *) horizon));
 	pruned_after = finished;
 }

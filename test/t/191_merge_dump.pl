@@ -55,7 +55,17 @@ $node->backup('backup');
 # The queue comes before the rows of the table, and the index after them.
 $t->sql("CREATE DATABASE restored; ALTER DATABASE restored SET mlcache.fault_points = ''");
 $node->command_ok([ 'pg_restore', '--section=pre-data', '-d', 'restored', $dump ], 'the tables are restored');
-$node->command_ok([ 'pg_restore', '-a', '-n', 'mlcache', '-d', 'restored', $dump ], 'then the queue');
+system_or_bail('pg_restore', '-a', '-n', $_, '-f', "$dump.$_", $dump) for qw(mlcache public);
+
+# The flusher does its upkeep while the changes and their stamps still lack a rule.
+my ($changes, $rules) = split /^(?=COPY mlcache\.rule )/m, slurp_file("$dump.mlcache") =~ s/^\\(un)?restrict .*//mgr;
+append_to_file("$dump.changes", $changes);
+append_to_file("$dump.rules", $rules);
+my $restore = MlcSession->new($t);
+unlike($restore->ask("\\c restored\nBEGIN;\n\\i $dump.changes\nCOMMIT;"), qr/ERROR/, 'then the queue');
+$t->wait_for('upkeep', sub { $node->safe_psql('restored', 'SELECT finding FROM mlcache.health()') =~ /changes rejected/ });
+unlike($restore->ask("\\i $dump.rules"), qr/ERROR/, 'then its rule');
+$restore->quit;
 $t->set_conf('mlcache.alert_lag = 1');
 my $waits = "SELECT detail FROM mlcache.health() WHERE finding = 'changes wait'";
 $t->wait_for('the flusher', sub { $node->safe_psql('restored', "$waits; $rows") =~ /locked|\(/ });
@@ -68,8 +78,7 @@ $t->sql('DROP DATABASE restored');
 # In a restore of data alone, the index is there from the start.
 $t->sql("CREATE DATABASE refilled; ALTER DATABASE refilled SET mlcache.fault_points = ''");
 $node->command_ok([ 'pg_restore', '-s', '-d', 'refilled', $dump ], 'the schema is restored');
-system_or_bail('pg_restore', '-a', '-n', $_, '-f', "$dump.$_", $dump) for qw(mlcache public);
-my $restore = MlcSession->new($t);
+$restore = MlcSession->new($t);
 $restore->ask("\\c refilled\n\\i $dump.mlcache");
 $t->wait_for('the flusher', sub { $node->safe_psql('refilled', "$waits; $rows") =~ /restored|\(/ });
 unlike($restore->ask("\\i $dump.public"), qr/ERROR/, 'nothing is applied while the restoring session lasts');
