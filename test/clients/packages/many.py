@@ -130,11 +130,14 @@ class OnOneRedis(Anywhere):
         until(lambda: b"mlc_peek" not in self.sent(self.names, self.keys))
 
     def test_evicted_keys_return(self):
+        def sent_after_eviction():
+            self.settle()
+            REDIS.delete(*self.keys)
+            return self.sent(self.names, self.keys)
+
         self.open()
-        self.settle()
-        until(lambda: b"mlc_peek" not in self.sent(self.names, self.keys))
-        REDIS.delete(*self.keys)
-        self.assertNotIn(b"mlc_peek", self.sent(self.names, self.keys))
+        # A call of the relay in the middle of a look makes the client peek.
+        until(lambda: b"mlc_peek" not in sent_after_eviction())
         until(lambda: self.names(self.keys) and REDIS.exists(*self.keys) == len(self.keys))
 
     def test_acls_without_the_look_suffice(self):
