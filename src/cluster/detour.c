@@ -27,6 +27,7 @@
 #include "deliver/send.h"
 #include "model/glob.h"
 #include "redis/index.h"
+#include "redis/open.h"
 #include "utils/memutils.h"
 
 #define REMOVE_KEYS 256			/* a call */
@@ -46,6 +47,8 @@ typedef struct MlcDetours
 	List	   *keys;			/* strings that a tag or pattern has led to */
 	List	   *indexes;		/* of LostIndex */
 	List	   *bulks;			/* the tags and patterns of the batch */
+	List	   *streamed;		/* parcels for a stream that has left, */
+	MlcTarget  *streamer;		/* and the master that it has left */
 } MlcDetours;
 
 /* ---- taking notes ---- */
@@ -544,4 +547,94 @@ mlc_detour_deliver(MlcGroup *group)
 	}
 	forget(group);
 	return delivered;
+}
+
+/* ---- the side connection, and the stream ---- */
+
+void
+mlc_detour_hang_up(MlcGroup *group)
+{
+	if (group->side)
+		MemoryContextDelete(GetMemoryChunkContext(group->side));
+	group->side = NULL;
+}
+
+MlcConn *
+mlc_detour_follow(MlcTarget *from, const MlcReply *redirection)
+{
+	MlcGroup   *group = mlc_master(from)->group;
+	bool		asking;
+	const char *address = redirected_to(from, redirection, &asking);
+	const char *colon = address ? strrchr(address, ':') : NULL;
+	MlcNode		node = {0};
+	MlcRedisOptions options;
+
+	if (colon == NULL)
+		return NULL;
+	node.host = colon > address ? pnstrdup(address, colon - address) : from->options.host;
+	node.port = atoi(colon + 1);
+	if (group->side && mlc_conn_port(group->side) == node.port && strcmp(mlc_conn_host(group->side), node.host) == 0)
+		return group->side;
+	mlc_detour_hang_up(group);
+	mlc_cluster_options(&from->server->options, &node, &options);
+	group->side = mlc_conn_create(AllocSetContextCreate(group->destination.context, "mlcache side connection",
+														ALLOCSET_SMALL_SIZES), &options);
+	return group->side;
+}
+
+bool
+mlc_detour_add_streamed(MlcTarget *target, MlcParcel *parcel, const MlcReply *redirection)
+{
+	MemoryContext old;
+	MlcDetours *detours;
+
+	if (mlc_detour_follow(target, redirection) == NULL)
+		return false;
+	detours = open_notes(target, &old);
+	detours->streamed = lappend(detours->streamed, parcel);
+	detours->streamer = target;
+	MemoryContextSwitchTo(old);
+	return true;
+}
+
+/* Returns NULL, or why not all were appended. */
+static const char *
+append_streamed(MlcDetours *detours, MlcConn *conn)
+{
+	MlcAddress	to = mlc_send_address(detours->streamer);
+
+	if (mlc_conn_check_closed(conn) && !mlc_conn_open(conn))
+		return mlc_conn_error(conn);
+	foreach_ptr(MlcParcel, parcel, detours->streamed)
+	{
+		mlc_call_append(conn, mlc_call_plain("ASKING", "+"));
+		mlc_call_append(conn, mlc_layout_parcel(&to, parcel));
+	}
+	for (int i = 0; i < 2 * list_length(detours->streamed); i++)
+	{
+		MlcReply   *reply = mlc_conn_reply(conn);
+
+		if (reply == NULL)
+			return mlc_conn_error(conn);
+		if (reply->type == MLC_REPLY_ERROR)
+			return reply->str;
+	}
+	return NULL;
+}
+
+void
+mlc_detour_stream(MlcGroup *group)
+{
+	MlcDetours *detours = group->detours;
+	const char *error;
+
+	if (detours == NULL || detours->streamed == NIL)
+		return;
+	error = append_streamed(detours, group->side);
+	if (error)
+	{
+		mlc_target_fail(detours->streamer, psprintf("The stream has moved to a node that does not take it: %s", error));
+		mlc_detour_hang_up(group);
+	}
+	forget(group);
 }

@@ -13,6 +13,7 @@
 #include "cluster/map.h"
 #include "deliver/bulk.h"
 #include "deliver/pipeline.h"
+#include "deliver/plan.h"
 
 /*
  * These note what a master did not have: the key of an event in flight, an array of
@@ -22,6 +23,19 @@
 extern void mlc_detour_add_event(MlcTarget *target, MlcBatchEvent *event);
 extern void mlc_detour_add_keys(MlcTarget *target, const MlcReply *keys);
 extern void mlc_detour_add_indexes(MlcTarget *target, const MlcBulk *bulk, const MlcReply *tags);
+
+/* The same for an event of the stream.  False: the redirection names no node. */
+extern bool mlc_detour_add_streamed(MlcTarget *target, MlcParcel *parcel, const MlcReply *redirection);
+
+/* Appends those events where the stream is now, or fails their master.  Waits. */
+extern void mlc_detour_stream(MlcGroup *group);
+
+/*
+ * Returns the group's side connection, pointed at the node that a redirection names, or NULL
+ * if it names none.  That node need not be in the map.  The caller opens the connection.
+ */
+extern MlcConn *mlc_detour_follow(MlcTarget *from, const MlcReply *redirection);
+extern void mlc_detour_hang_up(MlcGroup *group);
 
 /* As mlc_pipeline_ask() and mlc_target_call(), but they reach keys that the master is receiving, too. */
 extern void mlc_detour_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg);

@@ -244,7 +244,10 @@ poll_batch(MlcDestination *destination)
 	MlcBatch   *batch = group->batch;
 
 	if (batch == NULL)
+	{
+		mlc_detour_stream(group);
 		return true;
+	}
 	if (scan_again(group))
 		return false;
 	if (!mlc_detour_deliver(group))
@@ -362,6 +365,22 @@ connect_master(MlcDestination *destination, MlcTarget *target)
 	return mlc_target_is_live(target);
 }
 
+static bool
+watch(MlcDestination *destination, bool tick)
+{
+	MlcGroup   *group = (MlcGroup *) destination;
+	bool		is_due = mlc_map_watch(destination, tick);
+
+	if (tick && group->detours == NULL)
+		mlc_detour_hang_up(group);
+	foreach_ptr(MlcTarget, target, tick ? destination->targets : NIL)
+	{
+		if (target->state == MLC_TARGET_ARMED && !target->aside)
+			mlc_place_tidy(target);
+	}
+	return is_due;
+}
+
 const MlcDestinationKind mlc_group_kind = {
 	.size = sizeof(MlcGroup),
 	.target_size = sizeof(MlcMaster),
@@ -371,7 +390,7 @@ const MlcDestinationKind mlc_group_kind = {
 	.poll = poll_batch,
 	.applied = is_applied,
 	.rewound = rewound,
-	.watch = mlc_map_watch,
+	.watch = watch,
 	.discover = mlc_map_discover,
 	.recall_state = mlc_place_recall
 };

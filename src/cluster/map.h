@@ -28,6 +28,7 @@ typedef struct MlcGroup
 
 	/* detour.c */
 	struct MlcDetours *detours; /* NULL: none */
+	MlcConn    *side;			/* see mlc_detour_follow(); or NULL */
 
 	/* group.c */
 	MlcBatch   *batch;			/* in flight, or NULL */
@@ -48,6 +49,8 @@ typedef struct MlcMaster
 	/* place.c */
 	char		tag[12];		/* the hash tag of its state; "": not known */
 	int			place_tries;
+	bool		tidied[MLC_SLOTS];	/* it owns the hash slot, and no state
+									 * lies there */
 
 	/* group.c */
 	bool		fresh;			/* purged, and nothing sent since */

@@ -213,6 +213,14 @@ read_free_key(MlcTarget *target, MlcReply *reply, void *parcel)
 	return is_redirected(target, reply, parcel) || mlc_send_read_free_key(target, reply, NULL);
 }
 
+static bool
+read_stream(MlcTarget *target, MlcReply *reply, void *parcel)
+{
+	if (reply->type != MLC_REPLY_ERROR)
+		return true;
+	return mlc_cluster_is_redirect(reply) && !target->aside && mlc_detour_add_streamed(target, parcel, reply);
+}
+
 static void
 queue_parcel(MlcTarget *target, MlcParcel *parcel)
 {
@@ -242,7 +250,7 @@ queue_parcel(MlcTarget *target, MlcParcel *parcel)
 			queue_bulk(target, parcel->events[0]);
 			break;
 		case MLC_PARCEL_STREAM:
-			mlc_pipeline_ask(target, mlc_layout_parcel(&to, parcel), NULL, NULL);
+			mlc_pipeline_ask(target, mlc_layout_parcel(&to, parcel), read_stream, parcel);
 			break;
 	}
 }

@@ -15,11 +15,13 @@
 
 #include "access/xlog.h"
 #include "base/list.h"
+#include "cluster/detour.h"
 #include "cluster/map.h"
 #include "cluster/place.h"
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
 #include "redis/calls_state.h"
+#include "redis/open.h"
 
 static void
 set_tag(MlcTarget *target, int hash_slot)
@@ -56,7 +58,7 @@ typedef enum Whereabouts
 
 /* Is the state still where we, or the node itself, remember it?  False: down. */
 static bool
-look_for_state(MlcTarget *target, Whereabouts *result)
+look_for_state(MlcTarget *target, Whereabouts *result, MlcReply **redirection)
 {
 	MlcMaster  *master = mlc_master(target);
 	MlcReply   *reply;
@@ -75,6 +77,7 @@ look_for_state(MlcTarget *target, Whereabouts *result)
 	if (reply && mlc_cluster_is_redirect(reply))
 	{
 		*result = ELSEWHERE;
+		*redirection = reply;
 		return true;
 	}
 	if (!mlc_target_good(target, reply, "EXISTS"))
@@ -129,32 +132,69 @@ find_state(MlcTarget *target)
 	return true;
 }
 
-/* A state that went with its hash slot means nothing there, and does no harm if it stays. */
+/*
+ * Removes a state that has left with its hash slot.  It may be at a master that is in no
+ * map yet and has missed changes, which a later relay would take for a promoted replica.
+ */
 static void
-remove_state(MlcGroup *group, const char *key)
+remove_state(MlcTarget *from, const MlcReply *redirection)
 {
-	foreach_ptr(MlcTarget, target, group->destination.targets)
+	MlcGroup   *group = mlc_master(from)->group;
+	char	   *key = state_key(from);
+	MlcConn    *conn;
+
+	/* The new owner of the hash slot may have its own state there by now. */
+	foreach_ptr(MlcTarget, other, group->destination.targets)
 	{
-		/*
-		 * A new master with that hash slot may have its own state there by
-		 * now.
-		 */
-		if (strcmp(state_key(target), key) == 0)
-			continue;
-		if (mlc_pipeline_is_idle(target) && mlc_map_holds(target, key, strlen(key)))
-			(void) mlc_command_simple(target->conn, "UNLINK", key, NULL);
+		if (other != from && strcmp(state_key(other), key) == 0)
+			return;
 	}
+	conn = mlc_detour_follow(from, redirection);
+	if (conn && mlc_conn_open(conn) && mlc_command_simple(conn, "ASKING", NULL))
+		(void) mlc_command_simple(conn, "UNLINK", key, NULL);
+	mlc_detour_hang_up(group);
+}
+
+static bool
+read_removal(MlcTarget *target, MlcReply *reply, void *tidied)
+{
+	*(bool *) tidied = reply->type != MLC_REPLY_ERROR;
+	return true;
+}
+
+void
+mlc_place_tidy(MlcTarget *target)
+{
+	MlcMaster  *master = mlc_master(target);
+	int			own = mlc_cluster_slot(master->tag, strlen(master->tag));
+
+	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
+	{
+		bool	   *tidied = &master->tidied[hash_slot];
+
+		if (hash_slot == own || !mlc_map_owns(target, hash_slot))
+			*tidied = false;
+		else if (!*tidied)
+		{
+			MlcCall    *call = mlc_call_plain("UNLINK", "i");
+
+			mlc_command_add_cstr(&call->cmd,
+								 psprintf("mlc:state:{%u}%s", mlc_cluster_tag(hash_slot), target->server->ns));
+			mlc_pipeline_ask(target, call, read_removal, tidied);
+		}
+	}
+	(void) mlc_pipeline_push(target);
 }
 
 /* Goes on in another hash slot, if this very process still serves for us. */
 static bool
-replace_state(MlcTarget *target, bool *replaced)
+replace_state(MlcTarget *target, const MlcReply *redirection, bool *replaced)
 {
 	MlcMaster  *master = mlc_master(target);
 	char	   *nonce = mlc_frontier_new_nonce();
-	char	   *old = state_key(target);
 	MlcReply   *reply;
 
+	remove_state(target, redirection);
 	set_tag(target, pick_hash_slot(target));
 	reply = mlc_target_call(target,
 							mlc_call_replace(target->server->ns, target->frontier->nonce, nonce,
@@ -165,10 +205,7 @@ replace_state(MlcTarget *target, bool *replaced)
 		return false;
 	*replaced = reply->integer == 1;
 	if (*replaced)
-	{
 		mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
-		remove_state(master->group, old);
-	}
 	return true;
 }
 
@@ -192,11 +229,12 @@ place(MlcTarget *target, bool *replaced)
 {
 	MlcMaster  *master = mlc_master(target);
 	Whereabouts state;
+	MlcReply   *redirection = NULL;
 
-	if (!look_for_state(target, &state))
+	if (!look_for_state(target, &state, &redirection))
 		return false;
 	if (state == ELSEWHERE && target->frontier->nonce[0] != '\0' &&
-		!replace_state(target, replaced))
+		!replace_state(target, redirection, replaced))
 		return false;
 	if (*replaced)
 		return true;

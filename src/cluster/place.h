@@ -18,6 +18,12 @@
  */
 extern bool mlc_place_state(MlcTarget *target, bool *replaced);
 
+/*
+ * Queues the removal of states that have come to an armed master with their hash slots.
+ * Its replica would go by the oldest one after a promotion, and be purged.
+ */
+extern void mlc_place_tidy(MlcTarget *target);
+
 /* Only tells it of a state that exists, if it has forgotten that. */
 extern bool mlc_place_recall(MlcTarget *target);
 

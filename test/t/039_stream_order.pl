@@ -31,7 +31,28 @@ for my $kind (qw(single cluster))
 	  reverse @{ $redis->command('SLOWLOG', 'GET', -1) };
 	like("@commands", qr/^(mlc_purge ){5,}XADD$/, "$kind: a pattern is told after the last step of its scan");
 	set_aside($t) if $kind eq 'single';
+	move_stream($t) if $kind eq 'cluster';
 	$t->stop;
+}
+
+# The stream has moved, but its hash slot has not yet.
+sub move_stream
+{
+	my ($t) = @_;
+	my $cluster = $t->redis;
+	my ($to, $steps) = ($cluster->other_master('mlc:events'), 0);
+
+	return $cluster->move_slot($cluster->slot('mlc:events'), $to, batch => 10_000, between => sub {
+		return unless $steps++;
+		for my $id (1, 3)
+		{
+			$t->sql("INSERT INTO a VALUES ($id); INSERT INTO a VALUES ($id + 1)");
+			$t->wait_applied;
+		}
+		$to->command('ASKING');
+		is(join(' ', grep { /^a:\d/ } map { @{ $_->[1] } } @{ $to->command('XRANGE', 'mlc:events', '-', '+') }),
+			'a:1 a:2 a:3 a:4', 'events follow a stream that is on its way');
+	});
 }
 
 # The relay goes on without the server before it has written the stream.
