@@ -331,7 +331,7 @@ warn(int32 rule, const ErrorData *error)
 	ereport(WARNING,
 			(errcode(ERRCODE_EXTERNAL_ROUTINE_EXCEPTION),
 			 errmsg("mlcache: the loader of rule %d failed", rule),
-			 errdetail("%s", error->message)));
+			 errdetail("%s", mlc_uncached_explain(error))));
 }
 
 static void

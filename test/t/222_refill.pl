@@ -146,7 +146,7 @@ ok($t->comes_true('the row', sub { ($redis->command('GET', 'o:500') // '') =~ /"
 $t->sql(<<'SQL');
 CREATE TYPE mood AS ENUM ('good', 'bad');
 CREATE FUNCTION mood_json(m mood) RETURNS json LANGUAGE plpgsql AS
-	$$ BEGIN IF m = 'bad' THEN RAISE 'no'; END IF; RETURN to_json(current_user::text); END $$;
+	$$ BEGIN IF m = 'bad' THEN RAISE 'private mood: %', m; END IF; RETURN to_json(current_user::text); END $$;
 CREATE CAST (mood AS json) WITH FUNCTION mood_json(mood);
 CREATE TABLE m (id int PRIMARY KEY, mood mood);
 ALTER TABLE m OWNER TO owner;
@@ -157,6 +157,10 @@ $t->wait_for('a finding', sub { findings() ne '' });
 like(findings(), qr/^m:\{id\} on redis\|.*Key "m:2"/, 'health() names a row that cannot be loaded');
 is_deeply($redis->command('MGET', 'm:1', 'm:2', 'm:3'), [ '{"id":1,"mood":"owner"}', undef, '{"id":3,"mood":"owner"}' ],
 	'the others are there, made as the owner of the table');
+my $logged = $t->log_position;
+$t->sql('UPDATE m SET mood = mood WHERE id = 2');
+$t->wait_log(qr/the loader of rule \d+ failed\n.*DETAIL/, $logged);
+is($t->count_log(qr/private mood: bad/, $logged), 0, 'the log does not quote the values of a failed load');
 $t->sql('DELETE FROM m WHERE id = 2');
 
 my $session = MlcSession->new($t);
