@@ -9,7 +9,7 @@
  * A key is left to its readers when the loader fails or takes longer than
  * mlcache.refresh_timeout.  The same holds when another has its lease or a server is out
  * of reach, except for replicated rows, which the relay posts again.  It does so too
- * while their table is locked, or a server is being caught up.
+ * while their table is locked, a barrier stands, or a server is being caught up.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,7 +27,7 @@
 #include "read/fill.h"
 #include "read/load.h"
 #include "read/rewrite.h"
-#include "redis/calls.h"
+#include "redis/calls_state.h"
 #include "redis/size.h"
 #include "refill/reload.h"
 #include "refill/round.h"
@@ -52,6 +52,7 @@ typedef struct ReloadLease
 {
 	MlcLink    *node;
 	bool		held;
+	bool		unarmed;		/* that was the answer */
 	bool		asked;			/* a reply is owed */
 	MlcVersion	lo;
 } ReloadLease;
@@ -230,6 +231,7 @@ read_reply(ReloadRound *round, Reload *reload, ReloadLease *lease)
 		answer = mlc_call_read_key(reply);
 		lease->held = answer.kind == MLC_ANSWER_LEASE;
 		lease->lo = answer.applied;
+		lease->unarmed = mlc_call_fits(reply, "[s") && strcmp(reply->elements[0]->str, "unarmed") == 0;
 		reload->missed |= answer.kind == MLC_ANSWER_BUSY;
 		mlc_link_good(lease->node);
 	}
@@ -252,6 +254,34 @@ exchange(ReloadRound *round)
 				read_reply(round, &round->reloads[i], lease);
 		}
 	}
+}
+
+/*
+ * Behind the barrier of a lock an armed server answers "unarmed", and the relay does not
+ * know.  Only its state tells it from a server that may never give us leases.
+ */
+static void
+notice_barrier(ReloadRound *round, MlcLink *node)
+{
+	List	   *refused = NIL;
+	MlcReply   *state;
+
+	for (int i = 0; i < round->mailbox->nkeys; i++)
+	{
+		foreach_ptr(ReloadLease, lease, round->reloads[i].leases)
+		{
+			if (lease->node == node && lease->unarmed && round->reloads[i].posted->replica)
+				refused = lappend(refused, &round->reloads[i]);
+		}
+	}
+	if (refused == NIL)
+		return;
+	mlc_call_append(node->conn, mlc_call_state(node->ns));
+	state = next_reply(round, node);
+	if (state && mlc_call_fits(state, "[ssssi") && !mlc_call_read_state(state)->armed)
+		return;
+	foreach_ptr(Reload, reload, refused)
+		reload->missed = true;
 }
 
 /*
@@ -418,6 +448,8 @@ mlc_reload_run(MlcReloads *mailbox)
 			ask_for_lease(&round.reloads[i], lease, mlc_refresh_timeout + LEASE_MARGIN);
 	}
 	exchange(&round);
+	foreach_ptr(MlcLink, node, round.open)
+		notice_barrier(&round, node);
 	load_some(&round);
 	for (int i = 0; i < mailbox->nkeys; i++)
 	{

@@ -68,6 +68,15 @@ $t->is_soon(sub { version_in($t->redis, 'b:1') }, 11, 'a server that is being ca
 $t->sql("COMMIT PREPARED 'p'");
 $t->is_soon(sub { version_in($other, 'a:1') . ' ' . version_in($other, 'b:1') }, '11 11', 'and gets its rows once it is armed');
 
+# The barrier of a lock keeps readers out of an armed Redis.  This one stands until more WAL is written.
+my $ahead = $t->sql("SELECT pg_current_wal_insert_lsn() - '0/0' + 500000");
+$t->redis->command('FCALL', 'mlc_barrier', 0, $t->ns, $t->redis->command('HGET', 'mlc:state:' . $t->ns, 'holder'),
+	sprintf('%08x%016x', 1, $ahead));
+$t->sql('UPDATE a SET v = 12');
+$t->wait_for('the load', sub { version_in($other, 'a:1') eq '12' });
+$t->sql("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 500000))");
+$t->is_soon(sub { version_in($t->redis, 'a:1') }, 12, 'a row is loaded once a barrier is passed');
+
 $t->sql("BEGIN; UPDATE a SET v = 2; DELETE FROM a; COMMIT");
 $t->wait_applied;
 $t->ok_soon(sub { !defined $t->redis->command('GET', 'a:1') }, 'and none after the row is gone');
