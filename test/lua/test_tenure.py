@@ -158,6 +158,19 @@ class Claims(LibraryTest):
         self.assertEqual(self.fcall("mlc_leave", [], "moved", "former", "finish"), 1)
         self.assertEqual(self.fcall("mlc_look", [], "db")[2:], ["moved:"])
 
+    def test_a_sidecar_removes_a_silent_one(self):
+        self.r.execute_command("FUNCTION", "LOAD", "REPLACE", self.text.replace("SILENCE_MS = 5000", "SILENCE_MS = 0"))
+        self.begin()
+        # The least rights of the manual do not include this command.
+        self.r.execute_command("ACL", "SETUSER", "default", "-hkeys")
+        self.addCleanup(self.r.execute_command, "ACL", "SETUSER", "default", "+@all")
+        old, new = "sidecar." + "a" * 32, "sidecar." + "b" * 32
+        for ns in old, new:
+            self.claim(ns=ns, visit=ns)
+            self.fcall("mlc_shape", [], ns, 1, ns + ":", "id", "integer", 0, "")
+        self.assertFalse(self.r.exists("mlc:state:" + old))
+        self.assertEqual(self.fcall("mlc_look", [], "db")[2:], [new + ":"])
+
     def test_leave_spares_a_later_visit(self):
         self.claim(visit="v2")
         self.assertEqual(self.leave("finish"), 0)

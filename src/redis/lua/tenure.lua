@@ -63,7 +63,9 @@ do
 			return
 		end
 		local list = sub(state_key(ns), 1, -33)
-		for _, other in ipairs(redis.call('HKEYS', list)) do
+		local fields = redis.call('HGETALL', list)
+		for i = 1, #fields, 2 do
+			local other = fields[i]
 			local name = 'sidecar.' .. other
 			local claim = claim_of(name, db)
 			if now_ms() - (claim and claim.heard or born) >= SILENCE_MS then
