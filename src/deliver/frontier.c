@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/guc.h"
 #include "deliver/frontier.h"
+#include "deliver/incomplete.h"
 #include "deliver/pipeline.h"
 #include "near/holds.h"
 #include "redis/calls_state.h"
@@ -142,6 +143,7 @@ mlc_frontier_publish(MlcTarget *target, MlcVersion applying)
 	MlcFrontier *frontier = target->frontier;
 
 	applying = mlc_version_later(applying, mlc_version_later(frontier->applied, frontier->applying));
+	mlc_incomplete_tell_reloads(target, frontier->nonce);
 	mlc_pipeline_ask(target, mlc_call_publish(target->server->ns, frontier->nonce, frontier->applying,
 											  frontier->applied, applying),
 					 read_publication, NULL);

@@ -11,12 +11,24 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "decode/batch.h"
 #include "deliver/incomplete.h"
 #include "deliver/pipeline.h"
+#include "miscadmin.h"
 #include "model/keytype.h"
 #include "redis/calls_state.h"
+
+/* What a target was last told of the queue of reloads. */
+typedef struct ReloadsTold
+{
+	char		nonce[MLC_NONCE_LEN + 1];
+	bool		waiting;
+} ReloadsTold;
+
+static ReloadsTold reloads_told[MLC_MAX_TARGETS];
 
 static bool
 replicates(const MlcRelayRule *rule)
@@ -24,17 +36,24 @@ replicates(const MlcRelayRule *rule)
 	return rule->replicate && rule->template != NULL;
 }
 
-void
-mlc_incomplete_wake_refiller(void)
+static bool
+any_replicates(void)
 {
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
 	{
-		if (!replicates(rule) || rule->gone)
-			continue;
-		pg_atomic_fetch_add_u64(&mlc_relay->refills_asked, 1);
-		mlc_segment_wake_launcher();
-		return;
+		if (replicates(rule) && !rule->gone)
+			return true;
 	}
+	return false;
+}
+
+void
+mlc_incomplete_wake_refiller(void)
+{
+	if (!any_replicates())
+		return;
+	pg_atomic_fetch_add_u64(&mlc_relay->refills_asked, 1);
+	mlc_segment_wake_launcher();
 }
 
 static bool
@@ -78,4 +97,49 @@ bool
 mlc_incomplete_all(MlcTarget *target)
 {
 	return mlc_target_call(target, mlc_call_incomplete(target->server->ns, NULL)) != NULL;
+}
+
+static bool
+read_reloading(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	if (reply->type == MLC_REPLY_ERROR)
+		return false;
+	if (reply->integer == 1)
+		mlc_incomplete_wake_refiller();
+	return true;
+}
+
+/*
+ * A new relay decodes the redelivery window again, and so queues recent rows by itself.  A
+ * refill is worth its scan only if the queue has not been empty for a good part of that time.
+ */
+static bool
+reloads_are_slow(void)
+{
+	static uint64 emptied = PG_UINT64_MAX;
+	static int64 since = 0;
+
+	if (pg_atomic_read_u32(&mlc_relay->reloads) == 0)
+		return false;
+	if (emptied != pg_atomic_read_u64(&mlc_relay->reloaded))
+	{
+		emptied = pg_atomic_read_u64(&mlc_relay->reloaded);
+		since = mlc_clock_ms();
+	}
+	return mlc_clock_ms() - since >= mlc_redelivery_window / 10;
+}
+
+void
+mlc_incomplete_tell_reloads(MlcTarget *target, const char *nonce)
+{
+	ReloadsTold *told = &reloads_told[target->number];
+	bool		waiting = reloads_are_slow();
+
+	if (waiting == told->waiting && strcmp(told->nonce, nonce) == 0)
+		return;
+	strlcpy(told->nonce, nonce, sizeof(told->nonce));
+	told->waiting = waiting;
+	if (any_replicates())
+		mlc_pipeline_ask(target, mlc_call_reloading(target->server->ns, MyStartTimestamp, waiting),
+						 read_reloading, NULL);
 }

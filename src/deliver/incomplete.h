@@ -18,6 +18,12 @@ extern void mlc_incomplete_queue(MlcTarget *target, List *events);
 /* The same for all rules, on an idle target.  Waits.  False: the target is down. */
 extern bool mlc_incomplete_all(MlcTarget *target);
 
+/*
+ * Before a publication: tells Redis whether rows wait in the relay's queue of reloads, so that
+ * the next relay has them refilled.  nonce is that of the target's present history.
+ */
+extern void mlc_incomplete_tell_reloads(MlcTarget *target, const char *nonce);
+
 /* Has the refiller look for incomplete rules, if any rule replicates. */
 extern void mlc_incomplete_wake_refiller(void);
 

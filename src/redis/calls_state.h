@@ -172,6 +172,13 @@ mlc_call_incomplete(const char *ns, const char *rule)
 	return mlc_call("mlc_incomplete", "+", "ss", ns, rule);
 }
 
+/* -> 1 if an earlier relay has left rows that it meant to load again. */
+static inline MlcCall *
+mlc_call_reloading(const char *ns, int64 relay, bool waiting)
+{
+	return mlc_call("mlc_reloading", "i", "sld", ns, relay, (int) waiting);
+}
+
 static inline MlcCall *
 mlc_call_process(int64 name)
 {

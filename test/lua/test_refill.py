@@ -27,6 +27,15 @@ class Refills(LibraryTest):
         self.fcall("mlc_incomplete", [], "db")
         self.assertEqual(self.refill(rule=8), "begun")
 
+    def test_reloads_of_another_relay_are_lost(self):
+        self.refill()
+        self.refill(1)
+        for relay, waiting in ("a", 1), ("a", 0), ("b", 1):
+            self.assertEqual(self.fcall("mlc_reloading", [], "db", relay, waiting), 0)
+        self.assertEqual(self.refill(), "complete")
+        self.assertEqual(self.fcall("mlc_reloading", [], "db", "c", 0), 1)
+        self.assertEqual(self.refill(), "begun")
+
     def test_needs_an_arming(self):
         self.refill()
         self.r.flushall()

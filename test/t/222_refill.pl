@@ -172,6 +172,25 @@ $session->ask('COMMIT');
 $session->quit;
 is_replica('once the lock is gone');
 
+# The cast makes the relay queue these rows, and the lock keeps them in the queue.
+$t->sql("SELECT mlcache.pause('redis')");
+$t->wait_state('paused');
+$t->set_relay_conf('mlcache.redelivery_window = 0');
+my $changed = $t->sql('UPDATE m SET mood = mood; SELECT pg_current_wal_insert_lsn()');
+$session = MlcSession->new($t);
+$session->ask('BEGIN; LOCK TABLE m');
+$t->sql("SELECT mlcache.resume('redis')");
+$t->wait_published;
+$t->wait_for('the slot to pass them', sub { $t->slot("confirmed_flush_lsn > '$changed'") eq 't' });
+is(count('m:*'), 0, 'changed rows wait to be loaded');
+$t->set_conf('mlcache.relay_enabled = off');
+$t->wait_for('the relay and the refiller to end', sub { $t->relay_pid . refiller() eq '' });
+$session->quit;
+$t->clear_fault;
+$t->is_soon(sub { count('m:*') }, 2, 'and are loaded by the next relay');
+$t->sql('UPDATE "Order" SET n = n WHERE id = 500');
+$t->is_soon(sub { $redis->command('HEXISTS', 'mlc:state:' . $t->ns, 'reloading') }, 0, 'the one after it needs no refill');
+
 $t->sql(<<'SQL');
 CREATE TABLE f (id int UNIQUE, shown int, hidden int);
 ALTER TABLE f REPLICA IDENTITY FULL;

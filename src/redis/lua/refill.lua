@@ -67,6 +67,29 @@ do
 		return redis.pcall('HGET', state_key(args[1]), FIELD .. args[2]) == '' and 1 or 0
 	end
 
+	-- 0 keys; ns, relay, waiting (0/1): whether this relay has rows to load again.  Its queue
+	-- ends with it, so if another relay had some, all rules lose rows.  -> 1 if so, else 0.
+	local function mlc_reloading(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 3, 3)
+		local state, relay, waiting = state_key(args[1]), need_name('relay', args[2]), need_flag('waiting', args[3])
+		if not get_state(args[1]) then
+			return 0
+		end
+		local lost = (redis.call('HGET', state, 'reloading') or relay) ~= relay
+		if lost then
+			mlc_incomplete(keys, {args[1]})
+		end
+		if waiting then
+			redis.call('HSET', state, 'reloading', relay)
+		else
+			redis.call('HDEL', state, 'reloading')
+		end
+		return lost and 1 or 0
+	end
+
+	reading.STEADY.mlc_reloading = true
+	register('mlc_reloading', mlc_reloading, 'allow-oom')
 	register('mlc_refilled', mlc_refilled, 'no-writes')
 	register('mlc_refill', mlc_refill, 'allow-oom')
 	register('mlc_incomplete', mlc_incomplete, 'allow-oom')
