@@ -139,6 +139,7 @@ mlc_connect_begin(MlcConn *conn)
 {
 	const char *host = conn->options.host;
 
+	conn->untried[0] = '\0';
 	if (conn->options.path != NULL || mlc_resolve_is_address(host))
 		return start_connecting(conn, host) &&
 			begin_phase(conn, MLC_PHASE_CONNECT, WL_SOCKET_WRITEABLE);
@@ -310,6 +311,36 @@ begin_tls(MlcConn *conn)
 	return fail_connecting(conn, error.kind, UNREACHABLE, error.text);
 }
 
+/* Starts with the next address of the host's name that is not refused at once.  False: none. */
+static bool
+try_next_address(MlcConn *conn)
+{
+	bool		started = false;
+	char	   *blank;
+
+	while (!started && (blank = strchr(conn->untried, ' ')) != NULL)
+	{
+		redisContext *failed = conn->redis;
+
+		conn->redis = NULL;
+		conn->error[0] = '\0';
+		conn->error_kind = MLC_REDIS_NO_ERROR;
+		conn->sqlstate = 0;
+		*blank = '\0';
+
+		/* In this order the relay sees by its number that the socket is new. */
+		started = start_connecting(conn, conn->untried);
+		mlc_wire_forget_waits(conn);
+		if (failed != NULL)
+		{
+			redisFree(failed);
+			ReleaseExternalFD();
+		}
+		memmove(conn->untried, blank + 1, strlen(blank + 1) + 1);
+	}
+	return started && begin_phase(conn, MLC_PHASE_CONNECT, WL_SOCKET_WRITEABLE);
+}
+
 /*
  * The phases.  Each goes as far as it can without waiting, and begins the next
  * one when it is over.  False: failed.
@@ -317,11 +348,10 @@ begin_tls(MlcConn *conn)
 static bool
 go_on_resolving(MlcConn *conn)
 {
-	char		address[MLC_ADDRESS_LEN];
 	const char *reason;
 
 	switch (mlc_resolve_go_on(conn->options.host, conn->options.connect_timeout,
-							  address, &reason))
+							  conn->untried, &reason))
 	{
 		case MLC_CONN_OPENING:
 			return true;
@@ -331,12 +361,10 @@ go_on_resolving(MlcConn *conn)
 			break;
 	}
 
-	/* In this order the relay sees by its number that the socket is new. */
-	if (!start_connecting(conn, address))
+	if (!try_next_address(conn))
 		return false;
-	mlc_wire_forget_waits(conn);
 	close(conn->resolver);
-	return begin_phase(conn, MLC_PHASE_CONNECT, WL_SOCKET_WRITEABLE);
+	return true;
 }
 
 static bool
@@ -352,7 +380,7 @@ go_on_connecting(MlcConn *conn)
 		err = errno;
 	if (err == 0)
 		return conn->options.tls ? begin_tls(conn) : begin_login(conn);
-	return fail_connecting(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE, strerror(err));
+	return try_next_address(conn) || fail_connecting(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE, strerror(err));
 }
 
 static bool
@@ -426,6 +454,8 @@ mlc_connect_go_on(MlcConn *conn)
 	/* a lookup keeps its own time */
 	if (conn->phase == MLC_PHASE_OPEN || conn->phase == MLC_PHASE_RESOLVE ||
 		mlc_clock_ms_since(conn->since) < mlc_connect_timeout(conn))
+		return true;
+	if (conn->phase == MLC_PHASE_CONNECT && try_next_address(conn))
 		return true;
 	if (conn->phase == MLC_PHASE_LOGIN)
 		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_CONNECTION_FAILURE,

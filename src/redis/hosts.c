@@ -21,7 +21,7 @@
 typedef struct KnownHost
 {
 	char		name[256];		/* DNS has no longer ones */
-	char		address[MLC_ADDRESS_LEN];
+	char		address[MLC_ADDRESSES_LEN];
 	int64		began;
 } KnownHost;
 
@@ -89,7 +89,7 @@ mlc_hosts_recall(const char *host, char *address)
 		return false;
 	LWLockAcquire(lock, LW_SHARED);
 	known = find(host);
-	strlcpy(address, known ? known->address : "", MLC_ADDRESS_LEN);
+	strlcpy(address, known ? known->address : "", MLC_ADDRESSES_LEN);
 	LWLockRelease(lock);
 	return address[0] != '\0';
 }

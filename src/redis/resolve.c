@@ -41,7 +41,7 @@ typedef struct NameQuestion
 typedef struct NameAnswer
 {
 	int			status;			/* of getaddrinfo() */
-	char		address[MLC_ADDRESS_LEN];
+	char		address[MLC_ADDRESSES_LEN];
 } NameAnswer;
 
 /* The latest lookup of a name by this process. */
@@ -64,6 +64,23 @@ mlc_resolve_is_address(const char *host)
 	return strchr(host, ':') != NULL || inet_pton(AF_INET, host, &ignored) == 1;
 }
 
+/* Fills a zeroed text, and returns the status of getnameinfo(). */
+static int
+print_addresses(const struct addrinfo *found, char *text)
+{
+	for (int i = 0; found != NULL && i < MLC_MAX_ADDRESSES; i++, found = found->ai_next)
+	{
+		int			status = getnameinfo(found->ai_addr, found->ai_addrlen, text, MLC_ADDRESS_LEN,
+										 NULL, 0, NI_NUMERICHOST);
+
+		if (status != 0)
+			return status;
+		text += strlen(text);
+		*text++ = ' ';
+	}
+	return 0;
+}
+
 /* The thread.  Like hiredis, it prefers IPv4. */
 static void *
 answer_question(void *arg)
@@ -81,8 +98,7 @@ answer_question(void *arg)
 	}
 	if (answer.status == 0)
 	{
-		answer.status = getnameinfo(found->ai_addr, found->ai_addrlen, answer.address,
-									sizeof(answer.address), NULL, 0, NI_NUMERICHOST);
+		answer.status = print_addresses(found, answer.address);
 		freeaddrinfo(found);
 	}
 
@@ -194,7 +210,7 @@ mlc_resolve_go_on(const char *host, int timeout, char *address, const char **err
 
 	if (over && lookup->answer.status == 0)
 	{
-		strlcpy(address, lookup->answer.address, MLC_ADDRESS_LEN);
+		strlcpy(address, lookup->answer.address, MLC_ADDRESSES_LEN);
 		return MLC_CONN_OPENED;
 	}
 	if ((over || waited >= timeout / 2) && mlc_hosts_recall(host, address))

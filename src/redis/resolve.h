@@ -25,7 +25,7 @@ extern pgsocket mlc_resolve_begin(const char *host);
 
 /*
  * Tells how the lookup stands, without waiting.  With OPENED, address is set
- * (MLC_ADDRESS_LEN bytes).  With FAILED, *error is the resolver's reason, or
+ * (MLC_ADDRESSES_LEN bytes).  With FAILED, *error is the resolver's reason, or
  * NULL if the lookup has been under way for timeout ms.
  */
 extern MlcConnOpening mlc_resolve_go_on(const char *host, int timeout,

@@ -18,6 +18,7 @@
 
 #include "datatype/timestamp.h"
 #include "port/atomics.h"
+#include "redis/hosts.h"
 #include "redis/reply.h"
 #include "redis/url.h"
 #include "shm/uncached.h"
@@ -115,6 +116,7 @@ struct MlcConn
 	unsigned int slept;			/* replies that it was not asked for since */
 	MlcSearch  *search;			/* for the master; NULL but in its phase */
 	pgsocket	resolver;		/* in MLC_PHASE_RESOLVE: see redis/resolve.h */
+	char		untried[MLC_ADDRESSES_LEN]; /* addresses of the host's name */
 	pg_atomic_uint64 *epoch_now;	/* Sentinel's or the address's; or NULL */
 	uint64		epoch;			/* of the master that this one was made to */
 	uint64		address;		/* a hash; 0 with Sentinel */

@@ -141,6 +141,13 @@ like(client(), qr/ laddr=127\.0\.0\.2:/, 'to the address that the name had last'
 unlink "$names/cache.test";
 like(($t->node->psql('postgres', $write))[2], qr/could not resolve the name of Redis at \S+: /,
 	'a name that DNS denies is not used any more');
+
+# Redis does not listen at the first two.
+set_name('localhost', '127.0.0.3 127.0.0.4 127.0.0.1');
+$t->sql("ALTER SERVER named OPTIONS (SET url 'redis://localhost:$port/1')");
+$t->is_soon(sub { ($t->node->psql('postgres', $write))[2] }, '', 'a session tries the further addresses of a name');
+$version = $t->wait_applied;
+$t->is_soon(sub { $t->stat("applied >= '$version'", 'named') }, 't', 'and so does the relay');
 $t->sql('DROP SERVER named');
 
 # ---------- an endpoint that leads to another master now ----------

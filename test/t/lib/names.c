@@ -3,7 +3,7 @@
  * test/t/lib/names.c
  *	  For LD_PRELOAD: a resolver that never asks DNS.
  *
- * The address of a name is the content of the file of that name in the
+ * The addresses of a name are the content of the file of that name in the
  * directory $MLC_NAMES.  A lookup hangs while that file is empty, and fails if
  * there is none.  Every lookup adds the name to the file "asked" there.
  * The file "host", if there is one, has the name of this machine.
@@ -36,7 +36,8 @@ getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
 
 	if (hints)
 		numeric = *hints;
-	numeric.ai_flags |= AI_NUMERICHOST;
+	numeric.	ai_flags |= AI_NUMERICHOST;
+
 	if (real(name, service, &numeric, result) == 0)
 		return 0;
 	if ((file = open_file("asked", "a")) != NULL)
@@ -47,11 +48,16 @@ getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
 	while ((file = open_file(name, "r")) != NULL)
 	{
 		char		address[64];
-		int			found = fscanf(file, "%63s", address);
+		struct addrinfo **end = result;
 
+		while (fscanf(file, "%63s", address) == 1 && real(address, service, &numeric, end) == 0)
+		{
+			while (*end != NULL)
+				end = &(*end)->ai_next;
+		}
 		fclose(file);
-		if (found == 1)
-			return real(address, service, &numeric, result);
+		if (end != result)
+			return 0;
 		usleep(20000);
 	}
 	return EAI_NONAME;
