@@ -152,7 +152,8 @@ check_rule(List **findings, MlcRule *rule)
 		if (mlc_holder_is_missing(rule, kind))
 			mlc_finding_add(findings, MLC_FINDING_NOT_BOUND, rule->key,
 							psprintf("Its %s does not fit the schema, or comes from version 1.0 and is parsed anew for each use.",
-									 mlc_bound_kind_name(kind)), repair_advice());
+									 mlc_bound_kind_name(kind)),
+							psprintf("%s -- once all that it uses is there; or %s", repair_advice(), mlc_hint_detach(rule)));
 }
 
 static void

@@ -63,6 +63,6 @@ mlc_serving_settings(void)
 	if (DefaultXactIsoLevel == XACT_SERIALIZABLE)
 		mlc_finding_add(&findings, MLC_FINDING_UNUSED, "default_transaction_isolation",
 						pstrdup("Transactions are SERIALIZABLE by default, and those get no hits."),
-						pstrdup("BEGIN ISOLATION LEVEL REPEATABLE READ; -- where that is enough"));
+						pstrdup("SET default_transaction_isolation = 'repeatable read'; -- in the sessions for which that is enough"));
 	return findings;
 }

@@ -16,7 +16,7 @@
 #include "shm/trouble.h"
 
 #define NEARLY_FULL 80			/* percent */
-#define DURABLE_ADVICE "redis-cli CONFIG SET appendonly yes; write what must not be lost with mlcache.merge()."
+#define DURABLE_ADVICE "Against the next loss, write with mlcache.merge(), or: redis-cli CONFIG SET appendonly yes"
 
 static const MlcTroubleKind full = {.name = "buffer full",.lifetime = 15};
 static const MlcTroubleKind evicts = {.name = "write-back refused",.lifetime = 15};

@@ -121,6 +121,6 @@ mlc_readset_end(MlcRecording *recording, List *tables, const MlcRule *rule, cons
 		mlc_uncached_clear(rule->key, strlen(rule->key));
 	if (mlc_read_set_size == 0)
 		mlc_uncached_report(rule->key, strlen(rule->key), "The document needs read sets, and mlcache.read_set_size is 0.",
-							"ALTER SYSTEM RESET mlcache.read_set_size; -- then restart the server");
+							"ALTER SYSTEM SET mlcache.read_set_size = '64 MB'; -- then restart the server");
 	return registered;
 }

@@ -35,6 +35,7 @@
 #include "rule/hint.h"
 #include "rule/match.h"
 #include "shm/progress.h"
+#include "shm/uncached.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "storage/lmgr.h"
@@ -342,6 +343,8 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 						   limit >= 0 && (total == 0 || limit < total) ? limit : total);
 		filled += warm_rule(rule, filter, limit, &vain);
 		mlc_progress_end();
+		if (!vain && filter == NULL && limit < 0)
+			mlc_uncached_clear_unloaded(rule->template, GetCurrentStatementStartTimestamp());
 	}
 	if (nrules == 0)
 		ereport(ERROR,

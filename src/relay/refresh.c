@@ -11,6 +11,7 @@
  */
 #include "postgres.h"
 
+#include "base/fault.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "base/wal.h"
@@ -109,6 +110,8 @@ is_full_for(const MlcBatchEvent *event)
 {
 	Size		n = hash_get_num_entries(wishes);
 
+	if (MLC_FAULT_SKIP("reload-room"))
+		return true;
 	return n >= QUEUE_MAX &&
 		(!event->rule->replicate ||
 		 n * (sizeof(Wish) + event->keylen) >= (Size) mlc_relay_work_mem * 1024);
@@ -143,9 +146,7 @@ add_wish(const MlcBatchEvent *event)
 	if (wish == NULL)
 	{
 		if (event->rule->replicate)
-			mlc_uncached_report(event->key, event->keylen,
-								"More rows wait to be loaded from their tables than mlcache.relay_work_mem holds.",
-								"SELECT mlcache.warm(relation) FROM mlcache.rules WHERE action = 'replicate';");
+			mlc_uncached_report_unloaded(event->key, event->keylen);
 		return;
 	}
 	if (!found)

@@ -14,6 +14,8 @@
 #include "shm/trouble.h"
 #include "shm/uncached.h"
 
+#define UNLOADED "More rows wait to be loaded from their tables than mlcache.relay_work_mem holds."
+
 static const MlcTroubleKind uncached = {
 	.name = "value not cached",
 	.lifetime = 3600,
@@ -38,6 +40,13 @@ mlc_uncached_report(const char *key, uint32 keylen, const char *reason,
 	(void) mlc_trouble_report(MyDatabaseId, &uncached, cut(subject, key, keylen),
 							  reason, advice ? advice :
 							  "SELECT * FROM mlcache.rules; -- correct the value, or leave its column out with attach(columns => ...)");
+}
+
+void
+mlc_uncached_report_unloaded(const char *key, uint32 keylen)
+{
+	mlc_uncached_report(key, keylen, UNLOADED,
+						"SELECT mlcache.warm(relation) FROM mlcache.rules WHERE action = 'replicate';");
 }
 
 char *
@@ -73,19 +82,35 @@ mlc_uncached_clear(const char *key, uint32 keylen)
 	mlc_trouble_clear(MyDatabaseId, &uncached, cut(subject, key, keylen));
 }
 
-void
-mlc_uncached_clear_template(const MlcTemplate *template)
+/* A NULL reason stands for any. */
+static void
+clear_matching(const MlcTemplate *template, const char *reason, TimestampTz until)
 {
 	List	   *troubles = mlc_trouble_list();
 	ListCell   *lc;
 
 	foreach(lc, troubles)
 	{
-		const char *key = ((MlcTrouble *) lfirst(lc))->subject;
+		const MlcTrouble *trouble = lfirst(lc);
+		const char *key = trouble->subject;
 		char	   *values[MLC_KEY_MAX_COLUMNS];
 
+		if (trouble->last_at > until || (reason && strcmp(trouble->detail, reason) != 0))
+			continue;
 		if (mlc_key_match(template, key, strlen(key), values))
 			mlc_trouble_clear(MyDatabaseId, &uncached, key);
 	}
 	list_free_deep(troubles);
+}
+
+void
+mlc_uncached_clear_template(const MlcTemplate *template)
+{
+	clear_matching(template, NULL, DT_NOEND);
+}
+
+void
+mlc_uncached_clear_unloaded(const MlcTemplate *template, TimestampTz began_at)
+{
+	clear_matching(template, UNLOADED, began_at);
 }

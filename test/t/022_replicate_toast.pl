@@ -50,6 +50,17 @@ $migration->ask('COMMIT');
 $migration->quit;
 $t->is_soon(sub { version_in($t->redis, 'a:1') }, 10, 'its row is loaded once the lock is gone');
 
+$t->set_relay_fault('reload-room=skip');
+$t->sql('UPDATE a SET v = 5');
+$t->wait_applied;
+my $unloaded = "SELECT subject FROM mlcache.health() WHERE finding = 'value not cached'";
+
+$t->is_soon($unloaded, 'a:1', 'health() names a row for which the queue had no room');
+is($t->sql("SELECT mlcache.warm('a', 'id > 1'), mlcache.warm('b'); $unloaded"), "0|0\na:1", 'also after other rows were warmed');
+$t->advice_ends('value not cached');
+is(version_in($t->redis, 'a:1'), 5, 'and loads the row');
+$t->set_relay_conf('mlcache.refresh_timeout = 1s');
+
 my $other = MlcRedis->new('other')->start;
 $t->sql("CREATE SERVER other FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $other->url . "')");
 $t->wait_state('armed', 'other');

@@ -156,8 +156,9 @@ $t->wait_state('down');
 set('', "mlcache.slot_max_retained = '22MB'");
 $t->sql($emit);
 found('server given up: redis', 'critical', qr/purged when it returns/, qr/PING$/);
-found('server down: redis', 'critical', qr/Readers read rows/, qr/PING$/);
+my $down = found('server down: redis', 'critical', qr/Readers read rows/, qr/PING$/);
 $redis->start;
+follow($down);
 set('');
 gone('server given up: redis');
 gone('server down: redis');
@@ -306,6 +307,12 @@ my ($alter) = $t->sql($broken) =~ s/\.\.\./SELECT id FROM part WHERE id = {id}/r
 
 unlike($t->sql("BEGIN; $alter $broken; ROLLBACK"), qr/alter_query/, 'another query ends "document broken"');
 $t->advice_ends('document broken', qr/ or (.*)/);
+$t->advice_would_end('document not cached', <<'SQL', '^GRANT EXECUTE.*');
+CREATE ROLE author; ALTER TABLE part OWNER TO author;
+CREATE FUNCTION twice(int) RETURNS int IMMUTABLE RETURN 2 * $1;
+SELECT mlcache.attach_query('twice:{id}', 'SELECT twice(id) FROM part WHERE id = {id}');
+REVOKE ALL ON FUNCTION twice FROM PUBLIC
+SQL
 
 # ---- switches ----
 follow($small);
@@ -326,13 +333,14 @@ for my $case (
 	gone($what);
 }
 is($t->sql('SHOW mlcache.l1_size'), '4MB', 'L1 has grown as advised');
+$t->advice_would_end('result cache cannot work', 'SET default_transaction_isolation = serializable', '.*');
 $t->sql('ALTER SYSTEM SET max_worker_processes = 3; ALTER SYSTEM SET mlcache.l1_size = 0');
 $t->node->restart;
 $t->advice_ends($_) for 'result cache cannot work', 'too few workers';
 
 # Advice that only shows more, also that of findings which other files provoke.
 my %queries = map { $_ => 1 }
-  map { slurp_file($_) =~ /(?:"|: )(SELECT (?:\*|\w+,[\w, ]+) FROM [^"%;]+;)/g } glob "$FindBin::RealBin/../../src/{*,*/*}/*.c";
+  map { slurp_file($_) =~ /(?:" ?|: )(SELECT (?:\*|\w+,[\w, ]+) FROM [^"%;]+;)/g } glob "$FindBin::RealBin/../../src/{*,*/*}/*.c";
 
 cmp_ok(scalar keys %queries, '>', 10, 'the source advises queries');
 is((MlcNode::run_script($t->node, 'postgres', $_))[2], '', "it runs: $_") for sort keys %queries;

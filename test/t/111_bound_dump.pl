@@ -65,9 +65,10 @@ $t->sql('INSERT INTO t VALUES (1, 5)');
 is($t->sql("SELECT mlcache.get('doc:1'), ($holders)"), 't|', 'before the update the texts are used');
 $node->command_ok([ 'pg_dump', '-Fc', '-f', "$dir/old", 'postgres' ], 'a dump of 1.0');
 
+my $update = $t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'rule not bound' AND subject = 'doc:{id}'");
 my $open = $node->background_psql('postgres');
 $open->query_safe("BEGIN; SELECT mlcache.set('banner', 'set before')");
-my (undef, undef, $err) = $node->psql('postgres', 'ALTER EXTENSION mlcache UPDATE', on_error_die => 1);
+my (undef, undef, $err) = $node->psql('postgres', $update, on_error_die => 1);
 like($err, qr/WARNING:  the loader of cache rule 'lost:\{id\}' cannot be bound/, 'the update names what it cannot bind');
 $open->query_safe('COMMIT');
 $open->quit;
@@ -75,6 +76,14 @@ $t->wait_applied;
 is($t->redis->command('EXISTS', 'copy:1'), 1, 'it keeps what is cached');
 is($t->redis->command('GET', 'banner'), 'set before', 'and the messages of a transaction that spans it');
 is($t->sql("SELECT subject FROM mlcache.health() WHERE finding = 'rule not bound'"), 'lost:{id}', 'health() names it, too');
+$t->advice_would_end('rule not bound', '', 'SELECT mlcache.detach.*');
+like($t->sql(<<'SQL'), qr/^0\z/m, 'so does a repair, once the function is there');
+SELECT advice FROM mlcache.health() WHERE finding = 'rule not bound' \gset
+BEGIN; CREATE FUNCTION dropped_since(int) RETURNS int IMMUTABLE RETURN 1;
+:advice
+SELECT count(*) FROM mlcache.health() WHERE finding = 'rule not bound';
+ROLLBACK;
+SQL
 $t->sql($later);
 are_bound('postgres', 'the update binds the others');
 

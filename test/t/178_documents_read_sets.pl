@@ -178,6 +178,14 @@ $t->sql("UPDATE mlcache.document SET capture = NULL; ALTER TABLE purchase ADD mo
 is($t->sql("SELECT string_agg(reach, ', ' ORDER BY key) FROM mlcache.document_sources WHERE key ~ '^o'"),
 	'all, read set', 'and no later analysis changes either');
 
+$t->node->append_conf('postgresql.conf', 'mlcache.read_set_size = 0');
+$t->node->restart;
+$t->wait_applied;
+$t->wait_for('a load without read sets', sub {
+	$t->sql("SELECT mlcache.get('orders:3:1'); SELECT detail FROM mlcache.health()") =~ /read_set_size is 0/ });
+$t->advice_ends('value not cached');
+$t->ok_soon(sub { $t->sql("SELECT mlcache.get('orders:3:1')"); defined cached('orders:3:1') }, 'and documents are cached again');
+
 # A gateway may keep a page whose load was not cached here.
 my $gateway = IO::Socket::INET->new(LocalAddr => '127.0.0.1', Listen => 16) or die "cannot listen: $!";
 

@@ -285,6 +285,26 @@ MlcScenes::replayed();
 is(ask(session(without('results-catch-up')), $total), 4, 'a standby that has missed a commit gives the real result');
 is(sql($finding), 'critical|postgres', 'and has the finding');
 is(outcome(), 'mismatches=1', 'and its own counts');
+
+# ---- what health() advises ----
+
+my $advice = $finding =~ s/severity, subject/advice/r;
+
+MlcWait::wait_for('a match', sub { ask(session(), $total) && outcome() eq 'matches=1' });
+MlcScenes::observe($primary, 'UPDATE item SET v = 2');
+MlcScenes::replayed();
+ask(session(without('results-catch-up')), $total);
+my ($there, $here) = sql($advice) =~ /(SELECT .*?;)/g;
+
+sql($here);
+is(sql($finding), '', 'the advice ends the finding of a standby');
+$node = $primary;
+MlcWait::wait_for('a match', sub { ask(session(), $total) && outcome() eq 'matches=1' });
+corrupt();
+ask(session(), $total);
+like(sql($advice), qr/^\Q$there/, 'its part for the primary is what that advises');
+sql(sql($advice));
+is(sql($finding), '', 'which ends the finding there');
 done_testing();
 
 __DATA__

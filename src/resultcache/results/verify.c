@@ -15,6 +15,7 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "base/area.h"
 #include "base/fault.h"
 #include "commands/dbcommands.h"
@@ -205,8 +206,11 @@ report_mismatch(MlcText statement)
 	(void) mlc_trouble_report(MyDatabaseId, &mismatch, database,
 							  "mlcache.result_verify has found a cached result that differed "
 							  "from a run of its statement. The server's log has the statement.",
-							  "SELECT mlcache.cache_results(false); -- or leave its tables out. "
-							  "mlcache.reset_stats() ends this finding.");
+							  RecoveryInProgress() ?
+							  "On the primary leave its tables out, or SELECT mlcache.cache_results(false); "
+							  "Then here: SELECT mlcache.reset_stats();" :
+							  "SELECT mlcache.cache_results(false); SELECT mlcache.reset_stats(); "
+							  "-- or leave its tables out, and only reset");
 }
 
 void

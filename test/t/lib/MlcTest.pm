@@ -350,6 +350,23 @@ sub advice_ends
 	return $self->is_soon($query, '', "the advice ends \"$finding\"");
 }
 
+# The same in a transaction that begins with these statements and is rolled back.
+# The pattern is one of SQL.
+sub advice_would_end
+{
+	my ($self, $finding, $statements, $pattern) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	my $found = "FROM mlcache.health() WHERE finding = '$finding'";
+
+	return like($self->sql(<<"SQL"), qr/^left: 0\z/m, "$pattern ends \"$finding\"");
+BEGIN; $statements;
+SELECT substring(advice FROM '$pattern') AS cure $found LIMIT 1 \\gset
+:cure
+SELECT 'left: ' || count(*) $found;
+ROLLBACK;
+SQL
+}
+
 sub state_of_affairs
 {
 	my ($self) = @_;
