@@ -54,8 +54,15 @@ SELECT mlcache.detach_query('films');
 SELECT by('lib', $$CREATE OR REPLACE FUNCTION loud(text) RETURNS text LANGUAGE plpgsql AS 'BEGIN EXECUTE ''SELECT''; RETURN $1 || ''!''; END'$$);
 TABLE findings;
 :read
+SELECT substring(advice FROM 'SELECT.*?;') AS repair, substring(advice FROM ' or (.*)') AS detach FROM findings \gset
+BEGIN;
+:detach
+TABLE findings;
+ROLLBACK;
 SELECT by('root', 'ALTER TABLE store.film DROP year');
 SELECT by('lib', 'ALTER FUNCTION loud IMMUTABLE');
+TABLE findings;
+:repair
 TABLE findings;
 :read
 -- Who could detach the document is stopped from breaking it.

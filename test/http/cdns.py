@@ -9,8 +9,8 @@ import psycopg2
 
 from apis import EVERYTHING, PATHS, Account, Api
 from shop import SHOP
-from world import (PROXY, Proxy, applied, change, commit, define_edge, finds, log, serve, setup,
-                   setup_is_ok, sql, stat, until)
+from world import (PROXY, Proxy, advice_ends, applied, change, commit, define_edge, finds, log,
+                   serve, setup, setup_is_ok, sql, stat, until)
 
 subprocess.run("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=api"
                " -addext subjectAltName=IP:127.0.0.1 -keyout api.key -out api.crt".split(),
@@ -82,8 +82,7 @@ class AnyCdn(Cdn):
         findings = sql("SELECT json_agg(h)::text FROM mlcache.health() h")
         self.assertIn("It says: not accepted", findings)
         self.assertNotIn("secret-1", log() + findings + stat("last_error"))
-        applied(commit("ALTER USER MAPPING FOR PUBLIC SERVER edge"
-                       " OPTIONS (SET password 'secret-2')"))
+        advice_ends("HTTP cache down", "secret-2")
         self.assertEqual(self.purged(), ["product:1"])
         self.assertTrue(setup_is_ok())
 
@@ -93,6 +92,11 @@ class Fastly(AnyCdn, unittest.TestCase):
     calls_for_600 = 3
     bad_token = ('{"msg":"Bad request", "detail": "Token \\"1\\" is bad"}',
                  'Bad request: Token "1" is bad')
+
+    def test_the_advice_for_a_missing_secret(self):
+        sql("DROP USER MAPPING FOR PUBLIC SERVER edge")
+        change(1)
+        advice_ends("HTTP cache down", "secret-1")
 
     def test_a_token_that_may_not_purge_all_is_found(self):
         for scope, ok in (("purge_select", False), ("global:read purge_select", False),
@@ -169,6 +173,9 @@ class Cloudfront(AnyCdn, unittest.TestCase):
         self.assertEqual(self.purged(), ["product:1"])
         self.account.error = (403, f"<Message>bad {token[3:30]} {quote(token[:30], '+')}</Message>")
         self.assertRegex(setup("server edge")["detail"], r"bad \*+ \*+$")
+        self.account.error, self.account.session_token = None, "next"
+        change(2)
+        advice_ends("HTTP cache down", "secret-1", "id", "next")
 
     def test_rules_that_name_no_servers_are_named(self):
         sql("CREATE TABLE part (id int PRIMARY KEY);"

@@ -2,7 +2,9 @@
 import glob
 import os
 import random
+import shutil
 import signal
+import subprocess
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -11,8 +13,8 @@ import redis
 
 from mlctest import PATIENCE
 from shop import SHOP, Gateway, hooks
-from world import (applied, change, commit, configure, define_edge, finds, is_saved, kill_relay,
-                   log, relay, setup_is_ok, sql, stat, until)
+from world import (advice, advice_ends, applied, change, commit, configure, define_edge, finds,
+                   is_saved, kill_relay, log, relay, setup_is_ok, sql, stat, until)
 
 REDIS = redis.Redis(unix_socket_path=os.environ["MLC_REDIS_SOCKET"])
 
@@ -108,10 +110,14 @@ class Nginx(AnyGateway, unittest.TestCase):
         until("the finding", lambda: finds("HTTP cache down") and stat("state") == "down")
         until("the alert", lambda: '"alert":"HTTP cache down","state":"begin"' in log())
         self.assertFalse(setup_is_ok())
+        command = advice("HTTP cache down").split()
         self.gateway.start()
         applied(version)
         self.assertFalse(finds("HTTP cache down"))
         self.assert_purged(1, 2, 3, 4)
+        self.assertEqual(command, ["curl", "-i", self.gateway.url])
+        if shutil.which("curl"):
+            self.assertIn(b"HTTP/1.1", subprocess.run(command, capture_output=True).stdout)
 
 
 class Varnish(AnyGateway, unittest.TestCase):
@@ -178,8 +184,7 @@ class Varnish(AnyGateway, unittest.TestCase):
         self.addCleanup(configure, "mlcache.alert_lag", "DEFAULT")
         self.pause()
         applied(change(4, 14), "redis")
-        until("the finding", lambda: finds("HTTP cache lags"))
-        self.resume()
+        advice_ends("HTTP cache lags")
         self.assert_purged(1, 2, 3, 4)
 
     def test_rules_go_to_the_servers_that_they_name(self):

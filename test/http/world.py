@@ -71,6 +71,17 @@ def finds(finding):
     return sql("SELECT count(*) FROM mlcache.health() WHERE finding = %s", finding) > 0
 
 
+def advice(finding):
+    query = "SELECT max(advice) FROM mlcache.health() WHERE finding = %s"
+    return until(finding, lambda: sql(query, finding))
+
+
+def advice_ends(finding, *values):
+    """Runs what health() advises, with these values for its blanks."""
+    applied(commit(advice(finding).replace("'...'", "%s"), *values))
+    until(f"the end of {finding}", lambda: not finds(finding))
+
+
 def setup_is_ok():
     return sql("SELECT ok FROM mlcache.check_setup() WHERE item = 'server edge'")
 

@@ -41,8 +41,7 @@ def disconnect(site):
 
 def join(name, dump):
     site = Site(name, dump=dump)
-    until("the finding", lambda: site.finding("copy of a site"))
-    site("SELECT mlcache.site(%s)", name)
+    site(site.advice("copy of a site", "^[^,]*").replace("name", "%s"), name)
     connect((site, fra))
     members.append(site)
     return site
@@ -93,6 +92,7 @@ def test_a_site_that_is_away_beyond_the_limit():
         site("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 5000000))")
     add(fra, 1)
     until("the finding", lambda: ams.finding("site is behind"))
+    nyc.loses("copy of a site")
     for site in fra, nyc:
         site.server.configure("mlcache.slot_max_retained", "4MB")
     until("the verdict", lambda: ams.finding("site was given up"))
@@ -246,7 +246,7 @@ def test_a_site_that_has_lost_what_it_sent():
     fra.subscribe(nyc)
     until("the verdict", lambda: "given up" in ams.state_of("nyc"))
     same(items()[1], 11117)
-    ams("SELECT mlcache.site_remove('nyc')")
+    ams(ams.advice("site was given up"))
     until("the removal", lambda: "given up" not in fra.state_of("nyc"))
 
 
@@ -259,3 +259,17 @@ def test_a_stranger_that_comes_too_late():
     fra.subscribe(sfo)
     until("it to be told", lambda: sfo.finding("this site was given up"))
     same(items()[1], 11118)
+    sfo(sfo.advice("this site was given up"))
+    sfo.loses("this site was given up")
+    ams(ams.advice("site was given up", "SELECT .*sfo.*"))
+    ams.loses("site was given up")
+
+
+def test_a_site_is_gone_for_good_and_its_copy_stays_out():
+    partition([ams], [fra])
+    add(ams, 1)
+    copy = Site("sfo", dump=fra.dump())
+    copy(copy.advice("copy of a site", "or (SELECT .*)"))
+    ams(ams.advice("site is behind", "SELECT .*fra.*"))
+    copy.loses("copy of a site")
+    ams.loses("site is behind")

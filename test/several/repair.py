@@ -89,6 +89,22 @@ def test_refused_rows_that_hold_each_others_values():
     same(rows("pair"), ["(1,0,2,x)", "(2,0,1,x)"])
 
 
+def test_the_advice_for_refused_changes():
+    for table in "kept", "deleted":
+        share(table, ", note text", f"; INSERT INTO {table} VALUES (1)")
+        fra(f"ALTER TABLE {table} ADD CONSTRAINT silent CHECK (note IS NULL)")
+    write(ams, "UPDATE kept SET note = 'x'; UPDATE deleted SET note = 'x'")
+    fra("DELETE FROM mlcache.rejected WHERE key = 'deleted:1'")
+    repair = fra.advice("sites differ", "SELECT .*site_audit.*")
+    again = fra.advice("sites differ", "SELECT .*retry.*")
+    fra("ALTER TABLE kept DROP CONSTRAINT silent; ALTER TABLE deleted DROP CONSTRAINT silent")
+    fra(again)
+    ams(repair)
+    same(rows("kept") + rows("deleted"), ["(1,0,x)"] * 2)
+    fra.loses("sites differ")
+    fra.loses("changes rejected")
+
+
 def test_a_check_of_two_columns():
     share("stay", ", first int, last int, CHECK (first <= last)",
           "; INSERT INTO stay VALUES (1, 0, 1, 10)")

@@ -224,7 +224,16 @@ def test_a_link_that_brings_nothing():
     fra("ALTER SUBSCRIPTION second DISABLE")
     assert "disabled" in problem()
     fra("ALTER SUBSCRIPTION second CONNECTION %s", ams.dsn)
+    late = Site("ams", named=False)
+    fra("CREATE SUBSCRIPTION early CONNECTION %s PUBLICATION mlcache", late.dsn)
+    down = "link to a site is down"
+    fra(fra.advice(down, ".*ENABLE;"))
+    refresh = fra.advice(down, "ALTER .*REFRESH.*")
+    late("SELECT mlcache.site('late')")
+    fra(refresh)
+    fra.loses(down)
     fra("DROP SUBSCRIPTION second")
+    fra("DROP SUBSCRIPTION early")
 
 
 def test_the_owner_dumps_a_site_whose_rows_it_can_read():

@@ -168,6 +168,16 @@ class Site(Session):
     def finding(self, name):
         return self("SELECT h::text FROM mlcache.health() h WHERE finding = %s", name)
 
+    def advice(self, finding, pattern="SELECT .*"):
+        """Waits for advice that has this pattern, and returns that part of it."""
+        return until(f"{pattern} for {finding}", lambda: self(
+            "SELECT max(substring(advice FROM %s)) FROM mlcache.health() WHERE finding = %s",
+            pattern, finding))
+
+    def loses(self, finding):
+        """A finding about sites outlasts its cause by seconds, so call this late."""
+        until(f"the end of {finding}", lambda: not self.finding(finding))
+
     def state_of(self, name):
         return self("SELECT string_agg(state, ', ' ORDER BY state) FROM mlcache.sites"
                     " WHERE name = %s", name)

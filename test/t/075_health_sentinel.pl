@@ -25,8 +25,13 @@ is($advice, "redis-cli -h 127.0.0.1 -p $master->{port} CONFIG SET maxmemory-poli
 is(system("$advice >/dev/null"), 0, '...and can be typed');
 is($t->sql('SELECT count(*) FROM mlcache.health()'), '0', '...which helps');
 
+# only Sentinel is left
+$_->kill9 for $set->servers;
+$t->wait_for('advice', sub { $advice = $t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'server down'") });
+like((PostgreSQL::Test::Utils::run_command([ 'sh', '-c', $advice ]))[0], qr/^name\nmymaster/, 'Sentinel answers what is advised');
+
 # nobody tells where it is
-$_->kill9 for $set->sentinels, $set->servers;
+$_->kill9 for $set->sentinels;
 $t->wait_for('the finding', sub { $t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'server down'") == 1 });
 like($t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'server down'"),
 	qr/^redis-cli -h 127\.0\.0\.1 -p \d+ SENTINEL MASTER mymaster$/, 'a server that is down: ask Sentinel');

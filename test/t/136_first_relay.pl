@@ -30,5 +30,14 @@ $t->sql('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
 $t->set_conf("mlcache.relay_enabled = off\nwal_level = replica");
 $t->node->restart;
 like($t->sql('SELECT detail FROM mlcache.health()'), qr/needs wal_level = logical/, 'health() names wal_level');
+$t->set_conf('wal_level = replica');
+$t->advice_ends('relay down', qr/(.*wal_level.*)/);
+$t->is_soon(sub { $t->stat('state') }, 'armed', 'and the relay starts');
+
+# Two launchers take all workers.
+$t->set_conf('max_worker_processes = 2');
+$t->node->restart;
+$t->advice_ends('no worker for the relay');
+$t->is_soon(sub { $t->stat('state') }, 'armed', 'which then has one');
 $t->stop;
 done_testing();

@@ -120,8 +120,9 @@ unlike($advice, qr/SET url/, 'no advice to name the survivor alone');
 unlike($advice, qr/detach/, 'nor to detach what could not be hit');
 $holder->quit;
 $t->wait_for('the relay to notice', sub { $t->sql("SELECT count(*) FROM mlcache.stat_nodes WHERE state = 'down'") >= 2 });
-like($t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'server down'"),
-	qr/-p $masters[2]{port} CLUSTER NODES/, 'the command is for the node that lives');
+$advice = $t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'server down'");
+like($advice, qr/-p $masters[2]{port} CLUSTER NODES/, 'the command is for the node that lives');
+like((PostgreSQL::Test::Utils::run_command([ 'sh', '-c', $advice ]))[0], qr/myself/, 'which answers it');
 
 $_->quit for $writer, $reader, $locker;
 $t->stop;

@@ -99,8 +99,11 @@ in('one', "SELECT mlcache.lock_acquire('x')");
 succeeds('CREATE DATABASE copy TEMPLATE one');
 eventually('the copy gets a relay', sub { workers('relay') eq 'copy one' });
 delivers('one', 1, 'the original goes on');
-in('copy', "ALTER SERVER redis OPTIONS (SET url '" . url(2) . "')");
+my $alter;
+$t->wait_for('advice', sub { ($alter) = in('copy', 'SELECT advice FROM mlcache.health()') =~ /(ALTER SERVER .*?;)/ });
+in('copy', $alter =~ s/\.\.\./url(2)/er);
 delivers('copy', 2, 'the copy delivers to a Redis of its own');
+eventually('which ends its finding', sub { !finds('copy', 'Redis used by another database') });
 succeeds('ALTER DATABASE copy RENAME TO two');
 delivers('two', 2, 'also under another name');
 

@@ -50,10 +50,12 @@ $t->redis->command(qw(ACL SETUSER app), @acl, @rights,
 	map { "+fcall|mlc_near_$_" } qw(ask ack peek leave));
 $t->sql("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'mlcache', password 'secret')");
 $x = MlcNear->new($t, 'web-1');
+my $advised;
 $t->wait_for('the missing rights to be named',
-	sub { $x->ask; health('advice', 'no holds for near caches') =~ /\+subscribe/ });
+	sub { $x->ask; ($advised) = health('advice', 'no holds for near caches') =~ /: (.*\+subscribe.*)/ });
 is($t->sql("UPDATE a SET n = 1; SELECT mlcache.get('a:1')"), '{"id":1,"n":1}', 'all else works without them');
-$t->redis->command(qw(ACL SETUSER mlcache), @rights);
+$t->redis->command(qw(ACL SETUSER mlcache), split ' ', $advised);
+$t->is_soon(sub { $x->ask; health('advice', 'no holds for near caches') }, '', 'they end the finding');
 
 # ---------- a deaf cache ----------
 

@@ -39,7 +39,7 @@ like(finding(), qr/^redis\|It may give old rows/, 'health() names a Redis that c
 $t->redis->command('CONFIG', 'SET', 'requirepass', '');
 is_disarmed('without a slot it is disarmed once it can be');
 ok($t->comes_true('the end of the finding', sub { finding() eq '' }), 'which ends the finding');
-$t->sql("SELECT pg_drop_replication_slot('other')");
+$t->advice_ends('no slot for the relay');
 
 # ---------- relays that keep failing ----------
 

@@ -71,6 +71,7 @@ for my $each ($primary, $standby)
 	is(findings(), 'violations', "$name: and health() knows");
 	alerted('violations', 'begin');
 	like(sql(sql('SELECT advice FROM mlcache.health()')), qr/stale/, "$name: its advice finds that again");
+	unlike(findings(), qr/violations/, "$name: and ends the finding");
 
 	MlcWait::wait_for('L1 too small', sub {
 		sql($trusting . join('', map { "SELECT repeat('x', 5000), $_ FROM item;" } 1 .. 1300));
