@@ -637,6 +637,19 @@ end_indexed_troubles(void)
 	}
 }
 
+/* While all caching is disabled no commit sets a quarantine, so no success would end the finding. */
+static void
+end_quarantine_troubles(void)
+{
+	foreach_ptr(MlcTrouble, trouble, mlc_trouble_list())
+	{
+		const MlcTroubleKind *kind = mlc_trouble_kind(trouble->kind);
+
+		if (strcmp(kind->name, "quarantine failed") == 0)
+			mlc_trouble_clear(MyDatabaseId, kind, NULL);
+	}
+}
+
 /* ---- all of it ---- */
 
 /* Findings are ordered by severity, then by kind. */
@@ -711,6 +724,8 @@ mlc_health_check_all(void)
 	if (relay)
 		nlooks = mlc_look_at_all(relay, before, nbefore, looks);
 	end_indexed_troubles();
+	if (mlc_disabled_refresh())
+		end_quarantine_troubles();
 	check.findings = list_concat(mlc_health_check(relay, history, looks, nlooks, NULL), settings);
 	if (!RecoveryInProgress() && !XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_watched_any() && mlc_server_any())))
 		add(&check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),

@@ -60,7 +60,7 @@ is($t->count_log(qr/"alert":"server down"/), 0, 'no alert has said so either');
 my @cases = (
 	[ 'a rotated password', [qw(ACL SETUSER app resetpass >second)], [qw(ACL SETUSER app >first)],
 		qr/WRONGPASS/, qr/^ALTER USER MAPPING/ ],
-	[ 'maxclients', [qw(CONFIG SET maxclients 1)], [qw(CONFIG SET maxclients 100)],
+	[ 'maxclients', [qw(CONFIG SET maxclients 1)], undef,
 		qr/max number of clients/, qr/CONFIG SET maxclients/ ]);
 
 for my $case (@cases)
@@ -74,7 +74,7 @@ for my $case (@cases)
 	like(health('detail'), $reason, "$what: the reason");
 	like(health('advice'), $advice, "$what: the advice");
 	like($t->stat('state, last_error'), qr/^refusing\|.*$reason/, "$what: stat_servers");
-	$redis->command(@$mend);
+	$redis->command($mend ? @$mend : health('advice') =~ /^(CONFIG) (SET) (\w+) N, .* room for (\d+)/);
 	$t->wait_log(qr/"alert":"connections fail","state":"over"/, $position);
 	is($t->stat('state'), 'armed', "$what: over");
 }
@@ -91,6 +91,14 @@ is($t->stat('state'), 'refusing', 'so does stat_servers');
 $t->ok_soon(sub { $t->count_log(qr/"alert":"quarantine failed","state":"begin"/, $position) }, 'and an alert');
 $redis->command(qw(ACL SETUSER app ~*));
 is(change('s') . health() . $t->stat('state'), 'armed', 'the next good commit ends it');
+$t->wait_applied;
+$redis->command(qw(ACL SETUSER app resetkeys ~mlc:* ~other:*));
+change('s');
+$t->sql(health('advice') =~ /without the cache: (.*)/);
+is(health(), 'caching disabled', 'so does the advice to go on without the cache');
+$redis->command(qw(ACL SETUSER app ~*));
+$t->advice_ends('caching disabled');
+$t->wait_applied;
 
 # ---------- without a monitor ----------
 
