@@ -83,8 +83,9 @@ class Copies(Cdn, unittest.TestCase):
         # A url of its own needs no word.
         own = self.url
         self.define()
-        trial.sql(f"ALTER SERVER edge OPTIONS (SET url '{self.url}')")
-        until("the purge", lambda: [EVERYTHING] in self.account.calls)
+        alter = until("the finding", trial.advice).split("own: ")[1].partition(";")[0]
+        trial.sql(alter.replace("...", self.url))
+        until("the purge", lambda: [EVERYTHING] in self.account.calls and not trial.advice())
         trial.sql(f"ALTER SERVER edge OPTIONS (SET url '{own}')")
         until("the finding", trial.advice)
 

@@ -106,7 +106,8 @@ def test_differences_are_named_and_mended():
     for site in ams, nyc:
         until("the alert", lambda: site.finding("sites differ"))
     right = ams.rows(ITEMS)
-    same(mend(ams), 7)
+    repair = ams.advice("sites differ", "^[^)]*") + ", repair => true)"
+    same(ams.rows(f"SELECT mended FROM ({repair}) found"), [(True,)] * 7)
     same(agreed(ALL, ITEMS), right)
     same(fra.rows("SELECT key, lost FROM mlcache.conflicts"), [("item:1", "odd")])
     for site in ams, nyc:

@@ -4,6 +4,7 @@ A scene that names a rule also runs without it, and must fail.
 """
 import contextlib
 import os
+import re
 import subprocess
 import unittest
 
@@ -239,7 +240,9 @@ class Scenes(unittest.TestCase):
             "ALTER TABLE s.t DROP CONSTRAINT t_pkey, ADD other serial PRIMARY KEY", ["k:1"]
         )
         self.deletes("UPDATE s.t SET id = 3 WHERE id = 1", ["k:1", "k:3"])
-        self.assertIn("USING INDEX", finding("table not followed"))
+        alter = re.search("ALTER TABLE .* USING INDEX", finding("table not followed"))[0]
+        primary.sql(f"CREATE UNIQUE INDEX wide ON s.t (other, id); {alter} wide")
+        until(lambda: not finding("table not followed"), "the end of the finding")
 
     def test_purges_wait_for_their_pause(self):
         primary.sql("ALTER TABLE s.t ADD x numeric, REPLICA IDENTITY FULL")
@@ -349,6 +352,15 @@ class Scenes(unittest.TestCase):
             network.primary.stop()
             network.primary = primary
             self.reconnect()
+
+    def test_role_without_replication(self):
+        primary.sql("ALTER ROLE cache NOREPLICATION", user="postgres")
+        network.cut()
+        alter = until(
+            lambda: re.search("ALTER ROLE [^,]*", finding("primary not followed")), "the advice"
+        )
+        primary.sql(alter[0].replace("...", "cache"), user="postgres")
+        until(lambda: not finding("primary not followed"), "the end of the finding")
 
     def test_star_among_the_standbys(self):
         primary.set("synchronous_standby_names", "*")

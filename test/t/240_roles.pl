@@ -167,6 +167,11 @@ $t->advice_ends('server not trusted');
 $t->wait_for('the server', sub { $t->sql("SELECT state FROM mlcache.stat_servers WHERE server = 'own'") eq 'armed' });
 settled("INSERT INTO film VALUES (4, 'Reef')");
 like($own->command('GET', 'film:4'), qr/Reef/, 'with the right they do again');
+$t->advice_would_end('server not trusted', <<'SQL', '^ALTER ROLE.*');
+CREATE TABLE memo (id int PRIMARY KEY); GRANT SELECT ON memo TO team; ALTER ROLE team BYPASSRLS;
+SELECT mlcache.attach('memo', 'memo:{id}', action => 'delete');
+ALTER TABLE memo ENABLE ROW LEVEL SECURITY; ALTER ROLE team NOBYPASSRLS
+SQL
 
 $t->stop;
 $own->stop;
