@@ -1,13 +1,20 @@
 /*-------------------------------------------------------------------------
  *
  * base/strings.c
- *	  Lists of C strings.
+ *	  C strings, and lists of them.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "base/strings.h"
+#include "mb/pg_wchar.h"
+
+void
+mlc_strings_copy_clipped(char *to, const char *text, int size)
+{
+	strlcpy(to, text, pg_mbcliplen(text, (int) strnlen(text, size), size - 1) + 1);
+}
 
 static int
 compare_strings(const ListCell *a, const ListCell *b)

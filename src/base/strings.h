@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * base/strings.h
- *	  Lists of C strings.
+ *	  C strings, and lists of them.
  *
  *-------------------------------------------------------------------------
  */
@@ -9,6 +9,9 @@
 #define MLC_BASE_STRINGS_H
 
 #include "base/list.h"
+
+/* Like strlcpy(), but it cuts between two characters of the database's encoding. */
+extern void mlc_strings_copy_clipped(char *to, const char *text, int size);
 
 /* Sorts the list in place, in the order of strcmp(). */
 extern void mlc_strings_sort(List *strings);

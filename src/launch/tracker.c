@@ -56,13 +56,9 @@
 								 * many of the time */
 #define RESTARTING 2000			/* ms for which an apply worker may be missing */
 
-/*
- * A flush that ends at a page boundary may have cut a record in two, and a sender stops
- * before that.  An xid makes this statement commit, which has the rest flushed.
- */
 #define END_OF_WAL \
-	"SELECT lsn::text, CASE WHEN NOT standby AND (lsn - '0/0') % current_setting('wal_block_size')::int = 0" \
-	" THEN txid_current()::text END FROM pg_is_in_recovery() standby, LATERAL (SELECT CASE WHEN standby" \
+	"SELECT lsn::text, " MLC_COMPLETE_FLUSH("lsn - '0/0'") \
+	" FROM pg_is_in_recovery() standby, LATERAL (SELECT CASE WHEN standby" \
 	" THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END lsn) wal"
 
 typedef struct Publisher

@@ -19,6 +19,7 @@
 #include "executor/tuptable.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
+#include "redis/server.h"
 #include "remote/login.h"
 #include "remote/upstream.h"
 #include "utils/builtins.h"
@@ -57,12 +58,9 @@ typedef struct PrimaryCall
 const char *
 mlc_login_option(List *options, const char *name, const char *otherwise)
 {
-	foreach_ptr(DefElem, option, options)
-	{
-		if (strcmp(option->defname, name) == 0)
-			return defGetString(option);
-	}
-	return otherwise;
+	const char *value = mlc_server_option(options, name);
+
+	return value != NULL ? value : otherwise;
 }
 
 /* Before PostgreSQL 16 we cannot see whether the password was used, as postgres_fdw demands. */

@@ -13,6 +13,15 @@
 #include "nodes/pg_list.h"
 #include "replication/walreceiver.h"
 
+/*
+ * A column for a query that reads a primary's flush position, here in bytes.  A flush that ends at a
+ * page boundary may have cut a record in two, and a sender stops before that.  An xid makes the
+ * query commit, which has the rest flushed.
+ */
+#define MLC_COMPLETE_FLUSH(bytes) \
+	"CASE WHEN NOT pg_is_in_recovery() AND mod(" bytes ", current_setting('wal_block_size')::int) = 0" \
+	" THEN txid_current()::text END"
+
 /* The value of an option, or the other one. */
 extern const char *mlc_login_option(List *options, const char *name, const char *otherwise);
 

@@ -23,14 +23,10 @@
 
 #define OLDEST_PRIMARY 14
 
-/*
- * A flush that ends at a page boundary may have cut a record in two, and a sender stops
- * before that.  An xid makes this statement commit, which has the rest flushed.
- */
 #define STATE \
 	"SELECT lsn, current_setting('wal_level'), current_setting('synchronous_standby_names'), getdatabaseencoding()," \
 	" EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '%s' AND database = current_database())," \
-	" CASE WHEN lsn %% current_setting('wal_block_size')::int = 0 THEN pg_current_xact_id() END" \
+	MLC_COMPLETE_FLUSH("lsn") \
 	" FROM (SELECT CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() - '0/0' END lsn) wal"
 
 /* No logical message is wanted, but an empty list would stand for all.  TRUNCATE changes the fingerprint. */

@@ -19,8 +19,8 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/list.h"
+#include "base/strings.h"
 #include "catalog/pg_foreign_table.h"
-#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "remote/upstream.h"
 #include "shm/segment.h"
@@ -222,20 +222,14 @@ mlc_upstream_set_fresh(int number, int64 fresh_at)
 	LWLockRelease(mlc_shared->lock);
 }
 
-static void
-copy_clipped(char *to, const char *text, int size)
-{
-	strlcpy(to, text, pg_mbcliplen(text, (int) strlen(text), size - 1) + 1);
-}
-
 void
 mlc_upstream_explain(int number, const char *reason, const char *advice)
 {
 	MlcUpstream *entry = &upstreams[number];
 
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
-	copy_clipped(entry->reason, reason, sizeof(entry->reason));
-	copy_clipped(entry->advice, advice, sizeof(entry->advice));
+	mlc_strings_copy_clipped(entry->reason, reason, sizeof(entry->reason));
+	mlc_strings_copy_clipped(entry->advice, advice, sizeof(entry->advice));
 	LWLockRelease(mlc_shared->lock);
 }
 

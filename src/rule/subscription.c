@@ -36,26 +36,25 @@ static List *known = NIL;
 static bool has_tables = false; /* some subscription, cached or not */
 static bool wants_tracker = false;	/* at the end of this transaction */
 
-static List *
-note(List *subscriptions, const MlcSubscribedTable *table)
+static void
+note(const MlcSubscribedTable *table)
 {
 	MemoryContext old;
 	MlcSubscription *added;
 
-	foreach_ptr(MlcSubscription, subscription, subscriptions)
+	foreach_ptr(MlcSubscription, subscription, known)
 	{
 		if (subscription->oid != table->subscription)
 			continue;
 		subscription->copying |= table->copying;
-		return subscriptions;
+		return;
 	}
 	old = MemoryContextSwitchTo(CacheMemoryContext);
 	added = palloc(sizeof(MlcSubscription));
 	added->oid = table->subscription;
 	added->copying = table->copying;
-	subscriptions = lappend(subscriptions, added);
+	known = lappend(known, added);
 	MemoryContextSwitchTo(old);
-	return subscriptions;
 }
 
 List *
@@ -140,8 +139,10 @@ read_catalog(void)
 	known = NIL;
 	has_tables = tables != NIL;
 	foreach_ptr(MlcSubscribedTable, table, tables)
+	{
 		if (mlc_subscription_counts(table->relid))
-		known = note(known, table);
+			note(table);
+	}
 	list_free_deep(tables);
 }
 

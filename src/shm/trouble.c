@@ -15,6 +15,7 @@
 #include "postgres.h"
 
 #include "base/area.h"
+#include "base/strings.h"
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
@@ -144,12 +145,6 @@ place_for(TroubleShelf *shelf, Oid dbid, uint64 identity)
 	return oldest;
 }
 
-static void
-copy_text(char *to, int size, const char *text)
-{
-	strlcpy(to, text, pg_mbcliplen(text, strnlen(text, size), size - 1) + 1);
-}
-
 bool
 mlc_trouble_report(Oid dbid, const MlcTroubleKind *kind, const char *subject,
 				   const char *detail, const char *advice)
@@ -178,11 +173,11 @@ mlc_trouble_report(Oid dbid, const MlcTroubleKind *kind, const char *subject,
 			place->kind = shelf - table->shelves;
 			place->identity = identity;
 			place->first_at = now;
-			copy_text(place->subject, sizeof(place->subject), subject);
+			mlc_strings_copy_clipped(place->subject, subject, sizeof(place->subject));
 		}
 		place->last_at = now;
-		copy_text(place->detail, sizeof(place->detail), detail);
-		copy_text(place->advice, sizeof(place->advice), advice);
+		mlc_strings_copy_clipped(place->detail, detail, sizeof(place->detail));
+		mlc_strings_copy_clipped(place->advice, advice, sizeof(place->advice));
 	}
 	LWLockRelease(table->lock);
 	return is_new;
