@@ -79,7 +79,7 @@ static void
 merge(MlcSample *sum, const MlcSample *sample)
 {
 	sum->at = sample->at;
-	sum->insert_lsn = sample->insert_lsn;
+	sum->due_lsn = sample->due_lsn;
 	sum->lag_ms = Max(sum->lag_ms, sample->lag_ms);
 	sum->lag_mb = Max(sum->lag_mb, sample->lag_mb);
 	sum->retained_mb = Max(sum->retained_mb, sample->retained_mb);
@@ -123,7 +123,7 @@ static TimestampTz
 first_past(const MlcSample *ring, uint32 n, uint32 size, XLogRecPtr lsn)
 {
 	for (uint32 i = n > size ? n - size : 0; i < n; i++)
-		if (ring[i % size].insert_lsn > lsn)
+		if (ring[i % size].due_lsn > lsn)
 			return ring[i % size].at;
 	return 0;
 }

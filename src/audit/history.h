@@ -29,7 +29,7 @@
 typedef struct MlcSample
 {
 	TimestampTz at;				/* its end */
-	XLogRecPtr	insert_lsn;		/* end of WAL then */
+	XLogRecPtr	due_lsn;		/* how far a relay could have come then */
 	float		lag_ms;			/* age of the oldest change not applied */
 	float		lag_mb;			/* of WAL not applied */
 	float		retained_mb;	/* of WAL that the slot holds; -1: unknown */

@@ -44,9 +44,23 @@
 static MlcRelayShared *relay;
 static MlcHistory *history;
 
+/*
+ * The WAL of an open transaction may stay unflushed for long, and no relay can read it.  Nor can
+ * one reach the end of a flush that has cut a record at a page boundary.
+ */
+static XLogRecPtr
+due_position(void)
+{
+	XLogRecPtr	committed = pg_atomic_read_u64(&relay->want_lsn);
+	XLogRecPtr	flushed = GetFlushRecPtr(NULL);
+
+	return flushed % XLOG_BLCKSZ == 0 ? committed : Max(committed, flushed);
+}
+
 static void
 sample_servers(MlcSample *sample)
 {
+	XLogRecPtr	end_of_wal = mlc_wal_insert_end();
 	MlcTargetStat stats[MLC_MAX_TARGETS];
 
 	mlc_segment_read_servers(relay, stats);
@@ -62,9 +76,9 @@ sample_servers(MlcSample *sample)
 		sample->lag_ms = Max(sample->lag_ms,
 							 mlc_history_behind(history, stat->applied_lsn,
 												sample->at));
-		if (sample->insert_lsn > stat->applied_lsn)
+		if (end_of_wal > stat->applied_lsn)
 			sample->lag_mb = Max(sample->lag_mb,
-								 (sample->insert_lsn - stat->applied_lsn) / MB);
+								 (end_of_wal - stat->applied_lsn) / MB);
 	}
 }
 
@@ -79,7 +93,7 @@ take_sample(void)
 	MlcSlotLook slot;
 
 	sample.at = GetCurrentTimestamp();
-	sample.insert_lsn = mlc_wal_insert_end();
+	sample.due_lsn = due_position();
 	sample_servers(&sample);
 	mlc_health_look_at_slot(&slot);
 	sample.retained_mb = slot.retained < 0 ? -1 : slot.retained / MB;

@@ -113,6 +113,15 @@ looks(15);
 is(heard(), '', 'within the pause nothing is said');
 
 # ---- lag ----
+my $open = $t->node->background_psql('postgres');
+
+$open->query_safe('BEGIN');
+$t->is_soon(sub {
+	$open->query_safe('INSERT INTO fence SELECT generate_series(1, 200)');
+	looks(4);
+	$t->sql('SELECT bool_and(lag_mb > 0 AND lag_ms = 0) FROM (SELECT * FROM mlcache.stat_history WHERE seconds = 1 ORDER BY at DESC LIMIT 3) s');
+}, 't', 'the unflushed WAL of an open transaction is no lag');
+$open->quit;
 set('mlcache.alert_pause = 0', "mlcache.alert_lag = '1500ms'");
 my $relay = $t->running_relay;
 kill 'STOP', $relay;
