@@ -152,15 +152,30 @@ follow_options(void)
 
 /* ---- a look ---- */
 
+static int
+compare_with_id(const void *id, const void *cell)
+{
+	const MlcFollowed *followed = lfirst((const ListCell *) cell);
+
+	return (*(const int32 *) id > followed->rule->id) - (*(const int32 *) id < followed->rule->id);
+}
+
+static int
+compare_rules(const ListCell *a, const ListCell *b)
+{
+	return compare_with_id(&((const MlcFollowed *) lfirst(a))->rule->id, b);
+}
+
+/* own_rules() has sorted them. */
 static MlcFollowed *
 find_rule(const MlcSelection *among, int32 id)
 {
-	foreach_ptr(MlcFollowed, each, among ? among->followed : NIL)
-	{
-		if (each->rule->id == id)
-			return each;
-	}
-	return NULL;
+	const ListCell *found;
+
+	if (among == NULL || among->followed == NIL)
+		return NULL;
+	found = bsearch(&id, list_head(among->followed), list_length(among->followed), sizeof(ListCell), compare_with_id);
+	return found != NULL ? lfirst(found) : NULL;
 }
 
 /* While DDL holds a foreign table, its rule goes on under the names that it had. */
@@ -186,21 +201,39 @@ own_rules(bool *has_all)
 		else
 			*has_all = false;
 	}
+	list_sort(followed, compare_rules);
 	return followed;
 }
 
-/* Why the rule must be purged, or NULL.  Also sets the writers that it still waits for. */
+static bool
+is_new_or_altered(const MlcFollowed *now, const MlcFollowed *before)
+{
+	return before == NULL || (before->fingerprint != now->fingerprint && !MLC_FAULT_SKIP("remote-fingerprint"));
+}
+
+/* A reading of pg_locks holds up all who need a lock on the primary, so the rules share one. */
+static void
+find_writers(List *followed)
+{
+	List	   *concerned = NIL;
+
+	foreach_ptr(MlcFollowed, now, followed)
+	{
+		if (is_new_or_altered(now, find_rule(selection, now->rule->id)))
+			concerned = lappend(concerned, now);
+	}
+	if (!MLC_FAULT_SKIP("remote-writers") && !MLC_FAULT_SKIP("remote-first-purge"))
+		mlc_followed_find_writers(asker, concerned);
+}
+
+/* Why the rule must be purged, or NULL.  Also takes over the writers that it still waits for. */
 static const char *
 reason_to_purge(MlcFollowed *now, const MlcFollowed *before)
 {
 	if (before == NULL && MLC_FAULT_SKIP("remote-first-purge"))
 		return NULL;
-	if (before == NULL || (before->fingerprint != now->fingerprint && !MLC_FAULT_SKIP("remote-fingerprint")))
-	{
-		if (!MLC_FAULT_SKIP("remote-writers"))
-			now->writers = mlc_followed_writers(asker, now);
+	if (is_new_or_altered(now, before))
 		return before ? "its table has been altered or truncated" : "it was not followed until now";
-	}
 	now->writers = mlc_walstream_unfinished(asker, before->writers);
 	if (list_length(now->writers) < list_length(before->writers))
 		return "a writer from before the last purge has ended";
@@ -304,6 +337,7 @@ look(void)
 	MLC_FAULT("remote-look");
 	mlc_walstream_select(&stream, conninfo, next->tables);
 	mlc_walstream_confirm(&stream, true);
+	find_writers(followed);
 	foreach_ptr(MlcFollowed, now, followed)
 		purge_if_needed(now, find_rule(selection, now->rule->id));
 	CommitTransactionCommand();

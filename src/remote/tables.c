@@ -52,9 +52,10 @@ enum
 
 /* A transaction keeps its locks until its commit is visible. */
 #define WRITERS \
-	"WITH l AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted) SELECT transactionid FROM l" \
-	" WHERE locktype = 'transactionid' AND virtualtransaction IN" \
-	" (SELECT virtualtransaction FROM l WHERE mode = 'RowExclusiveLock' AND relation = ANY ('{%s}'))"
+	"WITH l AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted)" \
+	" SELECT n, transactionid FROM l JOIN (SELECT DISTINCT n, virtualtransaction" \
+	"  FROM l JOIN (VALUES %s) leaf(n, relation) USING (relation) WHERE mode = 'RowExclusiveLock') writer" \
+	" USING (virtualtransaction) WHERE locktype = 'transactionid'"
 
 MlcFollowed *
 mlc_followed_make(const MlcRule *rule)
@@ -198,6 +199,17 @@ take_table(MlcFollowed *followed, List *row)
 	}
 }
 
+/* The rows of both queries begin with a place in the list. */
+static MlcFollowed *
+rule_of_row(List *followed, List *row)
+{
+	int			n = pg_strtoint32(linitial(row));
+
+	if (n < 0 || n >= list_length(followed))
+		ereport(ERROR, (errcode(ERRCODE_PROTOCOL_VIOLATION), errmsg("the primary describes a table that was not asked for")));
+	return list_nth(followed, n);
+}
+
 void
 mlc_followed_look(WalReceiverConn *conn, List *followed)
 {
@@ -216,13 +228,7 @@ mlc_followed_look(WalReceiverConn *conn, List *followed)
 		appendStringInfoString(values, "]::name[])");
 	}
 	foreach_ptr(List, row, mlc_login_ask(conn, LOOK_COLUMNS, psprintf(LOOK, values->data)))
-	{
-		int			n = pg_strtoint32(list_nth(row, LOOK_RULE));
-
-		if (n < 0 || n >= list_length(followed))
-			ereport(ERROR, (errcode(ERRCODE_PROTOCOL_VIOLATION), errmsg("the primary describes a table that was not asked for")));
-		take_table(list_nth(followed, n), row);
-	}
+		take_table(rule_of_row(followed, row), row);
 	foreach_ptr(MlcFollowed, each, followed)
 	{
 		if (each->fingerprint == 0)
@@ -231,15 +237,24 @@ mlc_followed_look(WalReceiverConn *conn, List *followed)
 	}
 }
 
-List *
-mlc_followed_writers(WalReceiverConn *conn, const MlcFollowed *followed)
+void
+mlc_followed_find_writers(WalReceiverConn *conn, List *followed)
 {
-	StringInfo	oids = makeStringInfo();
-	List	   *xids = NIL;
+	StringInfo	values = makeStringInfo();
 
-	foreach_ptr(char, oid, followed->oids)
-		appendStringInfo(oids, "%s%s", oids->len > 0 ? "," : "", oid);
-	foreach_ptr(List, row, mlc_login_ask(conn, 1, psprintf(WRITERS, oids->data)))
-		xids = lappend_oid(xids, atooid(linitial(row)));
-	return xids;
+	for (int n = 0; n < list_length(followed); n++)
+	{
+		MlcFollowed *each = list_nth(followed, n);
+
+		foreach_ptr(char, oid, each->oids)
+			appendStringInfo(values, "%s(%d, %s::oid)", values->len > 0 ? ", " : "", n, oid);
+	}
+	if (values->len == 0)
+		return;
+	foreach_ptr(List, row, mlc_login_ask(conn, 2, psprintf(WRITERS, values->data)))
+	{
+		MlcFollowed *each = rule_of_row(followed, row);
+
+		each->writers = lappend_oid(each->writers, atooid(lsecond(row)));
+	}
 }

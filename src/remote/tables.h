@@ -51,7 +51,7 @@ extern MlcFollowed *mlc_followed_renew(const MlcRule *rule, const MlcFollowed *b
 /* Fills in the rest of each. */
 extern void mlc_followed_look(WalReceiverConn *conn, List *followed);
 
-/* The xids (as Oids) of the open transactions that have written the table. */
-extern List *mlc_followed_writers(WalReceiverConn *conn, const MlcFollowed *followed);
+/* Adds to the writers of each the open transactions that have written its table.  It asks once for all. */
+extern void mlc_followed_find_writers(WalReceiverConn *conn, List *followed);
 
 #endif							/* MLC_REMOTE_TABLES_H */

@@ -148,6 +148,14 @@ class Scenes(unittest.TestCase):
             sidecar.sql("SELECT events FROM mlcache.stat_rules WHERE key = 'k:{id}'"), 4
         )
 
+    def test_start_reads_the_locks_once(self):
+        self.attach()
+        primary.sql("ALTER ROLE cache SET log_statement = 'all'", user="postgres")
+        self.reconnect()
+        primary.sql("ALTER ROLE cache RESET log_statement", user="postgres")
+        askers = re.findall(r"\[(\d+)\] LOG: .*pg_locks", primary.log.read_text())
+        self.assertEqual(askers.count(askers[-1]), 1)
+
     def test_open_ddl_in_the_sidecar(self):
         self.attach()
         with contextlib.closing(sidecar.connect()) as session:
