@@ -12,8 +12,8 @@
  * other could hold those reads up.  Otherwise it asks those of all enabled subscriptions, for
  * the findings alone.  Of the rest it reports only whether they have stopped.
  *
- * It logs in as the subscription does, and calls only built-in functions.  Any error ends
- * it with a finding, and the launcher starts another.
+ * It logs in as the subscription does, and calls only built-in functions.  A publisher that
+ * fails is a finding, and the others are still asked.
  *
  *-------------------------------------------------------------------------
  */
@@ -23,6 +23,7 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/list.h"
+#include "base/timelimit.h"
 #include "catalog/pg_subscription.h"
 #include "launch/coverage.h"
 #include "launch/primary.h"
@@ -43,13 +44,14 @@
 #include "utils/memutils.h"
 #include "utils/pg_lsn.h"
 #include "utils/snapmgr.h"
-#include "utils/timeout.h"
 #include "utils/timestamp.h"
 
 #define TICK 500				/* ms between turns that no reader asks for */
 #define REST 2000				/* ms between turns on which no read depends */
 #define LINGER 10000			/* ms after a read in which more are expected */
 #define PATIENCE 5000			/* ms for a publisher to answer */
+#define RETRY 1000				/* ms until one that has failed is asked again */
+#define MOST_ABANDONED 3		/* attempts to connect to one publisher */
 #define CHORES_MIN 3000			/* ms between two rounds of chores */
 #define CHORES_MAX 20000		/* less than a finding lasts */
 #define CHORES_SHARE 100		/* between those, they take one part in so
@@ -67,12 +69,15 @@ typedef struct Publisher
 	NameData	name;			/* of the subscription */
 	char	   *conninfo;		/* of conn */
 	WalReceiverConn *conn;
+	TimestampTz asked_at;
 	XLogRecPtr	awaited;		/* its end of WAL at asked_at; the highest
 								 * value: not asked */
 	bool		covered;		/* up to there it has left no cached table out */
 	bool		whole;			/* nor one of the result cache */
 	List	   *gaps;			/* Oids of the tables that it has left out */
 	bool		streams;		/* the slot is being read where conn leads */
+	TimestampTz failed_at;		/* 0: it has answered, or is not to be asked */
+	int			abandoned;		/* attempts to connect that have timed out */
 } Publisher;
 
 static const MlcTroubleKind stopped = {.name = "subscription stopped",.critical = true,.lifetime = 30};
@@ -85,8 +90,8 @@ static const MlcTroubleKind filtered = {.name = "table copied under row security
 
 static MlcRelayShared *relay;
 static List *publishers = NIL;
-static Publisher *asked = NULL; /* while its answer is waited for */
-static TimestampTz asked_at = 0;	/* 0: nothing is awaited */
+static TimestampTz asked_at = 0;	/* the first of them; 0: nothing is
+									 * awaited */
 static TimestampTz inspected_at = 0;
 static bool vouches = false;	/* for reads with min_version or max_age */
 static List *followed = NIL;	/* Oids of subscriptions, asked or not */
@@ -242,7 +247,12 @@ connect_to(Publisher *publisher, Subscription *subscription)
 	publisher->conn = mlc_subscription_connect(subscription, "mlcache tracker", &error);
 	MemoryContextSwitchTo(old);
 	if (publisher->conn == NULL)
-		ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s", error)));
+	{
+		char	   *refusal = pstrdup(error);
+
+		pfree(error);
+		ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s", refusal)));
+	}
 
 	/*
 	 * Estimates for its catalogs can be high enough to have each query
@@ -328,6 +338,56 @@ is_as_asked(Publisher *publisher)
 		strcmp(mlc_subscription_conninfo(subscription), publisher->conninfo) == 0;
 }
 
+static void
+stop_awaiting(Publisher *publisher)
+{
+	disconnect(publisher);
+	publisher->awaited = PG_UINT64_MAX;
+	publisher->covered = publisher->whole = false;
+}
+
+/* Runs a function that talks to the publisher.  Its failure becomes a finding. */
+static void
+consult(Publisher *publisher, void (*talk) (void *))
+{
+	MlcTimeLimit limit = {.deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), PATIENCE)};
+	ErrorData  *error = mlc_timelimit_catch(&limit, talk, publisher);
+
+	publisher->failed_at = error != NULL ? GetCurrentTimestamp() : 0;
+	if (error == NULL)
+	{
+		mlc_trouble_clear(MyDatabaseId, &unreached, NameStr(publisher->name));
+		return;
+	}
+	if (limit.has_expired && publisher->conn == NULL)
+		publisher->abandoned++;
+	stop_awaiting(publisher);
+	(void) mlc_trouble_report(MyDatabaseId, &unreached, NameStr(publisher->name),
+							  psprintf("%s The reason: %s",
+									   vouches ? "Reads with min_version or max_age fail." : "Tables and caches may lack its changes.",
+									   limit.has_expired ? "it does not answer" : error->message),
+							  "Check the subscription's connection, and max_wal_senders at the publisher.");
+}
+
+/* Takes a position to wait for, unless there is one, and then looks at the tables. */
+static void
+look(void *argument)
+{
+	Publisher  *publisher = argument;
+	Subscription *subscription = GetSubscription(publisher->subscription.oid, false);
+	bool		has_position = publisher->awaited != PG_UINT64_MAX &&
+	strcmp(mlc_subscription_conninfo(subscription), publisher->conninfo) == 0;
+
+	connect_to(publisher, subscription);
+	if (!has_position)
+	{
+		publisher->asked_at = GetCurrentTimestamp();
+		publisher->awaited = end_of_wal(publisher);
+		publisher->covered = true;
+	}
+	inspect(publisher, subscription);
+}
+
 /* A subscription that is disabled may be meant to leave its publisher alone. */
 static void
 ask(Publisher *publisher, bool anew)
@@ -338,31 +398,21 @@ ask(Publisher *publisher, bool anew)
 		namestrcpy(&publisher->name, subscription->name);
 	if (subscription == NULL || !subscription->enabled)
 	{
-		disconnect(publisher);
-		publisher->awaited = PG_UINT64_MAX;
-		publisher->covered = publisher->whole = false;
+		stop_awaiting(publisher);
+		publisher->failed_at = 0;
 		return;
 	}
-	if (!anew && !is_as_asked(publisher))
-		return;
-	asked = publisher;
-	enable_timeout_after(STATEMENT_TIMEOUT, PATIENCE);
-	connect_to(publisher, subscription);
 	if (anew)
-	{
-		publisher->awaited = end_of_wal(publisher);
-		publisher->covered = true;
-	}
-	inspect(publisher, subscription);
-	mlc_process_stop_timer();
-	asked = NULL;
-	mlc_trouble_clear(MyDatabaseId, &unreached, NameStr(publisher->name));
+		publisher->awaited = PG_UINT64_MAX;
+	if (TimestampDifferenceExceeds(publisher->failed_at, GetCurrentTimestamp(), RETRY))
+		consult(publisher, look);
 }
 
 /* With "anew" it takes new positions to wait for.  Without, it only keeps the findings current. */
 static void
 ask_all(bool anew)
 {
+	XLogRecPtr	before = pg_atomic_read_u64(&relay->covered_lsn);
 	XLogRecPtr	covered = PG_UINT64_MAX;
 	bool		whole = true;
 
@@ -372,7 +422,12 @@ ask_all(bool anew)
 	foreach_ptr(Publisher, publisher, publishers)
 	{
 		ask(publisher, anew);
-		covered = Min(covered, publisher->covered ? publisher->awaited : InvalidXLogRecPtr);
+
+		/* A failure takes back nothing that is known. */
+		if (publisher->failed_at != 0)
+			covered = Min(covered, before);
+		else
+			covered = Min(covered, publisher->covered ? publisher->awaited : InvalidXLogRecPtr);
 		whole &= publisher->whole;
 	}
 	if (whole)
@@ -414,18 +469,19 @@ static bool
 turn(void)
 {
 	bool		all = publishers != NIL;
-	bool		standing = true;
+	bool		pending = false;
 
 	if (asked_at == 0)
 		ask_all(true);
 	foreach_ptr(Publisher, publisher, publishers)
 	{
 		MlcArrival	arrival = mlc_subscription_arrival(&publisher->subscription, publisher->awaited);
+		bool		stands = is_as_asked(publisher);
 
-		if (vouches || feeds_cache(publisher->subscription.oid))
-			report(publisher, arrival, TimestampDifferenceMilliseconds(asked_at, GetCurrentTimestamp()));
-		standing &= is_as_asked(publisher);
-		all &= standing && arrival == MLC_ARRIVED;
+		if (publisher->failed_at == 0 && (vouches || feeds_cache(publisher->subscription.oid)))
+			report(publisher, arrival, TimestampDifferenceMilliseconds(publisher->asked_at, GetCurrentTimestamp()));
+		all &= stands && arrival == MLC_ARRIVED;
+		pending |= stands && arrival != MLC_ARRIVED;
 	}
 	if (all && pg_atomic_read_u64(&relay->covered_lsn) != InvalidXLogRecPtr)
 	{
@@ -433,7 +489,7 @@ turn(void)
 		pg_write_barrier();
 		pg_atomic_write_u64(&relay->published_at, asked_at);
 	}
-	if (all || !standing || publishers == NIL)
+	if (!pending)
 		asked_at = 0;
 	else if (TimestampDifferenceExceeds(inspected_at, GetCurrentTimestamp(), TICK))
 		ask_all(false);
@@ -443,18 +499,16 @@ turn(void)
 /* ---- chores, between the answers to reads ---- */
 
 static void
-list_tables(Publisher *publisher)
+list_tables(void *argument)
 {
-	asked = publisher;
-	enable_timeout_after(STATEMENT_TIMEOUT, PATIENCE);
+	Publisher  *publisher = argument;
+
 	report_tables(publisher, &unpublished, list_difference_oid(mlc_coverage_unsubscribed(publisher->conn), publisher->gaps),
 				  "Cached tables exist on the publisher too, but their changes do not come here",
 				  "Publish them and refresh the subscription, or stop caching them.");
-	mlc_process_stop_timer();
-	asked = NULL;
 }
 
-/* For subscriptions whose publishers are not asked.  An apply worker may be missing once. */
+/* For subscriptions whose publishers are not asked, or have failed.  An apply worker may be missing once. */
 static void
 check_running(const List *oids)
 {
@@ -495,11 +549,12 @@ do_chores(void)
 	unasked = list_copy(followed);
 	foreach_ptr(Publisher, publisher, publishers)
 	{
-		unasked = list_delete_oid(unasked, publisher->subscription.oid);
 		if (!vouches && publisher->conn == NULL)
 			ask(publisher, false);
 		if (publisher->conn)
-			list_tables(publisher);
+			consult(publisher, list_tables);
+		if (publisher->failed_at == 0)
+			unasked = list_delete_oid(unasked, publisher->subscription.oid);
 
 		/* The host's name may lead the subscription to another server by now. */
 		if (!publisher->streams)
@@ -551,6 +606,18 @@ work(TimestampTz woken_at)
 	return REST;
 }
 
+/* Only the end of this process closes the socket of an attempt to connect that was cancelled. */
+static bool
+must_close_sockets(void)
+{
+	foreach_ptr(Publisher, publisher, publishers)
+	{
+		if (publisher->abandoned >= (publisher->failed_at != 0 ? MOST_ABANDONED : 1))
+			return true;
+	}
+	return false;
+}
+
 static void
 run(void)
 {
@@ -573,6 +640,8 @@ run(void)
 		pause = work(woken_at);
 		PopActiveSnapshot();
 		CommitTransactionCommand();
+		if (must_close_sockets())
+			return;
 		slept_at = GetCurrentTimestamp();
 		mlc_process_nap(pause);
 		if (!TimestampDifferenceExceeds(slept_at, GetCurrentTimestamp(), (int) pause))
@@ -595,24 +664,5 @@ mlc_tracker_main(Datum arg)
 	load_file("libpqwalreceiver", false);
 	relay->tracker = MyLatch;
 	on_shmem_exit(forget_me, (Datum) 0);
-	PG_TRY();
-	{
-		run();
-	}
-	PG_CATCH();
-	{
-		ErrorData  *error;
-
-		if (asked == NULL)
-			PG_RE_THROW();
-		MemoryContextSwitchTo(TopMemoryContext);
-		error = CopyErrorData();
-		FlushErrorState();
-		(void) mlc_trouble_report(MyDatabaseId, &unreached, NameStr(asked->name),
-								  psprintf("%s The reason: %s",
-										   vouches ? "Reads with min_version or max_age fail." : "Tables and caches may lack its changes.",
-										   error->sqlerrcode == ERRCODE_QUERY_CANCELED ? "it does not answer" : error->message),
-								  "Check the subscription's connection, and max_wal_senders at the publisher.");
-	}
-	PG_END_TRY();
+	run();
 }
