@@ -46,6 +46,7 @@
 #include "executor/executor.h"
 #include "hooks.h"
 #include "http/listing.h"
+#include "launch/coverage.h"
 #include "lock/held.h"
 #include "merge/removal.h"
 #include "merge/stamp.h"
@@ -605,6 +606,7 @@ utility(PlannedStmt *statement, const char *text, bool read_only_tree, ProcessUt
 	MlcExecute	outer = mlc_results_execute;
 	Node	   *command = statement->utilityStmt;
 	MlcMeetings *volatile meetings = mlc_takeover_before_ddl(command);
+	volatile bool alters_subscription = IsA(command, AlterSubscriptionStmt);
 
 	if (IsA(command, VariableSetStmt) && context == PROCESS_UTILITY_TOPLEVEL)
 		mlc_report_set((VariableSetStmt *) command);
@@ -623,6 +625,8 @@ utility(PlannedStmt *statement, const char *text, bool read_only_tree, ProcessUt
 	PG_END_TRY();
 	if (meetings)
 		mlc_takeover_after(meetings);
+	if (alters_subscription && ((AlterSubscriptionStmt *) command)->kind == ALTER_SUBSCRIPTION_ENABLED)
+		mlc_coverage_after_enable(((AlterSubscriptionStmt *) command)->subname);
 }
 
 /* ---- objects and calls ---- */

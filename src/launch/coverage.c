@@ -10,19 +10,23 @@
  * memberships has lasted from each look to the next, since it was subscribed.  All
  * memberships end with the subscription's slot.
  *
- * The last look is kept in a file for each subscription, which only the tracker uses.
+ * The last look is kept in a file for each subscription, which only the tracker replaces.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include <fcntl.h>
 #include <unistd.h>
 
+#include "base/compat.h"
 #include "base/list.h"
+#include "base/timelimit.h"
 #include "catalog/pg_inherits.h"
 #include "common/hashfn.h"
 #include "launch/coverage.h"
 #include "launch/primary.h"
+#include "miscadmin.h"
 #include "remote/login.h"
 #include "resultcache/invalidate/config.h"
 #include "rule/subscription.h"
@@ -31,9 +35,11 @@
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
+#include "utils/timestamp.h"
 
 #define DIRECTORY "pg_stat"
 #define PREFIX "mlcache.subscription."
+#define ENABLE_PATIENCE 3000	/* ms */
 #define MEMBERSHIPS 4			/* that are followed for one table */
 
 /*
@@ -315,6 +321,65 @@ mlc_coverage_look(const Subscription *subscription, WalReceiverConn *conn)
 	if (now->len != before->len || memcmp(now->data, before->data, now->len) != 0)
 		write_file(path, now);
 	return coverage;
+}
+
+/* Connects for this one question.  Updates *slot. */
+static bool
+has_kept_slot(Subscription *subscription, MlcSlotIdentity *slot)
+{
+	WalReceiverConn *conn;
+	volatile bool kept = false;
+	bool		active;
+	char	   *refusal;
+
+	load_file("libpqwalreceiver", false);
+	conn = mlc_subscription_connect(subscription, "mlcache tracker", &refusal);
+	if (conn == NULL)
+		return false;
+	PG_TRY();
+	{
+		kept = mlc_primary_follow_slot(conn, subscription, slot, &active) == MLC_SLOT_SAME;
+	}
+	PG_FINALLY();
+	{
+		walrcv_disconnect(conn);
+	}
+	PG_END_TRY();
+	return kept;
+}
+
+/*
+ * A slot moves as soon as the apply worker reads it, so the tracker may come too late to know it
+ * again after a crash.  If it is still the old one now, the subscription counts as not altered.
+ * That is written in place, so it cannot undo a later look of the tracker.
+ */
+static void
+recognize_slot(void *name)
+{
+	Subscription *subscription = GetSubscription(get_subscription_oid(name, false), false);
+	int			file = OpenTransientFile(psprintf(DIRECTORY "/" PREFIX "%u", subscription->oid), O_RDWR | PG_BINARY);
+	CoverageHeader header;
+
+	if (file < 0)
+		return;
+	if (subscription->enabled && read(file, &header, sizeof(header)) == (ssize_t) sizeof(header) && header.zero == 0)
+	{
+		uint32		epoch = header.slot.epoch;
+
+		if (has_kept_slot(subscription, &header.slot) && header.slot.epoch != epoch &&
+			pwrite(file, &header.slot.steady, sizeof(TransactionId), offsetof(CoverageHeader, slot.steady)) < 0)
+			ereport(LOG, (errcode_for_file_access(), errmsg("could not note the slot of subscription \"%s\": %m", subscription->name)));
+	}
+	(void) CloseTransientFile(file);
+}
+
+void
+mlc_coverage_after_enable(const char *name)
+{
+	MlcTimeLimit limit = {.deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ENABLE_PATIENCE)};
+
+	/* After a failure the tracker judges alone, and reports the publisher. */
+	(void) mlc_timelimit_catch(&limit, recognize_slot, unconstify(char *, name));
 }
 
 List *

@@ -8,8 +8,9 @@
  * that falls without a reset gives it away, even if nobody saw the old one go.
  *
  * After a crash or a failover the statistics prove nothing.  The slot then counts as the old
- * one if PostgreSQL has synchronized it, or if the subscription has gone on by itself: nobody
- * has altered it, and no look has missed the slot.
+ * one if PostgreSQL has synchronized it, if it stands where it was last seen, or if the
+ * subscription has gone on by itself: nobody has altered it, and no look has missed the slot.
+ * Where it stands is told by restart_lsn, since a crash can set confirmed_flush_lsn back.
  *
  *-------------------------------------------------------------------------
  */
@@ -40,7 +41,7 @@
 
 /* One row, with NULLs if there is no usable slot.  wal_status came with PostgreSQL 13, and synced with 17. */
 #define SLOT(epoch, statistics) \
-	"SELECT concat(standby, extract(epoch FROM " epoch ")), active::text, to_jsonb(s) ->> 'synced', " statistics \
+	"SELECT concat(standby, extract(epoch FROM " epoch ")), active::text, to_jsonb(s) ->> 'synced', " statistics ", restart_lsn::text" \
 	" FROM pg_is_in_recovery() standby LEFT JOIN pg_replication_slots s" \
 	" ON slot_name = %s AND to_jsonb(s) ->> 'wal_status' IS DISTINCT FROM 'lost'"
 #define SLOT_BEFORE_15 SLOT("pg_postmaster_start_time()", "'', '0'")
@@ -96,7 +97,7 @@ is_same_slot(const MlcSlotIdentity *before, const MlcSlotIdentity *now, bool syn
 	if (now->name != before->name)
 		return false;
 	if (now->epoch != before->epoch)
-		return synchronized || now->steady == before->steady;
+		return synchronized || now->restart == before->restart || now->steady == before->steady;
 
 	/* Only a new slot loses the time of its reset. */
 	if (now->reset != before->reset)
@@ -110,7 +111,7 @@ mlc_primary_follow_slot(WalReceiverConn *conn, const Subscription *subscription,
 	const char *name = subscription->slotname ? subscription->slotname : "";
 	char	   *query = psprintf(walrcv_server_version(conn) >= 150000 ? SLOT_SINCE_15 : SLOT_BEFORE_15, quote_literal_cstr(name));
 	MlcSlotIdentity now = {.name = hash_of(name),.steady = last_altered(subscription)};
-	List	   *rows = mlc_login_rows(conn, 5, query);
+	List	   *rows = mlc_login_rows(conn, 6, query);
 	bool		first = known->epoch == 0;
 	List	   *row;
 
@@ -119,7 +120,8 @@ mlc_primary_follow_slot(WalReceiverConn *conn, const Subscription *subscription,
 	row = linitial(rows);
 	now.epoch = hash_of(linitial(row));
 	now.reset = strcmp(lfourth(row), "") == 0 ? 0 : hash_of(lfourth(row));
-	now.decoded = pg_leftmost_one_pos64(strtou64(llast(row), NULL, 10) | 1);
+	now.decoded = pg_leftmost_one_pos64(strtou64(list_nth(row, 4), NULL, 10) | 1);
+	now.restart = hash_of(llast(row));
 	*active = strcmp(lsecond(row), "true") == 0;
 	if (strcmp(lsecond(row), "") != 0)
 	{

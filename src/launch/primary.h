@@ -26,6 +26,7 @@ typedef struct MlcSlotIdentity
 	int32		decoded;		/* log2 of the bytes in them */
 	TransactionId steady;		/* xmin in pg_subscription; 0 once a look has
 								 * missed the slot */
+	uint32		restart;		/* a hash of its restart_lsn */
 } MlcSlotIdentity;
 
 typedef enum MlcSlotFate

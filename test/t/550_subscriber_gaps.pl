@@ -49,7 +49,7 @@ sub vouches
 	return $t->sql("SELECT mlcache.wait_applied('$position', '$timeout s')") eq 't';
 }
 
-sub is_whole { my ($what) = @_; return is(vouches($PATIENCE) . $t->sql($findings), 1, $what) }
+sub is_whole { my ($what) = @_; return vouches($PATIENCE) ? $t->is_soon($findings, '', $what) : fail($what) }
 
 sub is_broken
 {
@@ -94,6 +94,10 @@ $t->sql("SELECT mlcache.unwatch('product'), mlcache.cache_results(except_schemas
 $t->is_soon($trackers, 0, 'the tracker leaves when all tables are excluded');
 $t->sql('SELECT mlcache.cache_results()');
 $t->is_soon($trackers, 1, 'and comes back unasked');
+$t->sql('SELECT mlcache.disable()');
+$t->is_soon($trackers, 0, 'it leaves at disable()');
+$t->sql('SELECT mlcache.enable()');
+$t->is_soon($trackers, 1, 'and comes back at enable()');
 $t->is_soon(q{SELECT string_agg(finding || substring(detail, ': \S+'), ' ' ORDER BY finding) FROM mlcache.health() WHERE finding ~ '^table'},
 	'table copied under row security: public.note. table not published: public.tagging.', 'incomplete tables are named, and a local one is not');
 $t->is_soon(sub { there("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'mlcache tracker'") },
@@ -122,9 +126,16 @@ $t->sql("$archive; CREATE SUBSCRIPTION kept CONNECTION \$\$" . $primary->connstr
 	  . ' user=archivist$$ PUBLICATION mlcache WITH (copy_data = false)');
 $t->is_soon("SELECT string_agg(severity || ': ' || finding, ', ') FROM mlcache.health() WHERE finding ~ '^table'",
 	'warning: table published in part', 'an archive gets a warning, and none about a copy that was never made');
-$t->sql("SELECT mlcache.cache_results(except_tables => '{tagging, archive}')");
 
+my $links = "SELECT string_agg(subject || ': ' || finding, ', ' ORDER BY subject) FROM mlcache.health() WHERE finding ~ 'stopped|reached'";
+
+MlcWait::wait_for('both streams', sub { there('SELECT count(active_pid) FROM pg_replication_slots') == 2 });
+there('ALTER ROLE archivist NOLOGIN');
+$t->is_soon($links, 'kept: publisher not reached', 'one publisher refuses the tracker');
 there('ALTER TABLE product ADD colour text; UPDATE product SET price = 1');
+$t->is_soon($links, 'cached: subscription stopped, kept: publisher not reached', 'which hides no finding of another');
+there('ALTER ROLE archivist LOGIN');
+$t->sql("SELECT mlcache.cache_results(except_tables => '{tagging, archive}')");
 $t->is_soon($findings, 'subscription stopped', 'a migration stops the subscription');
 there('ALTER PUBLICATION cached DROP TABLE note');
 $t->is_soon($findings, 'subscription stopped, table not replicated', 'the primary is still looked at meanwhile');
@@ -153,6 +164,24 @@ disable();
 $primary->restart;
 $t->sql('ALTER SUBSCRIPTION cached ENABLE');
 is_whole('nor does a restart while the subscription is disabled');
+
+my $restart_lsn = 'SELECT restart_lsn FROM pg_replication_slots';
+
+MlcWait::wait_for('a slot that stops where the tracker has seen it', sub {
+	my $seen = there($restart_lsn);
+
+	$t->sql('ALTER SUBSCRIPTION cached ENABLE');
+	vouches($PATIENCE);
+	disable();
+	return there($restart_lsn) eq $seen;
+});
+$primary->stop('immediate');
+$primary->start;
+
+# With these the slot moves on as soon as it is read.
+there('UPDATE product SET price = price + 1; CHECKPOINT; CHECKPOINT');
+$t->sql('ALTER SUBSCRIPTION cached ENABLE');
+is_whole('nor does a crash while it is disabled');
 
 $t->sql('ALTER SUBSCRIPTION cached SET (slot_name = mistyped)');
 $t->is_soon($slot_missed, 1, 'a wrong name is reported');
@@ -212,7 +241,7 @@ sub restart_with_old_file
 
 	$t->node->stop;
 
-	my $table = substr slurp_file($path), 24, 40;
+	my $table = substr slurp_file($path), 28, 40;
 
 	unlink $path or die "$path: $!\n";
 	append_to_file($path, $table);
