@@ -62,7 +62,8 @@ RARE = [
 
 # Without one of these safeguards, only the queries run that may need it.
 NEEDS = {**{f"standby-{rule}": r"^SELECT \S+ k, count.*FROM [ab] p WHERE [^(]* GROUP BY 1 ORDER"
-            for rule in ("whole", "savepoint", "catch-up", "subxip", "own-ring")},
+            for rule in ("whole", "savepoint", "catch-up", "subxip", "own-ring", "position",
+                         "magic")},
          "execstate-computed": rf"kind = .*\n.*seqscan.*indexscan.*{LATE}",
          "delta-column-map": r"^(?!.*p\.[^xy]).*p\.[xy].*FROM part p WHERE",
          "delta-extreme": r"min\(p.*FROM [ab] p WHERE",
@@ -83,6 +84,10 @@ seed, wanted, conninfo, *without = sys.argv[1:]
 FAULTS = ",".join([*(f"{name}=skip" for name in ("results-admission", "recheck-slow", *without)),
                    "results-before-stamp=wait", "delta-before-snapshot=wait"])
 standby = os.environ.get("MLC_STANDBY")
+if standby:
+    # The primary logs rows for a reader of its own, and writes the note of an older release.
+    RARE.append(["SELECT count(*) FROM {t} WHERE body > '{salt}'",
+                 f"SET LOCAL mlcache.fault_points = 'results-release=skip'; {CHANGES[0]}; {RAISE}"])
 crashed = threading.Event()
 progress = threading.Condition()
 reads = 0

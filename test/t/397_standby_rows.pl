@@ -72,6 +72,30 @@ for my $case ([ 'conflict', '', qr/ERROR: +canceling statement due to conflict/ 
 	like($wire->{err}, $outcome, $without ? '... but not without standby-conflict' : 'a conflict with recovery leaves the session of an attempt alive');
 }
 
+for my $without ('', ',standby-failed-read=skip')
+{
+	my ($wire, $query) = reader($without ? 'forgotten' : 'failed', 2);
+
+	$wire->run([ [ "SET mlcache.fault_points = '$forced,standby-read-note=error'", 0 ] ]);
+	written('INSERT INTO item VALUES (-1)');
+	like(($wire->run([ [ $query, 0 ] ]))[2], qr/standby-read-note/, 'reading a note can fail, as for lack of memory');
+	$wire->run([ [ "SET mlcache.fault_points = '$forced$without'", 0 ] ]);
+	is(($wire->run([ [ $query, 0 ] ]))[1], $without ? 1 : 2, $without ? '... but not without standby-failed-read' : 'its commit still counts');
+	written('DELETE FROM item WHERE v = -1');
+}
+
+# The second row is built in the memory that the first has had.
+written('CREATE TABLE earlier (x text); CREATE TABLE later (x text)');
+written("INSERT INTO later VALUES ('')");
+written("INSERT INTO earlier VALUES ('QQQQQQQ')") for 1 .. 2;
+my $start = MlcScenes::observe($primary, 'SELECT pg_current_wal_insert_lsn()');
+
+written("INSERT INTO later VALUES ('')");
+is(MlcScenes::observe($primary, <<"SQL"), 0, 'the padding of a value brings no stray memory into WAL');
+SELECT position('QQQQQQ' IN pg_read_binary_file('pg_wal/' || file_name, file_offset, (pg_current_wal_lsn() - '$start')::bigint))
+FROM pg_walfile_name_offset('$start')
+SQL
+
 my ($wire, $query) = reader('promoted', 2);
 my $pause = 'delta-lock-timeout=skip,delta-before-snapshot=wait';
 
@@ -104,9 +128,10 @@ A!
 a: SET mlcache.standby_rows = off; INSERT INTO t VALUES (3, 1, 0)
 A!
 
-# so is the note of another release
-A! SELECT sum(v) FROM t WHERE w < 5
-a: SET mlcache.fault_points = 'results-release=skip'; INSERT INTO t VALUES (3, 1, 7)
+# so is the note of another release [standby-magic]
+a! SELECT sum(v) FROM t WHERE w < 5
+A!
+a: SET mlcache.fault_points = 'results-release=skip'; INSERT INTO t VALUES (3, 1, 0)
 A!
 
 # a long value is not tested

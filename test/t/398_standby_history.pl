@@ -1,6 +1,9 @@
 # The random reads of 362 and 395 on a standby, whose ring is far too small and whose WAL reader falls
 # behind, and through its crash and promotion.  Without a rule, some read is wrong.
 #
+# Only 397 sees a delta that a promotion overtakes.  Its count was right when the statement began,
+# and a history has to accept that.
+#
 # MLC_HISTORY_SEED chooses other changes and reads.
 use strict;
 use warnings;
@@ -22,7 +25,9 @@ MlcRandomReads::right_and_verified($reads, 'maintained', @always);
 
 # Without the worker the readers themselves read the WAL, and so their safeguards count.
 $standby->restart;
-MlcRandomReads::wrong_without("standby-$_", 'results-worker', @always) for MlcTest::LONG ? qw(whole savepoint catch-up subxip own-ring) : ();
+MlcRandomReads::wrong_without($_, 'results-worker', @always) for MlcTest::LONG
+  ? qw(standby-whole standby-savepoint standby-catch-up standby-subxip standby-own-ring standby-position standby-magic)
+  : ();
 
 local $ENV{MLC_FAILOVER} = 1;
 like(MlcRandomReads::play($reads, @always), qr/\A\d+ reads were right$/, 'every read is right through a crash and a promotion');

@@ -74,6 +74,7 @@ typedef struct Replay
 	pg_atomic_uint64 position;	/* all commits up to here are stamped */
 	TimeLineID	timeline;		/* being read; 0 before the first use */
 	TransactionId unknown;		/* xids up to this one may lack their cell */
+	bool		is_reading;		/* stays set if an error ends the reading */
 	Latch	   *worker;			/* or NULL; may be read without the lock */
 	int64		started_ms;		/* when a worker was last requested */
 	ReplayedWriter writers[WRITERS];	/* by xid */
@@ -176,9 +177,17 @@ seek(WalSource *source, XLogRecPtr position, XLogRecPtr end)
 static bool
 read_record(WalSource *source)
 {
+	XLogReaderState *reader = source->reader;
 	char	   *error;
+	bool		has_read;
 
-	return XLogReadRecord(source->reader, &error) != NULL;
+	/* Abandon a reader that throws, since it may point to a freed buffer. */
+	source->reader = NULL;
+	if (source == &lookback)
+		MLC_FAULT("standby-read-note");
+	has_read = XLogReadRecord(reader, &error) != NULL;
+	source->reader = reader;
+	return has_read;
 }
 
 /* ---- stamping ---- */
@@ -392,8 +401,15 @@ follow_records(XLogRecPtr position, XLogRecPtr end)
 	{
 		if (!read_record(&stream))
 			return false;
-		follow_record(stream.reader);
 		position = stream.reader->EndRecPtr;
+
+		/* A test publishes too early, and gives other readers time to pass. */
+		if (MLC_FAULT_SKIP("standby-position") && position == end)
+		{
+			publish_position(position);
+			pg_usleep(NAP_MS * 1000L);
+		}
+		follow_record(stream.reader);
 		publish_position(position);
 	}
 	return true;
@@ -408,15 +424,21 @@ read_slice(uint64 max_gap)
 	XLogRecPtr	end = GetCurrentReplayRecPtr(&timeline);
 	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
 	bool		readable = false;
+	bool		has_failed;
 
 	Assert(LWLockHeldByMeInMode(lock, LW_EXCLUSIVE));
-	if (timeline == replay->timeline && end - position <= max_gap)
+
+	/* An error may have left a commit without its cells, and not yet stamped. */
+	has_failed = replay->is_reading && !MLC_FAULT_SKIP("standby-failed-read");
+	replay->is_reading = true;
+	if (!has_failed && timeline == replay->timeline && end - position <= max_gap)
 		readable = follow_records(position, end);
 	close_source(&stream);
 	close_source(&lookback);
 	MemoryContextSwitchTo(old);
 	if (!readable)
 		skip_ahead();
+	replay->is_reading = false;
 }
 
 /* ---- who reads ---- */

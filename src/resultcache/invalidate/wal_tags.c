@@ -171,7 +171,7 @@ mlc_wal_tags_stamp(XLogReaderState *record, MlcTick tick)
 	};
 
 	Assert(mlc_wal_tags_is_note(record));
-	if (memcmp(note.data, MAGIC, MAGIC_SIZE) != 0)
+	if (memcmp(note.data, MAGIC, MAGIC_SIZE) != 0 && !MLC_FAULT_SKIP("standby-magic"))
 		return false;
 	while (note.len - note.cursor >= RUN_HEADER)
 	{
