@@ -42,6 +42,7 @@
 #include "shm/commits.h"
 
 #define SLICE 100				/* ms that a purge keeps other servers waiting */
+#define COPY_WAIT 1000			/* ms after which copies of locks are overdue */
 
 /* Ends the nonce of a first purge, so that one which is cut off is still the first. */
 #define FIRST_MARK 'z'
@@ -52,6 +53,9 @@ struct MlcArming
 								 * over */
 	XLogRecPtr	goal;			/* counts once they are */
 	bool		was_used;		/* its server was ours before this connection */
+	uint32		copies;			/* the request to the lock keeper */
+	int64		requested_at;
+	bool		copies_overdue;
 };
 
 static const char *const too_old = "It is further behind than the redelivery window.";
@@ -155,14 +159,18 @@ redelivery_shows(MlcTarget *target, MlcStateAnswer *state)
 		!MLC_FAULT_SKIP("relay-redelivery") && mlc_arming_replicates(target);
 }
 
-/* Goes on under a new nonce.  It stays armed if it is the very process that was armed. */
+/*
+ * Goes on under a new nonce.  It stays armed if it is the very process that was armed, and
+ * cannot have missed a lock.
+ */
 static bool
 adopt(MlcTarget *target, MlcStateAnswer *state, MlcVersion applied, bool *armed)
 {
 	char	   *nonce = mlc_frontier_new_nonce();
 	MlcVersion	applying;
 
-	if (!redelivery_shows(target, state) && mlc_term_may_adopt(target))
+	if (!redelivery_shows(target, state) && !mlc_keeper_copies_to(target->server->serverid) &&
+		mlc_term_may_adopt(target))
 	{
 		MlcReply   *reply = mlc_target_call(target,
 											mlc_call_adopt(target->server->ns, state->nonce, nonce));
@@ -215,11 +223,11 @@ go_live(MlcTarget *target, bool armed)
 	arming->commits = armed ? NULL :
 		mlc_commits_snapshot(target->context, MyDatabaseId);
 	mlc_target_set_state(target, armed ? MLC_TARGET_ARMED : MLC_TARGET_CATCHUP);
+	arming->copies = mlc_keeper_request_copies();
+	arming->requested_at = mlc_clock_ms();
+	arming->copies_overdue = false;
 	if (armed)
-	{
-		mlc_keeper_before_arming();
 		mlc_incomplete_wake_refiller();
-	}
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 
 /* It rises when the floors are known: see mlc_void_join(). */
@@ -374,11 +382,30 @@ mlc_arming_go_back(MlcTarget *target, MlcVersion applied, const char *reason)
 		go_live(target, false);
 }
 
+/* A program could take there what a session holds, until the server has all locks. */
+static bool
+has_all_locks(MlcTarget *target)
+{
+	MlcArming  *arming = target->arming;
+
+	if (mlc_keeper_has_copied(target->server->serverid, arming->copies))
+		return true;
+	if (!arming->copies_overdue && mlc_clock_ms_since(arming->requested_at) >= COPY_WAIT)
+	{
+		arming->copies_overdue = true;
+		ereport(LOG,
+				(errmsg("mlcache: server \"%s\" waits for the lock keeper", target->label),
+				 errdetail("It serves nobody until it has the locks that sessions hold.")));
+	}
+	return false;
+}
+
 static void
 arm(MlcTarget *target)
 {
 	MLC_FAULT("relay-before-arm");
-	mlc_keeper_before_arming();
+	if (!has_all_locks(target))
+		return;
 	if (target->server->term > 0 && !mlc_term_begin(target))
 		return;
 	if (!mlc_frontier_vouch_first(target) ||
@@ -424,7 +451,7 @@ mlc_arming_run(MlcTarget *target)
 		target->keeps_refusing = false;
 	}
 	if (target->state == MLC_TARGET_CATCHUP)
-		mlc_target_set_obstructed(target, is_obstructed(target));
+		mlc_target_set_obstructed(target, is_obstructed(target) || arming->copies_overdue);
 	if (target->state == MLC_TARGET_CATCHUP && mlc_pipeline_is_idle(target) &&
 		arming->commits == NULL &&
 		(target->frontier->applied.lsn >= arming->goal || MLC_FAULT_SKIP("relay-arm")))

@@ -234,7 +234,6 @@ mlc_held_leave(MlcHeld *lock)
 	lost = mlc_registry_is_lost(lock->cell);
 	pg_atomic_write_u32(&lock->cell->state, MLC_LOCK_PENDING);
 	lost |= !mlc_remote_tell(lock->cell, 0);
-	pg_atomic_write_u64(&lock->cell->deadline, 0);
 	mlc_held_drop(lock);
 	mlc_manager_unlock(name, shared, true);
 	if (lost)

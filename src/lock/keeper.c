@@ -31,6 +31,7 @@
 #include "lock/keeper.h"
 #include "lock/orphan.h"
 #include "lock/remote.h"
+#include "lock/servers.h"
 #include "miscadmin.h"
 #include "shm/segment.h"
 #include "storage/ipc.h"
@@ -39,7 +40,7 @@
 #define TICK 500				/* ms between two looks, at most */
 #define RETRY 200				/* ms until Redis is asked again */
 #define ROOM_WAIT 5000			/* ms that a session waits for a worker */
-#define COPY_WAIT 1000			/* ms that the relay waits for copies */
+#define START_WAIT 1000			/* ms after which a start counts as failed */
 #define PIPELINE 1024			/* errands at a time */
 
 static MlcKeeper *me = NULL;
@@ -55,7 +56,7 @@ start(MlcKeeper *keeper)
 						  NULL))
 		return true;
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	keeper->wanted = false;
+	keeper->wanted = keeper->pid != 0;
 	LWLockRelease(mlc_lock_shared->lock);
 	return false;
 }
@@ -114,6 +115,29 @@ has_relay(Oid dbid)
 	return relay != NULL && relay->latch != NULL;
 }
 
+/*
+ * The postmaster forgets a worker that it could not fork, so a start that brings no keeper
+ * is given up.  If that one was only slow, take_office() lets the first of the two stay.
+ */
+static void
+give_up_start(int number)
+{
+	static int64 awaited_since[MLC_MAX_KEEPERS];
+	MlcKeeper  *keeper = &mlc_lock_shared->keepers[number];
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+	if (!keeper->wanted || keeper->pid != 0)
+		awaited_since[number] = 0;
+	else if (awaited_since[number] == 0)
+		awaited_since[number] = mlc_clock_ms();
+	else if (mlc_clock_ms_since(awaited_since[number]) >= START_WAIT)
+	{
+		keeper->wanted = false;
+		awaited_since[number] = 0;
+	}
+	LWLockRelease(mlc_lock_shared->lock);
+}
+
 MlcWant
 mlc_keeper_wanted(MlcDemand *demand)
 {
@@ -123,6 +147,7 @@ mlc_keeper_wanted(MlcDemand *demand)
 	bool		chores;
 	bool		in_use;
 
+	give_up_start(demand->number);
 	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
 	dbid = keeper->wanted ? InvalidOid : keeper->dbid;
 	urgent = OidIsValid(dbid) && has_cells(dbid, true);
@@ -159,47 +184,51 @@ mlc_keeper_resume(void)
 	mlc_segment_wake_launcher();
 }
 
-static bool
-lacks_copies(uint32 armings)
+bool
+mlc_keeper_copies_to(Oid serverid)
 {
-	bool		lacks = false;
+	MlcKeeper  *keeper = mlc_registry_find_keeper();
 
-	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
-	for (int i = 0; i < mlc_lock_shared->nused && !lacks; i++)
-	{
-		MlcLockCell *cell = &mlc_lock_shared->cells[i];
-
-		lacks = cell->dbid == MyDatabaseId && pg_atomic_read_u32(&cell->state) == MLC_LOCK_HELD &&
-			cell->armings != armings;
-	}
-	LWLockRelease(mlc_lock_shared->lock);
-	return lacks;
+	return keeper && OidIsValid(keeper->serverid) && keeper->serverid != serverid;
 }
 
-void
-mlc_keeper_before_arming(void)
+uint32
+mlc_keeper_request_copies(void)
 {
-	int64		start = mlc_clock_ms();
 	MlcKeeper  *keeper;
-	uint32		armings;
+	uint32		request;
 
 	if (mlc_registry_find_keeper() == NULL)
-		return;
+		return 0;
 	keeper = mlc_registry_keeper();
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	armings = pg_atomic_add_fetch_u32(&keeper->armings, 1);
+	request = pg_atomic_add_fetch_u32(&keeper->armings, 1);
 	keeper->orphans = true;
 	LWLockRelease(mlc_lock_shared->lock);
 	mlc_registry_wake();
 	mlc_segment_wake_launcher();
+	return request;
+}
 
-	/* The relay's latch must keep its wakeups. */
-	while (lacks_copies(armings) && mlc_clock_ms_since(start) < COPY_WAIT)
-		pg_usleep(1000);
-	if (lacks_copies(armings))
-		ereport(LOG,
-				(errmsg("mlcache: a server is armed before the lock keeper has told it of all locks"),
-				 errdetail("If a program takes one of them there first, its session loses it.")));
+bool
+mlc_keeper_has_copied(Oid serverid, uint32 request)
+{
+	uint64		targets = mlc_servers_catching_up(serverid);
+	bool		copied = true;
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
+	for (int i = 0; i < mlc_lock_shared->nused && copied; i++)
+	{
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
+
+		if (cell->dbid != MyDatabaseId || pg_atomic_read_u32(&cell->state) != MLC_LOCK_HELD)
+			continue;
+		pg_read_barrier();
+		if (cell->serverid != serverid && !mlc_registry_is_lost(cell))
+			copied = (int32) (cell->armings - request) >= 0 && (cell->missed & targets) == 0;
+	}
+	LWLockRelease(mlc_lock_shared->lock);
+	return copied;
 }
 
 bool
@@ -246,7 +275,8 @@ collect(Round *round)
 			continue;
 		round->used = true;
 		pg_read_barrier();
-		if (state == MLC_LOCK_HELD && now < mlc_registry_renewal(cell) && cell->armings == round->armings)
+		if (state == MLC_LOCK_HELD && now < mlc_registry_renewal(cell) && cell->armings == round->armings &&
+			cell->missed == 0)
 			round->next = Min(round->next, Max(now + 10000, mlc_registry_renewal(cell)));
 		else if (state == MLC_LOCK_HELD || state == MLC_LOCK_RELEASE)
 		{
@@ -270,6 +300,7 @@ settle(Round *round, const MlcLockErrand *errand, TimestampTz sent)
 	TimestampTz deadline = pg_atomic_read_u64(&cell->deadline);
 	TimestampTz renewed = TimestampTzPlusMilliseconds(sent, errand->ttl);
 	uint32		held = MLC_LOCK_HELD;
+	bool		all_answered = errand->answer >= 0 && !errand->lacks_copy && errand->missed == 0;
 
 	if (!mlc_registry_matches(cell, errand))
 		return false;
@@ -279,12 +310,13 @@ settle(Round *round, const MlcLockErrand *errand, TimestampTz sent)
 		if (pg_atomic_read_u32(&cell->state) != MLC_LOCK_HELD)
 			return false;
 		cell->armings = round->armings;
+		cell->missed = errand->missed;
 	}
-	if (errand->answer < 0)
+	if (!all_answered)
 		round->next = Min(round->next, TimestampTzPlusMilliseconds(sent, RETRY));
 	if (errand->ttl == 0)
 	{
-		if (errand->answer >= 0 || sent >= deadline)
+		if (all_answered || sent >= deadline)
 			mlc_registry_vacate_locked(cell);
 		else
 			pg_atomic_write_u64(&cell->kept_until, 0);
@@ -403,6 +435,24 @@ provide(void)
 
 /* ---------- the worker ---------- */
 
+/* Becomes the keeper, unless another has.  Returns its database, or else InvalidOid. */
+static Oid
+take_office(MlcKeeper *keeper)
+{
+	Oid			dbid;
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+	dbid = keeper->pid == 0 ? keeper->dbid : InvalidOid;
+	if (OidIsValid(dbid))
+	{
+		me = keeper;
+		me->pid = MyProcPid;
+		me->wanted = true;
+	}
+	LWLockRelease(mlc_lock_shared->lock);
+	return dbid;
+}
+
 /* From now on the entry may be a successor's.  Under the lock. */
 static void
 resign(void)
@@ -440,14 +490,15 @@ mlc_keeper_main(Datum arg)
 {
 	TimestampTz busy_at = GetCurrentTimestamp();
 	Round	   *round = palloc0(sizeof(Round));
+	Oid			dbid = take_office(&mlc_lock_shared->keepers[DatumGetInt32(arg)]);
 
-	me = &mlc_lock_shared->keepers[DatumGetInt32(arg)];
+	if (!OidIsValid(dbid))
+		return;
 	on_shmem_exit(forget_me, (Datum) 0);
-	mlc_process_connect(me->dbid);
+	mlc_process_connect(dbid);
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	me->latch = MyLatch;
-	me->pid = MyProcPid;
 	LWLockRelease(mlc_lock_shared->lock);
 
 	for (;;)

@@ -34,11 +34,15 @@ extern bool mlc_keeper_revive(int number);
  */
 extern void mlc_keeper_resume(void);
 
+/* Have sessions taken locks of which this server needs copies? */
+extern bool mlc_keeper_copies_to(Oid serverid);
+
 /*
- * For the relay, before it calls a server armed.  That server may have missed locks and
- * releases.  Waits up to a second for the keeper to copy the locks that are held.
+ * For the relay, once a server is live.  That may have missed locks and releases, which the
+ * keeper now sends.  It may be armed when the second function says so.  Neither waits.
  */
-extern void mlc_keeper_before_arming(void);
+extern uint32 mlc_keeper_request_copies(void);
+extern bool mlc_keeper_has_copied(Oid serverid, uint32 request);
 
 /* Does a keeper run in the database, or is one about to? */
 extern bool mlc_keeper_runs(Oid dbid);

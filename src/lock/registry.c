@@ -97,7 +97,7 @@ mlc_registry_forget(MlcKeeper *keeper)
 			pg_atomic_read_u32(&cell->state) == MLC_LOCK_RELEASE)
 			mlc_registry_vacate_locked(cell);
 	}
-	keeper->dbid = InvalidOid;
+	keeper->dbid = keeper->serverid = InvalidOid;
 	keeper->in_use = keeper->orphans = keeper->has_programs = false;
 	keeper->token_next = keeper->token_end = keeper->checks = 0;
 	pg_atomic_write_u64(&keeper->program_at, 0);
@@ -154,6 +154,7 @@ mlc_registry_claim(MlcKeeper *keeper, bool *start)
 		mlc_lock_shared->first_vacant += 1 + cell->skip;
 		cell->dbid = MyDatabaseId;
 		cell->pid = MyProcPid;
+		cell->missed = 0;
 		pg_atomic_write_u64(&cell->token, 0);
 		pg_atomic_write_u64(&cell->deadline, 0);
 		pg_atomic_write_u32(&cell->state, MLC_LOCK_PENDING);
@@ -183,6 +184,7 @@ mlc_registry_errand(MlcLockCell *cell, int64 ttl, MlcLockErrand *errand)
 	errand->ttl = ttl;
 	errand->answer = -1;
 	errand->lacks_copy = false;
+	errand->missed = 0;
 }
 
 TimestampTz

@@ -54,6 +54,7 @@ typedef struct MlcLockCell
 	Oid			serverid;		/* the lock server that was asked */
 	uint32		armings;		/* the keeper's, when all servers were last
 								 * told */
+	uint64		missed;			/* lock; that of the keeper's last errand */
 	int64		serial;			/* of this acquisition, in Redis */
 	bool		shared;
 	bool		xact;			/* ends with the transaction */
@@ -78,7 +79,9 @@ typedef struct MlcLockErrand
 	int64		serial;
 	int64		ttl;			/* ms to renew it for; 0: release it */
 	int			answer;			/* 1: done, 0: not held, -1: nobody knows */
-	bool		lacks_copy;		/* another armed Redis did not renew it */
+	bool		lacks_copy;		/* another armed Redis did not answer */
+	uint64		missed;			/* a bit for each of the relay's targets that
+								 * is catching up and did not answer */
 } MlcLockErrand;
 
 /* The keeper of one database, and its range of fencing tokens. */
@@ -97,7 +100,9 @@ typedef struct MlcKeeper
 									 * lock of a program, or 0 */
 	pg_atomic_uint64 session_at;	/* likewise, of a session */
 	pg_atomic_uint32 nheld;		/* any session: how many locks sessions hold */
-	pg_atomic_uint32 armings;	/* relay: how often it has armed a server */
+	pg_atomic_uint32 armings;	/* relay: how often it has asked for copies */
+	Oid			serverid;		/* any session sets it: the lock server, once
+								 * a session has locked */
 	bool		has_programs;	/* any session sets it: programs take locks */
 	pg_atomic_uint64 barrier;	/* any session raises it: see lock/barrier.c */
 	pg_atomic_uint64 followed;	/* likewise: near caches have passed this LSN */

@@ -13,6 +13,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/list.h"
 #include "lock/remote.h"
 #include "lock/servers.h"
@@ -27,18 +28,34 @@
 #define TRIES 3					/* the locks may be with another master, and
 								 * that may lack the library */
 
+/* What the keeper knows of the speed of a server that gets copies. */
+typedef struct LockPace
+{
+	Oid			serverid;
+	int			trip;			/* ms that its last answer took; 0: none came */
+	int64		asked_at;		/* mlc_clock_ms() of the oldest call that it
+								 * has yet to answer */
+} LockPace;
+
 /* Where this session's wait was entered. */
 static List *waiting_links = NIL;
 static char waiting_ns[2 * NAMEDATALEN];
 
 /* ---------- calls ---------- */
 
-/* The replies to the calls, or NIL if the connection fails. */
+/* The replies to the calls, or NIL if the connection fails or the patience ends.  pace may be NULL. */
 static List *
-send_once(MlcLink *link, List *calls, int patience)
+send_once(MlcLink *link, List *calls, int patience, LockPace *pace)
 {
+	int64		start = pace ? mlc_clock_ms() : 0;
 	List	   *replies = NIL;
 
+	if (pace)
+	{
+		pace->trip = 0;
+		if (mlc_conn_pending(link->conn) == 0)
+			pace->asked_at = start;
+	}
 	foreach_ptr(MlcCall, call, calls)
 		mlc_command_append(&call->cmd, link->conn);
 
@@ -51,7 +68,16 @@ send_once(MlcLink *link, List *calls, int patience)
 			return NIL;
 		if (left <= list_length(calls))
 			replies = lappend(replies, reply);
+		else if (pace)
+		{
+			/* A late reply shows that the server is slow, and not silent. */
+			int			late = mlc_clock_ms_since(pace->asked_at);
+
+			patience = Max(patience, late);
+		}
 	}
+	if (pace)
+		pace->trip = mlc_clock_ms_since(start);
 	return replies;
 }
 
@@ -80,13 +106,46 @@ recover(MlcLink *link, List *replies)
 	return !mlc_conn_is_open(link->conn);
 }
 
-/* The keeper must not spend on a silent server the time in which it has to renew locks.  In ms. */
-static int
-patience_with(const MlcLockServers *servers, MlcLink *link)
+/* NULL for the lock server and in a session, which wait for the server's whole timeout. */
+static LockPace *
+find_pace(const MlcLockServers *servers, MlcLink *link)
 {
+	static List *paces = NIL;
+	LockPace   *pace;
+	MemoryContext old;
+
 	if (link == servers->own || MyBackendType != B_BG_WORKER || mlc_registry_keeper()->pid != MyProcPid)
-		return INT_MAX;
-	return (int) (mlc_registry_shortest_ttl() / 8 / list_length(servers->others)) + 1;
+		return NULL;
+	foreach_ptr(LockPace, known, paces)
+	{
+		if (known->serverid == link->serverid)
+			return known;
+	}
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	pace = palloc0(sizeof(LockPace));
+	pace->serverid = link->serverid;
+	paces = lappend(paces, pace);
+	MemoryContextSwitchTo(old);
+	return pace;
+}
+
+/*
+ * The keeper must not spend on a silent server the time in which it has to renew locks.  But it
+ * must wait for a distant one, or one short lock would cost all others their copies.  In ms.
+ */
+static int
+patience_with(const MlcLockServers *servers, const LockPace *pace)
+{
+	int			spare = (int) (mlc_registry_shortest_ttl() / 8 / list_length(servers->others)) + 1;
+
+	return Max(spare, pace->trip + pace->trip / 2);
+}
+
+/* May replies that the keeper has stopped waiting for still come over this connection? */
+static bool
+may_answer_late(MlcLink *link, const LockPace *pace)
+{
+	return pace && mlc_conn_is_open(link->conn) && mlc_clock_ms_since(pace->asked_at) < mlc_link_whole(link)->timeout;
 }
 
 /*
@@ -96,7 +155,8 @@ patience_with(const MlcLockServers *servers, MlcLink *link)
 static List *
 exchange(const MlcLockServers *servers, MlcLink *link, List *calls)
 {
-	int			patience = patience_with(servers, link);
+	LockPace   *pace = find_pace(servers, link);
+	int			patience = pace ? patience_with(servers, pace) : INT_MAX;
 	List	   *replies = NIL;
 
 	for (int tries = 0; tries < TRIES && calls != NIL; tries++)
@@ -104,13 +164,15 @@ exchange(const MlcLockServers *servers, MlcLink *link, List *calls)
 		bool		was_used = mlc_link_is_used(link);
 		bool		open = mlc_link_insist_within(link, patience);
 
-		replies = open ? send_once(link, calls, patience) : NIL;
+		replies = open ? send_once(link, calls, patience, pace) : NIL;
 		if (replies != NIL)
 		{
 			mlc_link_good(link);
 			if (!recover(link, replies))
 				break;
 		}
+		else if (may_answer_late(link, pace))
+			break;
 		else
 		{
 			if (open)
@@ -262,12 +324,13 @@ answer_after_failure(const MlcLockServers *servers, MlcLink *link, MlcLockCell *
 	 * It may have given the lock to a program, unless the relay finds it
 	 * down.
 	 */
-	return mlc_delivery_is_armed(link->serverid) ? MLC_REMOTE_BUSY : MLC_REMOTE_OK;
+	return mlc_servers_is_live(link->serverid) ? MLC_REMOTE_BUSY : MLC_REMOTE_OK;
 }
 
 MlcRemoteAnswer
 mlc_remote_lock(MlcLockCell *cell, int64 wait)
 {
+	static Oid	last_server = InvalidOid;
 	MlcLockServers servers = need_servers();
 	List	   *releases = wait > 0 ? releases_before_wait(servers.ns) : NIL;
 	uint64		former = pg_atomic_read_u64(&cell->deadline);
@@ -275,6 +338,8 @@ mlc_remote_lock(MlcLockCell *cell, int64 wait)
 	pg_atomic_write_u64(&cell->copied_until,
 						TimestampTzPlusMilliseconds(GetCurrentTimestamp(), cell->ttl + MLC_LOCK_COPY_GRACE));
 	cell->serverid = servers.own->serverid;
+	if (unlikely(cell->serverid != last_server))
+		mlc_registry_keeper()->serverid = last_server = cell->serverid;
 	foreach_ptr(MlcLink, link, all_links(&servers))
 	{
 		int64		ttl = cell->ttl + (link == servers.own ? 0 : MLC_LOCK_COPY_GRACE);
@@ -370,8 +435,11 @@ run_at(const MlcLockServers *servers, MlcLink *link, MlcLockErrand *errands, int
 		MlcReply   *reply = replies != NIL ? list_nth(replies, i) : NULL;
 		bool		failed = reply == NULL || reply->type != MLC_REPLY_INTEGER;
 
-		if (failed && !own && mlc_delivery_is_armed(link->serverid))
-			errand->lacks_copy = true;
+		if (failed && !own)
+		{
+			errand->missed |= mlc_servers_catching_up(link->serverid);
+			errand->lacks_copy |= mlc_delivery_is_armed(link->serverid);
+		}
 		if (failed || errand->answer == 0)
 			continue;
 		if (own || (errand->ttl > 0 && reply->integer == 0))
@@ -416,10 +484,13 @@ mlc_remote_tell(MlcLockCell *cell, int64 ttl)
 
 	mlc_registry_errand(cell, ttl, &errand);
 	replies = run(&servers, &errand, 1);
+	errand.lacks_copy |= errand.missed != 0;
 	if (ttl > 0 && errand.answer > 0)
 		(void) mlc_registry_note_copies(&errand, sent);
 	if (errand.answer < 0)
 		(void) last_answer(&servers, servers.own, replies, "i");
+	if (ttl == 0 && !errand.lacks_copy)
+		pg_atomic_write_u64(&cell->deadline, 0);
 	return errand.answer > 0;
 }
 

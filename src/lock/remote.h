@@ -37,7 +37,10 @@ extern void mlc_remote_need(MlcLink *link, const MlcReply *reply);
  */
 extern MlcRemoteAnswer mlc_remote_lock(MlcLockCell *cell, int64 wait);
 
-/* Renews the lock for ttl ms, or releases it if that is 0.  False: it had been lost. */
+/*
+ * Renews the lock for ttl ms, or releases it if that is 0.  False: it had been lost.
+ * A release that has reached all servers clears the cell's deadline.
+ */
 extern bool mlc_remote_tell(MlcLockCell *cell, int64 ttl);
 
 /* This session is about to wait in the lock manager.  ERROR 40P01 for a deadlock. */

@@ -49,6 +49,53 @@ mlc_servers_node(MlcLink *link, const char *ns)
 	return node ? node : whole;
 }
 
+StaticAssertDecl(MLC_MAX_TARGETS <= 64, "each target has a bit");
+
+/* A bit for each target of the server that is catching up.  *live: as mlc_servers_is_live(). */
+static uint64
+look_at_targets(Oid serverid, bool *live)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	uint64		catching_up = 0;
+	bool		any = false;
+	bool		all = true;
+
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	for (int i = 0; relay && i < MLC_MAX_TARGETS; i++)
+	{
+		const MlcTargetStat *stat = &relay->targets[i];
+
+		if (stat->state == MLC_TARGET_UNUSED || stat->serverid != serverid)
+			continue;
+		any = true;
+		if (stat->state == MLC_TARGET_CATCHUP)
+			catching_up |= UINT64CONST(1) << i;
+		else if (stat->state != MLC_TARGET_ARMED)
+			all = false;
+	}
+	LWLockRelease(mlc_shared->lock);
+	*live = any && all;
+	return catching_up;
+}
+
+bool
+mlc_servers_is_live(Oid serverid)
+{
+	bool		live;
+
+	(void) look_at_targets(serverid, &live);
+	return live;
+}
+
+uint64
+mlc_servers_catching_up(Oid serverid)
+{
+	bool		live;
+	uint64		targets = look_at_targets(serverid, &live);
+
+	return live ? targets : 0;
+}
+
 static bool
 gets_copies(MlcLink *server, MlcLink *own)
 {
@@ -58,9 +105,11 @@ gets_copies(MlcLink *server, MlcLink *own)
 
 	/*
 	 * Only the relay gives it the lock functions, and has the locks copied
-	 * before it arms it.
+	 * before it arms it.  It may do so before the first rule is committed.
 	 */
-	return (mlc_match_any_rule() || mlc_watched_any()) && !mlc_delivery_is_unreachable(server->serverid);
+	if (!mlc_match_any_rule() && !mlc_watched_any())
+		return mlc_servers_is_live(server->serverid);
+	return !mlc_delivery_is_unreachable(server->serverid);
 }
 
 MlcLockServers

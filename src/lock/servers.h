@@ -26,6 +26,12 @@ extern MlcLink *mlc_servers_own(void);
 /* Looks the master with this namespace's locks up anew. */
 extern MlcLink *mlc_servers_node(MlcLink *link, const char *ns);
 
+/* Is the server, or each of its masters, armed or catching up?  Then it must know every new lock. */
+extern bool mlc_servers_is_live(Oid serverid);
+
+/* Of a live server, a bit for each of the relay's targets that is catching up. */
+extern uint64 mlc_servers_catching_up(Oid serverid);
+
 /*
  * Around DDL, which must not move the locks by adding or renaming a server.  The
  * second takes what the first has returned.  ERROR 42710 if two servers claim them.

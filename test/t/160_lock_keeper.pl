@@ -107,6 +107,33 @@ $holder->quit;
 is(in_a_row(700), '', 'and attempts fail for the connection, not for slots');
 $redis->start;
 
+# ---------- a failed fork ----------
+
+SKIP:
+{
+	my ($postmaster) = split /\n/, PostgreSQL::Test::Utils::slurp_file($node->data_dir . '/postmaster.pid');
+	my @prlimit = ('prlimit', "--pid=$postmaster");
+	my $keeper = "FROM pg_stat_activity WHERE backend_type = 'mlcache lock keeper'";
+	my $position = $t->log_position;
+	my $limit;
+
+	skip 'no prlimit', 1 unless eval { IPC::Run::run([ @prlimit, qw(--nproc --raw --noheadings -o SOFT) ], '>', \$limit) };
+	chomp $limit;
+	$holder = session("SELECT mlcache.lock_acquire('unkept', '1 h')");
+	$t->wait_for('the keeper', sub { $t->sql("SELECT pid $keeper") });
+	IPC::Run::run([ @prlimit, '--nproc=1:' ]);
+
+	# Not every kernel enforces the limit.
+	if (error_of('SELECT'))
+	{
+		$holder->query_safe("SELECT pg_terminate_backend(pid) $keeper");
+		$t->wait_log(qr/could not fork (?:background )?worker/, $position);
+	}
+	IPC::Run::run([ @prlimit, "--nproc=$limit:" ]);
+	$holder->quit;
+	eventually('another keeper follows one that could not be forked', sub { in_redis('unkept') == 0 });
+}
+
 # ---------- a restart of PostgreSQL ----------
 
 $holder = session("SELECT mlcache.lock_acquire('dead:1', '1 h')");

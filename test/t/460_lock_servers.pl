@@ -3,6 +3,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use MlcFar;
 use MlcRedis;
 use MlcSession;
 use MlcTest;
@@ -148,13 +149,16 @@ is(take($new, 'full'), 'busy', 'and takes copies');
 # The relay, the program and the old sessions keep their connections, and nobody gets a new one.
 my $keeper = $t->sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'mlcache lock keeper'");
 
+$one->ask("BEGIN; SELECT mlcache.lock_acquire_xact('ended', '1 h')");
 rename $new->socket, $new->socket . '.away' or die $!;
 is($t->sql(lock_sql('late', '0')), 'f', 'a failure to connect to an armed server is no grant');
 $t->sql("SELECT pg_terminate_backend($keeper, 1000 * $PATIENCE)");
+$one->ask('COMMIT');
 $two->ask("SELECT mlcache.lock_renew('full', '2 s')");
 $t->wait_for('the copy to expire', sub { take($new, 'full') eq 'ok' });
 is($t->sql("SELECT lost FROM mlcache.locks WHERE name = 'full'"), 't', 'a lock does not outlive its copy there');
 rename $new->socket . '.away', $new->socket or die $!;
+$t->is_soon(sub { take($new, 'ended') }, 'ok', 'a release that did not get there is repeated');
 
 $new->command(qw(ACL SETUSER default -exists -hgetall));
 is($two->ask(lock_sql('late', '0')), 'f', 'an error of an armed server is no grant');
@@ -177,7 +181,60 @@ is($one->ask('DISCARD ALL;' . lock_sql('early')), 't', 'and the next takes over'
 $two->ask('DISCARD ALL');
 $t->is_soon(sub { take($new, 'meanwhile') }, 'ok', 'where the copies of lost locks are released');
 
+# ---------- a server that the keeper is late for ----------
+
+my $third = MlcRedis->new('lock_servers-third')->start;
+my $far = MlcFar->new($third, 0);
+my $way = $far->url =~ s{^unix://}{}r;
+my $is_armed = "SELECT state = 'armed' FROM mlcache.stat_servers WHERE server = 'third'";
+
+sub expiry { return $t->sql("SELECT expires FROM mlcache.locks WHERE name = '$_[0]'") }
+
+# Stops the keeper, and runs code that makes the relay connect.
+sub connect_without_keeper
+{
+	my ($code) = @_;
+
+	$gate = $t->hold('keeper-before-redis');
+	$t->wait_for('the keeper to stop', sub { $t->sql(lock_sql('g')); $t->is_held('keeper-before-redis') });
+	$position = $t->log_position;
+	$code->();
+	return $t->wait_log(qr/server "third" (?:.*armed|waits for the lock keeper)/, $position);
+}
+
+$t->set_fault('keeper-before-redis=wait');
+connect_without_keeper(
+	sub { $t->sql("CREATE SERVER third FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $far->url . "', $TIMEOUTS)") });
+is($t->sql($is_armed), 'f', 'a server is not armed while the keeper stalls');
+my $expiry = expiry('early');
+
+rename $way, "$way.away" or die $!;
+$gate->quit;
+$t->wait_for('the keeper to try', sub { expiry('early') ne $expiry });
+is($two->ask(lock_sql('unseen', '0')), 'f', 'no lock is granted past it meanwhile');
+is($t->sql($is_armed), 'f', 'nor is it armed while the keeper cannot reach it');
+rename "$way.away", $way or die $!;
+$t->wait_armed('third');
+is(take($third, 'early'), 'busy', 'but once it has the locks');
+
+connect_without_keeper(sub { $t->sql('SELECT pg_terminate_backend(' . $t->running_relay . ')') });
+is($t->sql($is_armed), 'f', 'the same holds for one that has only been out of touch');
+$t->wait_armed('second');
+$gate->quit;
+$t->wait_armed('third');
+
+# The first renewal comes when the copy's five seconds of grace are used up.
+$far->set_trip(80);
+$one->ask("SELECT mlcache.lock_acquire('long', '16 s')");
+$expiry = expiry('long');
+my $lost = "SELECT lost FROM mlcache.locks WHERE name = 'long' AND (lost OR expires > '$expiry')";
+
+$t->wait_for('a renewal',
+	sub { $two->ask("SELECT mlcache.lock_acquire('short' || random(), '500 ms'), pg_sleep(0.3)"); $one->ask($lost) });
+is($t->sql($lost), 'f', 'short locks beside a distant server cost no other lock');
+$far->set_trip(0);
+
 $_->quit for $one, $two;
 $t->stop;
-$new->stop;
+$_->stop for $new, $third;
 done_testing();
