@@ -21,6 +21,7 @@
 #include "read/rewrite.h"
 #include "redis/calls.h"
 #include "redis/size.h"
+#include "rule/access.h"
 #include "shm/durable.h"
 #include "shm/stats.h"
 #include "utils/builtins.h"
@@ -132,6 +133,8 @@ load_one(MlcRead *read, MlcFillIntent *intent)
 		pfree(payload);
 	}
 	else if (found == MLC_LOAD_FOREIGN)
+		read->own = false;
+	if (read->state == MLC_READ_LEASE && mlc_access_has_own_locale(read->rule))
 		read->own = false;
 	read->source = MLC_FROM_ROW;
 	read->lo = (MlcVersion)

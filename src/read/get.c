@@ -53,6 +53,7 @@
 #include "rule/disabled.h"
 #include "rule/match.h"
 #include "rule/succession.h"
+#include "rule/trust.h"
 #include "rule/watched.h"
 #include "shm/delivery.h"
 #include "shm/stats.h"
@@ -225,7 +226,7 @@ look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
 		return;
 	read->link = mlc_link_find(read->rule, read->key, read->keylen);
 	if (read->link && !mlc_succession_is_pending(read->rule, read->link->serverid) &&
-		mlc_link_open(read->link))
+		mlc_trust_may_hold_rule(read->link->serverid, read->rule) && mlc_link_open(read->link))
 	{
 		if (l1_is_safe())
 			mlc_l1_begin(read->key, read->keylen, &read->ticket);

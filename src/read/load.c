@@ -37,8 +37,10 @@
 #include "catalog/pg_type.h"
 #include "document/view.h"
 #include "executor/spi.h"
+#include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "read/load.h"
+#include "redis/server.h"
 #include "rule/access.h"
 #include "rule/bound.h"
 #include "rule/disguise.h"
@@ -46,6 +48,7 @@
 #include "rule/inval.h"
 #include "rule/match.h"
 #include "rule/rule.h"
+#include "rule/trust.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -505,6 +508,22 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 	return result;
 }
 
+/* May each server of a rule have what the loader of this or another rule gives? */
+static bool
+all_may_hold(const MlcRule *rule, const MlcRule *loading)
+{
+	List	   *servers = mlc_access_policy_tables(loading) != NIL ? mlc_server_all() : NIL;
+	ListCell   *lc;
+
+	foreach(lc, servers)
+	{
+		if (!mlc_trust_may_hold_rule(lfirst_oid(lc), loading) &&
+			mlc_rule_names(rule->servers, rule->nservers, GetForeignServer(lfirst_oid(lc))->servername))
+			return false;
+	}
+	return true;
+}
+
 MlcLoad
 mlc_load_key(MlcRule *rule, const char *key, uint32 keylen, MlcFillIntent *intent,
 			 char **payload, uint32 *payloadlen)
@@ -512,6 +531,10 @@ mlc_load_key(MlcRule *rule, const char *key, uint32 keylen, MlcFillIntent *inten
 	bool		own;
 	MlcRule    *oldest = mlc_match_key(key, keylen);
 	MlcLoad		result;
+
+	/* The caller fills all servers with one load. */
+	if (!all_may_hold(rule, oldest ? oldest : rule))
+		return MLC_LOAD_FOREIGN;
 
 	/* Readers are checked against the oldest rule, so only that one may load. */
 	if (oldest)

@@ -45,6 +45,7 @@ typedef struct RuleAccess
 	MemoryContext context;		/* of uses and tables */
 	MlcUses    *uses;
 	List	   *tables;			/* Oids of a document's sources */
+	List	   *policy_tables;	/* those uses that have row security */
 	Oid			owner;
 	Oid			runner;
 	const MlcUse *rival;		/* code whose owner lacks the runner's rights */
@@ -103,7 +104,11 @@ find_out(RuleAccess *access, const MlcRule *rule)
 
 	/* A policy may look at the session, too. */
 	foreach_ptr(MlcUse, use, access->uses->all)
+	{
 		access->personal |= mlc_use_has_row_security(use, access->runner);
+		if (use->class == RelationRelationId && check_enable_rls(use->object, access->runner, true) != RLS_NONE)
+			access->policy_tables = lappend(access->policy_tables, use);
+	}
 }
 
 /* The result is good until the next call for the same rule. */
@@ -275,6 +280,28 @@ mlc_access_is_shared(const MlcRule *rule)
 	const RuleAccess *access = rule && rule->loader ? look_up_all(rule) : NULL;
 
 	return access == NULL || !(access->personal || access->unfollowed || has_own_value(access->uses->settings));
+}
+
+List *
+mlc_access_policy_tables(const MlcRule *rule)
+{
+	return rule->loader ? look_up(rule)->policy_tables : NIL;
+}
+
+bool
+mlc_access_has_own_locale(const MlcRule *rule)
+{
+	/* A document sets the database's values.  A copy, since a query follows. */
+	List	   *names = rule->loader && !rule->document ? list_copy(look_up(rule)->uses->locale) : NIL;
+
+	foreach_ptr(char, name, has_own_value(names) ? names : NIL)
+	{
+		const char *usual = has_own_value(list_make1(name)) ? mlc_settings_of_database(name) : NULL;
+
+		if (usual && strcmp(usual, GetConfigOption(name, false, false)) != 0)
+			return true;
+	}
+	return false;
 }
 
 /* ---- loads of documents ---- */

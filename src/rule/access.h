@@ -26,6 +26,12 @@ extern bool mlc_access_is_shared(const MlcRule *rule);
 /* Set once a rule has been checked for which that differs between sessions. */
 extern bool mlc_access_varies;
 
+/* The loader's MlcUses of tables with row security.  Good until the next call here for this rule. */
+extern List *mlc_access_policy_tables(const MlcRule *rule);
+
+/* Does the loader follow a locale setting in which this session differs from the database? */
+extern bool mlc_access_has_own_locale(const MlcRule *rule);
+
 /*
  * As mlc_disguise_put_on(), with the role that the rule's loader runs as.  Raises
  * 42501 for a document that no role may run.

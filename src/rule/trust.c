@@ -16,6 +16,7 @@
 #include "catalog/pg_foreign_server.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
+#include "rule/access.h"
 #include "rule/bound.h"
 #include "rule/trust.h"
 #include "utils/acl.h"
@@ -77,7 +78,6 @@ static char *
 missing_for_rule(const ForeignServer *server, const MlcRule *rule)
 {
 	List	   *uses = NIL;
-	List	   *loaded = NIL;
 	char	   *grant;
 
 	if (!mlc_rule_names(rule->servers, rule->nservers, server->servername) || mlc_rule_is_source(rule))
@@ -93,16 +93,8 @@ missing_for_rule(const ForeignServer *server, const MlcRule *rule)
 
 	/* A loader that is not bound would have to be parsed, which may fail. */
 	if (rule->document || (rule->loader && OidIsValid(mlc_bound_function(rule, MLC_BOUND_LOADER))))
-		loaded = mlc_uses_of_rule(rule)->all;
-	grant = missing_for_uses(list_concat(uses, loaded), server->owner);
-
-	/* What a loader reads under a policy is never stored. */
-	foreach_ptr(MlcUse, use, loaded)
-	{
-		if (mlc_use_has_row_security(use, mlc_catalog_owner(rule->relid)))
-			return grant;
-	}
-	return grant ? grant : missing_for_policies(loaded, server->owner);
+		uses = list_concat(uses, mlc_uses_of_rule(rule)->all);
+	return missing_for_uses(uses, server->owner);
 }
 
 char *
@@ -162,4 +154,13 @@ mlc_trust_may_hold(Oid serverid, const MlcUses *uses)
 		(!(uses->sees & (MLC_SEES_ROLE | MLC_SEES_LOGIN | MLC_SEES_UNKNOWN)) &&
 		 missing_for_uses(uses->all, server->owner) == NULL &&
 		 missing_for_policies(uses->all, server->owner) == NULL);
+}
+
+bool
+mlc_trust_may_hold_rule(Oid serverid, const MlcRule *rule)
+{
+	List	   *tables = mlc_access_policy_tables(rule);
+	ForeignServer *server = tables != NIL ? find_ordinary(serverid) : NULL;
+
+	return server == NULL || missing_for_policies(tables, server->owner) == NULL;
 }

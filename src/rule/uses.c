@@ -849,6 +849,23 @@ mlc_uses_needs_today(Form_pg_proc form)
 		mlc_type_parts(form->proargtypes.values[form->pronargs - 1]).time && !mlc_uses_needs_zone(form);
 }
 
+/* Notes the locale settings that a built-in function reads, and that no disguise pins. */
+static void
+note_locale(MlcUses *uses, Form_pg_proc form)
+{
+	static char *const readers[][2] = {
+		{"default_text_search_config", "get_current_ts_config *to_tsvector *to_tsquery ts_headline ts_match_t?"},
+		{"lc_numeric", "to_char to_number"},
+		{"lc_time", "to_char to_date to_timestamp"},
+	};
+
+	if (form->provolatile == PROVOLATILE_IMMUTABLE)
+		return;
+	for (size_t i = 0; i < lengthof(readers); i++)
+		if (mlc_glob_match_any(readers[i][1], NameStr(form->proname)))
+			uses->locale = list_append_unique_ptr(uses->locale, readers[i][0]);
+}
+
 static void
 use_function(UseScope *scope, Oid function, bool needs_right)
 {
@@ -864,6 +881,7 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 	{
 		note_seen(scope, mlc_opaque_sees(NameStr(form->proname)));
 		note_opaque(scope, tuple);
+		note_locale(scope->uses, form);
 		scope->uses->zone |= mlc_uses_needs_zone(form);
 		if (!scope->in_text && mlc_uses_needs_today(form))
 			scope->uses->clock = "the zone of a time without a date";

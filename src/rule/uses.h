@@ -38,6 +38,8 @@ typedef struct MlcUses
 	List	   *all;			/* MlcUse */
 	int			sees;			/* MLC_SEES_... */
 	List	   *settings;		/* names of custom ones that it reads */
+	List	   *locale;			/* constant names of the locale settings that
+								 * built-in functions read for it */
 	List	   *naming;			/* as in MlcTypeParts, of all its values */
 	List	   *row_types;		/* Oids of relations that it uses as types */
 	bool		acts;			/* it takes an advisory lock, or notifies */

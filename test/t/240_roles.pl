@@ -151,11 +151,30 @@ SQL
 like($t->sql("SELECT mlcache.$_ 'TABLE note'); SELECT source FROM mlcache.last_read()"),
 	qr/secret.*\nrow\z/, "$_...) stores no row there that a policy hides from the owner")
   for q{fetch('k',}, 'query(';
-like(said("BEGIN; ALTER TABLE film OWNER TO CURRENT_USER; SELECT mlcache.attach('film', key => 'note:{id}', loader => 'TABLE note')"),
-	qr/owner of server "own" may not read/, 'nor does a loader');
-unlike(said("BEGIN; CREATE ROLE keeper; ALTER TABLE film OWNER TO keeper; GRANT SELECT ON note TO keeper;"
-		  . " SELECT mlcache.attach('film', key => 'note:{id}', loader => 'TABLE note')"),
-	qr/ERROR/, 'one that is under the policy itself stores nothing, and is accepted');
+
+settled(<<'SQL');
+CREATE TABLE page (id int PRIMARY KEY);
+GRANT SELECT ON page TO team;
+ALTER TABLE note DISABLE ROW LEVEL SECURITY;
+SELECT mlcache.attach('page', 'note:{id}', loader => 'TABLE note', action => 'refresh');
+SELECT mlcache.attach('page', 'elsewhere:{id}', loader => 'TABLE note', servers => '{redis}');
+SELECT mlcache.attach('page', 'stem:{id}', loader => $$SELECT to_tsvector('cats')$$, servers => '{redis}');
+ALTER TABLE note ENABLE ROW LEVEL SECURITY;
+SQL
+settled('INSERT INTO page VALUES (1)');
+is($t->sql($finding), '', 'a loader of such rows does not bar the server');
+is($t->sql("SELECT mlcache.get('note:2'); SELECT source FROM mlcache.last_read()"), "secret\nrow", 'it is read uncached');
+$t->is_soon(sub { $t->sql("SELECT mlcache.warm('page')"); $t->redis->command('EXISTS', 'elsewhere:1', 'stem:1') },
+	2, 'and cached on another server');
+is($own->command('EXISTS', 'note:1', 'note:2'), 0, 'nothing of it is stored there');
+
+for ([ "'german'", 'row' ], [ "current_setting('default_text_search_config')", 'load' ])
+{
+	$t->is_soon("DO \$\$ BEGIN PERFORM set_config('default_text_search_config', $_->[0], false),"
+		  . " mlcache.get('stem:' || pg_backend_pid()); END \$\$; SELECT source FROM mlcache.last_read()",
+		$_->[1], "a loader that searches text under $_->[0] gives: $_->[1]");
+}
+settled('DROP TABLE page CASCADE');
 
 $t->sql('REVOKE readers FROM team');
 is($t->sql($finding), 'own|GRANT SELECT ON public.film TO team;', 'health() tells of a right that has gone');
