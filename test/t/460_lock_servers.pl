@@ -212,7 +212,7 @@ rename $way, "$way.away" or die $!;
 $gate->quit;
 $t->wait_for('the keeper to try', sub { expiry('early') ne $expiry });
 is($two->ask(lock_sql('unseen', '0')), 'f', 'no lock is granted past it meanwhile');
-is($t->sql($is_armed), 'f', 'nor is it armed while the keeper cannot reach it');
+is($t->count_log(qr/server "third" is armed/), 0, 'nor is it armed while the keeper cannot reach it');
 rename "$way.away", $way or die $!;
 $t->wait_armed('third');
 is(take($third, 'early'), 'busy', 'but once it has the locks');
