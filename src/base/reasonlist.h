@@ -326,8 +326,8 @@ MLC_REASON(MLC_WHY_OUTDATED_MAINTAINABLE_OR_AGE, CIRCUMSTANCE,
 		   "accept older results with SET mlcache.result_max_age.")
 MLC_REASON(MLC_WHY_OUTDATED_ON_STANDBY, CIRCUMSTANCE,
 		   "Its result was outdated by %s.",
-		   "Set mlcache.standby_rows = on for the primary, and write at most 256 rows of a table "
-		   "in one transaction, or SET mlcache.result_max_age.")
+		   "Set mlcache.standby_rows = on for the primary, and write at most 256 rows or 256 kB "
+		   "of a table in one transaction, or SET mlcache.result_max_age.")
 MLC_REASON(MLC_WHY_OUTDATED_UNWATCHED, CIRCUMSTANCE,
 		   "Its result was outdated by %s.",
 		   "If the rows come by COPY or logical replication, call mlcache.watch() on the table. "

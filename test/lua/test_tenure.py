@@ -159,7 +159,8 @@ class Claims(LibraryTest):
         self.assertEqual(self.fcall("mlc_look", [], "db")[2:], ["moved:"])
 
     def test_a_sidecar_removes_a_silent_one(self):
-        self.r.execute_command("FUNCTION", "LOAD", "REPLACE", self.text.replace("SILENCE_MS = 5000", "SILENCE_MS = 0"))
+        impatient = self.text.replace("SILENCE_MS = 5000", "SILENCE_MS = 0")
+        self.r.execute_command("FUNCTION", "LOAD", "REPLACE", impatient)
         self.begin()
         # The least rights of the manual do not include this command.
         self.r.execute_command("ACL", "SETUSER", "default", "-hkeys")
