@@ -21,6 +21,7 @@
 #include "base/list.h"
 #include "base/utf8.h"
 #include "base/wal.h"
+#include "decode/catalogs.h"
 #include "decode/intake.h"
 #include "decode/slot.h"
 #include "deliver/arming.h"
@@ -39,7 +40,9 @@
 #include "redis/calls_state.h"
 #include "redis/claim.h"
 #include "redis/visit.h"
+#include "rule/spi.h"
 #include "shm/commits.h"
+#include "storage/procarray.h"
 
 #define SLICE 100				/* ms that a purge keeps other servers waiting */
 #define COPY_WAIT 1000			/* ms after which copies of locks are overdue */
@@ -51,6 +54,7 @@ struct MlcArming
 {
 	MlcCommits *commits;		/* whose marks may be lost; NULL: they are
 								 * over */
+	List	   *prepared;		/* xids that were prepared when those ended */
 	XLogRecPtr	goal;			/* counts once they are */
 	bool		was_used;		/* its server was ours before this connection */
 	uint32		copies;			/* the request to the lock keeper */
@@ -218,6 +222,8 @@ go_live(MlcTarget *target, bool armed)
 	arming->goal = mlc_wal_insert_end();
 	if (arming->commits)
 		pfree(arming->commits);
+	list_free(arming->prepared);
+	arming->prepared = NIL;
 	if (!armed)
 		mlc_term_disarmed(target);
 	arming->commits = armed ? NULL :
@@ -431,13 +437,52 @@ is_obstructed(MlcTarget *target)
 		(mlc_relay->has_prepared || (target->stat->served && !mlc_commits_are_over(commits)));
 }
 
+static List *
+list_prepared(MemoryContext context)
+{
+	const char *sql = "SELECT transaction FROM pg_catalog.pg_prepared_xacts WHERE database = pg_catalog.current_database()";
+	bool		entered = mlc_catalogs_enter();
+	List	   *rows = OidIsValid(mlc_rule_relid()) ? mlc_spi_run(sql) : NIL;
+	MemoryContext old = MemoryContextSwitchTo(context);
+	List	   *xids = NIL;
+	ListCell   *lc;
+
+	foreach(lc, rows)
+		xids = lappend_oid(xids, atooid(((char **) lfirst(lc))[0]));
+	MemoryContextSwitchTo(old);
+	mlc_catalogs_leave(entered);
+	return xids;
+}
+
+/*
+ * Are the prepared transactions over whose marks may be lost?  There may never be a moment
+ * without any, but those that come after the commits under way have their marks here.
+ */
+static bool
+prepared_are_over(MlcTarget *target)
+{
+	MlcArming  *arming = target->arming;
+
+	if (!mlc_segment_is_prepared(mlc_relay))
+		return true;
+
+	/* The sweep has yet to look, and will probably find none. */
+	if (!mlc_relay->has_prepared)
+		return false;
+	if (arming->prepared == NIL)
+		arming->prepared = list_prepared(target->context);
+	while (arming->prepared != NIL && !TransactionIdIsInProgress(llast_oid(arming->prepared)))
+		arming->prepared = list_delete_last(arming->prepared);
+	return arming->prepared == NIL;
+}
+
 void
 mlc_arming_run(MlcTarget *target)
 {
 	MlcArming  *arming = target->arming;
 
 	if (arming->commits &&
-		((mlc_commits_are_over(arming->commits) && !mlc_segment_is_prepared(mlc_relay)) ||
+		((mlc_commits_are_over(arming->commits) && prepared_are_over(target)) ||
 		 MLC_FAULT_SKIP("relay-commits-over")))
 	{
 		pfree(arming->commits);

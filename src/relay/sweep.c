@@ -13,9 +13,9 @@
  * it began a while after it was asked for, and found nothing.
  *
  * COMMIT PREPARED has no callback.  So while transactions are prepared that
- * changed strong keys, L1 is not used (read/get), no server is armed that may
- * have lost their marks, and scans go on; all of it is over when no prepared
- * transaction holds a lock that such a change takes.
+ * changed strong keys, L1 is not used (read/get) and scans go on, until no
+ * prepared transaction holds a lock that such a change takes.  A server that may
+ * have lost marks waits only for the earlier ones (deliver/arming.c).
  *
  *-------------------------------------------------------------------------
  */

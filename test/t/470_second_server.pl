@@ -85,7 +85,10 @@ for my $n (1, 2)
 	$t->sql("UPDATE wide SET n = $n");
 	$t->ok_soon(sub { ($other->command('GET', 'wide:1') // '') =~ /"n":$n/ }, "the armed server gets change $n of a wide row");
 }
-$t->sql("COMMIT PREPARED 'unarmed'");
+$t->sql("BEGIN; INSERT INTO account VALUES (2); PREPARE TRANSACTION 'later'; COMMIT PREPARED 'unarmed'");
+$t->is_soon(sub { $t->stat('state') }, 'armed', 'arming waits for no transaction that was prepared since');
+is($t->look_up('account:2'), 'quarantined', 'whose mark stands');
+$t->sql("COMMIT PREPARED 'later'");
 $t->ok_soon(sub { ($t->redis->command('GET', 'wide:1') // '') =~ /"n":2/ }, 'and the other once it is armed');
 apply('DROP TABLE wide, account');
 
