@@ -21,6 +21,7 @@
 #include "rule/unconfirmed.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
+#include "utils/snapmgr.h"
 
 /* An id is used again when the extension is created anew, or its rules are restored. */
 typedef struct RuleCopies
@@ -171,14 +172,19 @@ mlc_rulebook_read_holds(MlcRelayRule *entry)
 {
 	if (!mlc_rulebook_deletes(entry) || !mlc_unconfirmed_is_stored())
 		return;
-	list_free(entry->held);
-	entry->held = NIL;
+
+	/* The catalogs of the past may lack a server, or its present name. */
+	if (!HistoricSnapshotActive())
+	{
+		list_free(entry->held);
+		entry->held = NIL;
+	}
 	foreach_ptr(char, name, mlc_unconfirmed_servers(entry->id))
 	{
 		Oid			server = get_foreign_server_oid(name, true);
 		MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
 
-		entry->held = lappend_oid(entry->held, server);
+		entry->held = list_append_unique_oid(entry->held, server);
 		MemoryContextSwitchTo(old);
 	}
 }

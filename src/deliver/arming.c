@@ -110,7 +110,10 @@ start_over(MlcTarget *target, MlcVersion applied, const char *reason, bool is_fi
 			(errmsg("mlcache: server \"%s\" is purged", target->label),
 			 errdetail("%s", reason)));
 	if (is_first)
+	{
 		nonce[MLC_NONCE_LEN - 1] = FIRST_MARK;
+		target->frontier->joined_at = mlc_wal_insert_end();
+	}
 	mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
 	if (!mlc_target_call(target, mlc_call_disarm(target->server->ns, nonce, system_identifier())) ||
 		!mlc_incomplete_all(target))

@@ -29,6 +29,7 @@
 #include "base/utf8.h"
 #include "decode/catalogs.h"
 #include "deliver/dialect.h"
+#include "deliver/frontier.h"
 #include "deliver/layout.h"
 #include "deliver/purge.h"
 #include "deliver/shape.h"
@@ -356,19 +357,36 @@ mlc_purge_log(MlcRelayRule *rule, const char *reason)
 				 errdetail("%s", reason)));
 }
 
+/* A new server begins at the relay's position, which after a restart lies a redelivery window back. */
+static bool
+is_before_first_purge(const MlcBatchEvent *purge, Oid server)
+{
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (target->server->serverid == server && purge->version.lsn <= target->frontier->joined_at)
+			return true;
+	}
+	return false;
+}
+
 bool
 mlc_purge_is_held(const MlcBatchEvent *purge, Oid server)
 {
 	MlcRelayRule *rule = purge->rule;
+	bool		is_early = is_before_first_purge(purge, server);
+	bool		is_first_or_last = !purge->parts && (rule->gone || purge->version.lsn == rule->distrusted.lsn);
+	bool		is_unchecked;
 	bool		entered;
 
-	if (!mlc_rulebook_deletes(rule) || purge->parts ||
-		!(rule->gone || purge->version.lsn == rule->distrusted.lsn))
+	if (!mlc_rulebook_deletes(rule) || !(is_early || is_first_or_last))
 		return false;
 	entered = mlc_catalogs_enter();
 	mlc_rulebook_read_holds(rule);
+
+	/* A rule that went before the server came was never sampled there. */
+	is_unchecked = is_early && !mlc_rule_exists(rule->id);
 	mlc_catalogs_leave(entered);
-	return mlc_rulebook_is_held(rule, server);
+	return is_unchecked || mlc_rulebook_is_held(rule, server);
 }
 
 static bool

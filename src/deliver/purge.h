@@ -35,7 +35,10 @@ extern MlcCall *mlc_purge_forget(MlcTarget *target, const char *signature);
  */
 extern bool mlc_purge_all(MlcTarget *target, bool spares_held);
 
-/* Is it the first or last purge of a rule that is not confirmed on this server?  Reads the catalogs. */
+/*
+ * Is it the first or last purge of a rule that is not confirmed on this server, or one from before
+ * the server's own first purge?  Reads the catalogs.
+ */
 extern bool mlc_purge_is_held(const MlcBatchEvent *purge, Oid server);
 
 /*

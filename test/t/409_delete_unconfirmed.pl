@@ -115,6 +115,19 @@ $redis->command(qw(CLIENT KILL ID), $_) for $redis->command(qw(CLIENT LIST)) =~ 
 $purge->quit;
 $t->wait_armed('two');
 is($t->present('talk:1', @logins), $all, '...and its first purge spares them, though it was cut off');
+
+# A new relay decodes the purges of the redelivery window, among them those of the former rules above.
+$redis->command('SELECT', 2);
+$t->put(@logins);
+$t->apply('TRUNCATE session');
+$t->without_relay(sub {
+	$t->messages("CREATE SERVER three FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=2', namespace 'three')");
+});
+is($t->present(@logins), $all, 'a new server gets no purge from before its time');
+$t->sql('DROP SERVER three');
+$redis->command('SELECT', 1);
+$t->wait_for('the last deletion', sub { !$redis->command(qw(FCALL mlc_repeat_from 0 two)) });
+$t->put(@logins);
 like($t->messages("BEGIN; ALTER SERVER two OPTIONS (SET url '$url.none')"), qr/could not check.*held back/s,
 	'one that is away is held');
 like($t->messages("BEGIN; SELECT mlcache.set_servers('session:{id}', s) FROM (VALUES ('{redis}'::name[]), (NULL)) v (s)"),
