@@ -92,7 +92,10 @@ begin(MlcTarget *target, const char *nonce, MlcVersion applied)
 static bool
 empty_and_begin(MlcTarget *target, MlcVersion applied)
 {
-	if (!MLC_FAULT_SKIP("relay-purge") && !mlc_purge_all(target, target->emptying.is_first))
+	/* The masters of a cluster go live in one turn (relay/upkeep.c). */
+	bool		awaits_others = target->server->options.nseeds > 0 && mlc_arming_is_scanning(target);
+
+	if (!MLC_FAULT_SKIP("relay-purge") && (!mlc_purge_all(target, target->emptying.is_first) || awaits_others))
 		return false;
 	memset(&target->emptying, 0, sizeof(MlcEmptying));
 	if (!begin(target, mlc_frontier_new_nonce(), applied))
@@ -307,11 +310,25 @@ discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
 	return true;
 }
 
-/* Keys move between the masters of a cluster, and names in another encoding take a second scan. */
+/*
+ * Keys move between the masters of a cluster, so it must be new, with none of them live.
+ * Names in another encoding take a second scan.
+ */
 static bool
-may_purge_in_slices(const MlcTarget *target)
+may_purge_in_slices(const MlcTarget *target, bool is_first)
 {
-	return mlc_target_any_live() && target->server->options.nseeds == 0 && !mlc_utf8_converts;
+	foreach_ptr(MlcTarget, other, mlc_targets)
+	{
+		if (other->server == target->server && mlc_target_is_live(other))
+			return false;
+	}
+	return mlc_target_any_live() && (is_first || target->server->options.nseeds == 0) && !mlc_utf8_converts;
+}
+
+bool
+mlc_arming_is_scanning(const MlcTarget *target)
+{
+	return mlc_target_is_emptying(target) && !target->emptying.keys.done;
 }
 
 bool
@@ -335,7 +352,11 @@ mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 	const char *reason;
 	bool		armed = false;
 	bool		pending;
+	bool		is_first;
 
+	*purged = mlc_target_is_emptying(target);
+	if (*purged)
+		return mlc_arming_next_slice(target);
 	if (!mlc_tenure_claim(target) ||
 		(reply = mlc_target_call(target, mlc_call_state(target->server->ns))) == NULL)
 		return false;
@@ -360,7 +381,8 @@ mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 		target->frontier->has_lost_keys = true;
 	target->frontier->was_outdated = reason == too_old && !is_added;
 	target->arming->was_used = true;
-	if (reason && may_purge_in_slices(target))
+	is_first = !is_added && !target->frontier->has_lost_keys;
+	if (reason && may_purge_in_slices(target, is_first))
 	{
 		target->emptying.applied = mlc_intake_position();
 		target->emptying.pause_at = mlc_clock_ms() + SLICE;
@@ -369,8 +391,7 @@ mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 		mlc_target_set_state(target, MLC_TARGET_DOWN);
 	}
 	if (reason)
-		return start_over(target, mlc_intake_position(), reason, !is_added && !target->frontier->has_lost_keys) &&
-			finish_connecting(target, false);
+		return start_over(target, mlc_intake_position(), reason, is_first) && finish_connecting(target, false);
 	if (pending)
 		return begin(target, mlc_frontier_new_nonce(), applied) && finish_connecting(target, false);
 	return adopt(target, state, applied, &armed) && finish_connecting(target, armed);
@@ -382,11 +403,23 @@ mlc_arming_continue(MlcTarget *target)
 	return mlc_tenure_claim(target) && finish_connecting(target, false);
 }
 
+/* A master that was purged for the first time has lost none, and nor have the others through it. */
+static bool
+has_lost_keys(const MlcServer *server)
+{
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (target->server == server && target->frontier->has_lost_keys)
+			return true;
+	}
+	return false;
+}
+
 void
 mlc_arming_go_back(MlcTarget *target, MlcVersion applied, const char *reason)
 {
 	if (mlc_pipeline_drain(target) &&
-		(reason ? start_over(target, applied, reason, false) && resume_stream(target) :
+		(reason ? start_over(target, applied, reason, !has_lost_keys(target->server)) && resume_stream(target) :
 		 begin(target, mlc_frontier_new_nonce(), applied)))
 		go_live(target, false);
 }

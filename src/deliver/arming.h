@@ -23,7 +23,11 @@ extern MlcArming *mlc_arming_create(const MlcServer *server);
  */
 extern bool mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged);
 
-/* Beside other servers that purge goes in slices.  Continues while mlc_target_is_emptying(). */
+/*
+ * Beside other servers that purge goes in slices, which follow while it is scanning.  A master
+ * of a cluster then stays mlc_target_is_emptying() until mlc_arming_connect() is called again.
+ */
+extern bool mlc_arming_is_scanning(const MlcTarget *target);
 extern bool mlc_arming_next_slice(MlcTarget *target);
 
 /* As mlc_arming_connect(), for one whose frontier the caller has set.  It is not armed. */

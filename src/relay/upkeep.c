@@ -316,7 +316,9 @@ make_live(MlcDestination *destination, MlcTarget *target)
 	if (mlc_target_is_emptying(target))
 	{
 		mlc_flow_finish();
-		return mlc_arming_next_slice(target);
+		if (mlc_arming_is_scanning(target))
+			return mlc_arming_next_slice(target);
+		return destination->kind->connect(destination, target);
 	}
 
 	/* Only its library tells which master a plain server has. */
@@ -367,13 +369,21 @@ mlc_upkeep_connect(void)
 
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
+		bool		is_scanned = true;
+
 		if (destination->kind->watch && destination->kind->watch(destination, false))
 			discover(destination);
+		foreach_ptr(MlcTarget, target, destination->targets)
+			is_scanned &= !mlc_arming_is_scanning(target);
 		foreach_ptr(MlcTarget, target, destination->targets)
 		{
 			check_target(target);
 			if (mlc_spare_run(target))
 				mlc_readers_forget();
+
+			/* A master that got a batch early would be purged again. */
+			if (!is_scanned && target->emptying.keys.done)
+				continue;
 			if (mlc_target_is_due(target) && target->retry_at <= began && !destination->unsure)
 				connect_target(destination, target);
 		}

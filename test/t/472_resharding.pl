@@ -5,9 +5,10 @@ use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcKeys;
+use MlcWait;
 use Test::More;
 
-my $t = MlcKeys->new('resharding',
+my $t = MlcKeys->new('resharding', bare => 1,
 	cluster => { replicas => 0, args => [qw(--cluster-preferred-endpoint-type unknown-endpoint)] });
 my $cluster = $t->redis;
 my @others = map { "page:other$_" } 1 .. 30;
@@ -48,7 +49,45 @@ sub is_deleted
 	return $t->is_soon(sub { scalar $cluster->copies('page:a') }, 0, $name);
 }
 
-$t->attach_pages;
+# The cluster joins another Redis, and one of its masters is late.
+{
+	my $single = MlcRedis->new('single')->start;
+	my $late = ($cluster->masters)[-1];
+	my @logins = map { "session:$_" } 101 .. 130;
+	my @copies = map { "copy:$_" } 101 .. 130;
+	my $create = 'FOREIGN DATA WRAPPER mlcache OPTIONS';
+	my $connected = qr{server "redis/\S+" is connected};
+
+	$t->apply("CREATE EXTENSION mlcache; CREATE SERVER single $create (url '@{[ $single->url ]}', $TIMEOUTS);
+		CREATE TABLE session (id int PRIMARY KEY); SELECT mlcache.attach('session', 'copy:{id}');
+		SELECT mlcache.attach('session', 'session:{id}', action => 'delete')");
+	$t->put(@logins, @copies);
+	$late->command(qw(ACL SETUSER default -fcall));
+	my $purge = $t->hold('relay-purge');
+
+	$t->set_relay_fault('relay-purge=wait', 'relay-after-send=wait');
+	$t->messages("CREATE SERVER redis $create (url '@{[ $cluster->url ]}', cluster 'true', arming_timeout '0', $TIMEOUTS)");
+	$t->wait_held('relay-purge');
+	my $sent = $t->hold('relay-after-send');
+
+	$t->sql('INSERT INTO session VALUES (1)');
+	$purge->quit;
+	$t->wait_held('relay-after-send');
+	is($t->count_log($connected), 0, 'the other server gets a change before the first purge of a cluster ends');
+	$sent->quit;
+	$t->wait_for('two masters', sub { $t->count_log($connected) >= 2 });
+	$single->command(qw(SET session:2 old));
+	$t->sql('INSERT INTO session VALUES (2)');
+	$t->wait_for('a batch', sub { !$single->command(qw(EXISTS session:2)) });
+	$late->command(qw(ACL SETUSER default +fcall));
+	$t->wait_armed;
+	is($t->present(@logins, @copies), join(',', @logins), 'that purge spares only the keys of an unconfirmed rule');
+	$t->attach_pages;
+	$t->apply('DROP TABLE session; DROP SERVER single');
+	$t->wait_for('its cleaning', sub { !$single->command('EXISTS', 'mlc:state:' . $t->ns) });
+	$single->stop;
+}
+
 $t->put(@others);
 move_late_set($cluster->other_master('page:a'), sub {
 	is_deleted('a deletion follows a redirection');
