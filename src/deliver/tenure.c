@@ -159,6 +159,8 @@ is_fed_by_sibling(const MlcTarget *target, const MlcClaimVerdict *verdict)
 static void
 stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
 {
+	MlcVisit   *refusal;
+
 	if (verdict->rivals != NIL && !is_evicted(verdict) &&
 		!mlc_target_call(target, mlc_tenure_leave_call(target, "resign")))
 		return;
@@ -173,6 +175,10 @@ stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
 		mlc_target_put_off(target, LOOK_AGAIN, NULL);
 		return;
 	}
+
+	/* Whoever was refused as a copy never takes over by waiting. */
+	refusal = mlc_visit_find(target->server, MLC_VISIT_REFUSED);
+	verdict->is_copy |= refusal && refusal->id == GetWALInsertionTimeLine();
 	if (verdict->is_copy)
 		mlc_visit_record(target->server, MLC_VISIT_REFUSED, GetWALInsertionTimeLine());
 	refuse(target, verdict);

@@ -189,6 +189,23 @@ is($redis->command('FCALL', 'mlc_state', 0, $ns)->[4], 0, 'and nobody is served'
 
 # ---------- a promotion that the old primary outlives ----------
 
+# After a minute it counts as a copy.
+if (MlcTest::LONG)
+{
+	my $node = $t->new_standby('staging');
+	my $staging = database($node, 'other');
+	my $wait = "COMMENT ON SERVER redis IS 'x'; SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')";
+
+	$node->promote;
+	refused($staging);
+	is($staging->($wait), 't', 'wait_applied() stops waiting for the Redis of the old primary');
+	$node->restart;
+	refused($staging);
+	is($staging->($wait), 't', 'and does not begin again after a restart');
+	$node->stop;
+	$t->sql("SELECT pg_drop_replication_slot('staging')");
+}
+
 my $standby = $t->new_standby('promoted');
 my $promoted = database($standby, 'other');
 
