@@ -111,6 +111,7 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 	   QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
 {
 	Nesting		outer = current;
+	Oid			first_server = mlc_rule_servers_first(statement->node);
 	Oid			lock_server = mlc_servers_before_ddl(statement->node);
 
 	/*
@@ -144,6 +145,7 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 
 	mlc_partial_utility(next, pstmt, query, read_only_tree, context, params, env, dest, qc);
 
+	mlc_rule_servers_after_ddl(statement->node, first_server);
 	mlc_servers_after_ddl(statement->node, lock_server);
 	if (IsA(statement->node, CreateSubscriptionStmt) || IsA(statement->node, AlterSubscriptionStmt))
 		mlc_subscription_want_tracker();

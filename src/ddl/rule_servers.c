@@ -15,6 +15,7 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "ddl/locks.h"
@@ -162,4 +163,45 @@ mlc_rule_servers_before_ddl(const Node *node)
 	if (server && server->fdwid == get_foreign_data_wrapper_oid("mlcache", true) &&
 		has_privs_of_role(GetUserId(), server->owner))
 		follow_rename(server->servername, stmt->newname);
+}
+
+Oid
+mlc_rule_servers_first(const Node *node)
+{
+	bool		renames = IsA(node, RenameStmt) && ((const RenameStmt *) node)->renameType == OBJECT_FOREIGN_SERVER;
+	bool		drops = IsA(node, DropStmt) && ((const DropStmt *) node)->removeType == OBJECT_FOREIGN_SERVER;
+	List	   *servers = renames || drops ? mlc_server_all() : NIL;
+
+	return servers != NIL ? linitial_oid(servers) : InvalidOid;
+}
+
+/*
+ * fetch() stores in the first Redis, which gets the tags of rules that do not name it only
+ * while it is the first.  It may have been that before, and kept results.  So those rules
+ * gain it and leave it again, which purges them there and nowhere else.
+ */
+void
+mlc_rule_servers_after_ddl(const Node *node, Oid former)
+{
+	Oid			first;
+	const char *name;
+
+	if (!OidIsValid(former))
+		return;
+	CommandCounterIncrement();
+	first = mlc_rule_servers_first(node);
+	if (!OidIsValid(first) || first == former)
+		return;
+	name = mlc_spi_text(GetForeignServer(first)->servername);
+	foreach_ptr(MlcRule, rule, mlc_rule_every())
+	{
+		List	   *servers = rule->tag ? mlc_rulebook_servers_of(rule) : NIL;
+
+		if (list_member_oid(servers, first) || list_difference_oid(servers, mlc_server_all_http()) == NIL)
+			continue;
+		(void) mlc_spi_run(psprintf("UPDATE mlcache.rule SET servers = array_append(servers, %s::name) WHERE id = %d",
+									name, rule->id));
+		(void) mlc_spi_run(psprintf("UPDATE mlcache.rule SET servers = array_remove(servers, %s::name) WHERE id = %d",
+									name, rule->id));
+	}
 }

@@ -22,4 +22,10 @@ extern int	mlc_rule_servers_set(const char *key, Oid relid, char **servers, int 
 /* Before any statement.  If it renames a server, rules and a pause follow. */
 extern void mlc_rule_servers_before_ddl(const Node *node);
 
+/* The first Redis by name, if the statement renames or drops a server; else InvalidOid. */
+extern Oid	mlc_rule_servers_first(const Node *node);
+
+/* After any statement, with what that has returned before it. */
+extern void mlc_rule_servers_after_ddl(const Node *node, Oid former);
+
 #endif							/* MLC_DDL_RULE_SERVERS_H */

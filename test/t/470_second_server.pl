@@ -146,6 +146,17 @@ $t->wait_for('a hit', sub { $t->sql("$fetch, (mlcache.last_read()).source") =~ /
 apply($change);
 is($t->sql($fetch), $t->sql('SELECT n FROM item'), 'a tag reaches the server of fetch(), which its rule does not name');
 
+for ([ 'ALTER SERVER redis RENAME TO the_last', 'ALTER SERVER the_last RENAME TO redis' ],
+	[ "CREATE SERVER ahead FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $other->url ]}?db=1', namespace 'ahead', $TIMEOUTS)",
+		'DROP SERVER ahead' ])
+{
+	my ($away, $back) = @$_;
+
+	$t->wait_for('a hit', sub { $t->sql("$fetch, (mlcache.last_read()).source") =~ /L[12]/ });
+	apply($_) for $away, $change, $change, $back;
+	is($t->sql($fetch), $t->sql('SELECT n FROM item'), "no old result returns after $back");
+}
+
 my $turn = $t->hold('relay-turn');
 
 $t->wait_held('relay-turn');
