@@ -4,7 +4,8 @@
  *	  The flusher's housekeeping: health, old stamps, vacuum.
  *
  * Autovacuum comes once a minute at best, by when a busy queue has millions of dead
- * rows.  So the flusher vacuums its tables itself, and shrinks them once it is idle.
+ * rows.  So the flusher vacuums its tables itself.  It shrinks them once it is idle, or
+ * far larger than the present load needs.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,6 +34,7 @@
 
 #define VACUUM_ROWS 10000
 #define SMALL_BYTES 65536		/* a table of this size is not shrunk */
+#define ROW_BYTES 512			/* ample for most rows */
 
 static const MlcTroubleKind full = {.name = "merge queue is full",.lifetime = 10};
 static const MlcTroubleKind waiting = {.name = "changes wait"};
@@ -40,6 +42,7 @@ static const MlcTroubleKind rejected = {.name = "changes rejected"};
 
 static int64 dead_rows = 0;		/* since the last vacuum */
 static uint64 idle_rounds = 0;
+static uint64 bloated_rounds = 0;
 static bool held_back = false;	/* pruning and vacuum would free nothing */
 static uint64 pruned_after = 0; /* MlcFlushShared.finished at the last pruning */
 
@@ -133,17 +136,43 @@ is_unused(const char *name)
 }
 
 static bool
-is_large(const char *name)
+all_are_unused(void)
+{
+	return is_unused("merge_queue") && is_unused("merge_stamp") && is_unused("site_outbox");
+}
+
+static bool
+exceeds(const char *name, int64 bytes)
 {
 	return DatumGetInt64(DirectFunctionCall2(pg_relation_size, ObjectIdGetDatum(mlc_merge_relid(name)),
-											 CStringGetTextDatum("main"))) > SMALL_BYTES;
+											 CStringGetTextDatum("main"))) > bytes;
+}
+
+/* An old snapshot or a new row may be in the way, so shrinking is tried at doubling intervals. */
+static bool
+is_due(uint64 rounds)
+{
+	return rounds > 1 && (rounds & (rounds - 1)) == 0;
+}
+
+/* Counts a round in which what a burst has left could be given back. */
+static void
+look_at_size(void *taken)
+{
+	int64		rows = VACUUM_ROWS + *(int64 *) taken + (int64) pg_atomic_read_u64(&mlc_flush_here()->backlog);
+
+	if (held_back || !(exceeds("merge_queue", rows * ROW_BYTES) || exceeds("site_outbox", rows * ROW_BYTES)))
+		bloated_rounds = 0;
+	else if (all_are_unused())
+		bloated_rounds++;
 }
 
 static void
 vacuum_tables(void *arg)
 {
-	bool		shrink = *(bool *) arg && (is_large("merge_queue") || is_large("merge_stamp") || is_large("site_outbox")) &&
-	is_unused("merge_queue") && is_unused("merge_stamp") && is_unused("site_outbox");
+	bool		shrink = *(bool *) arg &&
+	(exceeds("merge_queue", SMALL_BYTES) || exceeds("merge_stamp", SMALL_BYTES) || exceeds("site_outbox", SMALL_BYTES)) &&
+	all_are_unused();
 	const char *sql = "VACUUM (SKIP_LOCKED, PARALLEL 0, TRUNCATE %d) mlcache.merge_queue, mlcache.merge_stamp, mlcache.site_outbox";
 	RawStmt    *parsed;
 
@@ -159,17 +188,15 @@ void
 mlc_merge_upkeep(MlcStamp horizon, int64 taken)
 {
 	int64		before = dead_rows;
+	uint64		bloated_before = bloated_rounds;
 	ErrorData  *error = mlc_transaction_try(look, &horizon);
 	bool		shrink;
 
 	dead_rows += taken;
 	idle_rounds = dead_rows > before || held_back ? 0 : idle_rounds + 1;
-
-	/*
-	 * An old snapshot may be in the way, so it is tried at doubling
-	 * intervals.
-	 */
-	shrink = idle_rounds > 1 && (idle_rounds & (idle_rounds - 1)) == 0;
+	if (error == NULL && taken > 0)
+		error = mlc_transaction_try(look_at_size, &taken);
+	shrink = is_due(idle_rounds) || (bloated_rounds > bloated_before && is_due(bloated_rounds));
 	if (error == NULL && !held_back && (dead_rows >= VACUUM_ROWS || shrink))
 	{
 		/* VACUUM keeps there what outlasts its transactions. */

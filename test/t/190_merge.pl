@@ -100,7 +100,7 @@ becomes($read, '13|t', 'and from the caches when they have it');
 
 $t->set_fault('flusher-before-commit=error');
 $t->sql("SELECT mlcache.flush('u');" . add('u:1'));
-becomes(found('batch fails'), 1, 'health() tells of a batch that fails');
+becomes(found('batch fails') . " AND subject = 'public.u'", 1, 'health() tells of a batch that fails');
 $other->ask("SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('flusher-before-commit')");
 $t->set_fault('flusher-before-commit=wait');
 $t->wait_held('flusher-before-commit');
@@ -125,6 +125,9 @@ is($t->sql("SELECT mlcache.flush('t') \\gset\nSELECT min(n), sum(n) FROM t"), '9
 $t->sql(q{SELECT count(mlcache.merge('u:1', '{"n": 1}')) FROM generate_series(1, 25000)});
 becomes(counts('u'), 25014, 'a transaction may be larger than a batch');
 becomes("SELECT pg_relation_size('mlcache.merge_queue') < 100000", 't', 'the queue shrinks without autovacuum');
+
+$t->sql(q{SELECT count(mlcache.merge('u:1', jsonb_build_object('s', repeat('x', 1600)))) FROM generate_series(1, 4000)});
+becomes(add('u:1') . "SELECT pg_relation_size('mlcache.merge_queue') < 6000000", 't', 'and also while changes keep coming');
 
 $t->sql('DROP TABLE t, u');
 becomes("SELECT count(*) $flushers", 0, 'the flusher leaves with the last merge rule');
