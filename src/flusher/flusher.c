@@ -166,6 +166,12 @@ tried_up_to(void)
 	return tried;
 }
 
+static bool
+has_more(const WriterState *state)
+{
+	return state->turn == MLC_TURN_MORE || state->turn == MLC_TURN_BUSY;
+}
+
 /* Gives a turn to all writers, or to those that have more.  True: some still do. */
 static bool
 go_round(bool all)
@@ -179,7 +185,7 @@ go_round(bool all)
 
 		state->writer = writers[i];
 		SetCurrentStatementStartTimestamp();
-		if (!all && state->turn != MLC_TURN_MORE)
+		if (!all && !has_more(state))
 		{
 			ErrorData  *error = writers[i]->watch ? mlc_subxact_try_outside(watch, state) : NULL;
 
@@ -189,11 +195,10 @@ go_round(bool all)
 		}
 		state->turn = MLC_TURN_STUCK;
 		mlc_pass_report(writers[i]->name, mlc_subxact_try_outside(take_turn, state));
-		if (state->turn == MLC_TURN_MORE)
-			more = true;
-		else if (state->turn != MLC_TURN_LATER)
+		more |= has_more(state);
+		if (state->turn != MLC_TURN_MORE && state->turn != MLC_TURN_LATER)
 			state->tried = began;
-		if (state->turn == MLC_TURN_DONE)
+		if (state->turn == MLC_TURN_DONE || state->turn == MLC_TURN_BUSY)
 			state->served = began;
 	}
 	if (all || pass.more)

@@ -25,6 +25,7 @@
 typedef enum MlcTurn
 {
 	MLC_TURN_DONE,				/* all from before the turn is disposed of */
+	MLC_TURN_BUSY,				/* the same, but it has other work at once */
 	MLC_TURN_MORE,				/* not yet: the next turn follows at once */
 	MLC_TURN_LATER,				/* not yet, since waiting saves writes */
 	MLC_TURN_STUCK				/* it cannot be, as when a server is away */

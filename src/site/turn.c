@@ -224,7 +224,7 @@ turn(bool asked)
 	} while (more && !TimestampDifferenceExceeds(began, GetCurrentTimestamp(), LONGEST_TURN));
 
 	/* mlcache.flush() does not wait for other sites. */
-	return MLC_TURN_DONE;
+	return more && applied ? MLC_TURN_BUSY : MLC_TURN_DONE;
 }
 
 const MlcWriter mlc_site_writer = {.name = "sites",.turn = turn,.has_work = mlc_site_exists};

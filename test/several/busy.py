@@ -53,6 +53,21 @@ def test_writers_that_only_lock_the_row() -> None:
             until("the batch", lambda: ams("SELECT note = %s FROM post WHERE id = 60", mode))
 
 
+def test_a_backlog_does_not_wait_for_the_next_interval() -> None:
+    share("bulky", ", note text")
+    ams("ALTER TABLE bulky ADD CHECK (id > 1 OR pg_sleep(0.6)::text = '')")
+    ams.server.configure("mlcache.flush_interval", "1h")
+    for key in 1, 2:
+        fra("INSERT INTO bulky SELECT %s, 0, string_agg(md5(i::text), '')"
+            " FROM generate_series(1, 40000) i", key)
+        last = fra.sealed()
+    until("the batches", lambda: ams.has(*last) or ams(
+        "SELECT true FROM mlcache.site_batch WHERE origin = %s AND number = %s", *last))
+    ams("SELECT mlcache.flush('bulky')")
+    until("the second batch", lambda: ams.has(*last))
+    ams.server.configure("mlcache.flush_interval", "100ms")
+
+
 def test_an_owner_without_privileges() -> None:
     share("owned", after="CREATE ROLE keeper; ALTER TABLE owned OWNER TO keeper;"
           "INSERT INTO owned VALUES (1), (2)")
