@@ -77,7 +77,7 @@ mlc_tier_third()
 
 	# These have a long form.
 	echo long:{plain:installcheck,history,storefront,clients:{files,sessions,node,tenants},django:{commands,sharing}} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
-	echo long:tap:{410,345,362,395,398,277,322,080,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
+	echo long:tap:{410,345,362,395,398,277,322,080,001,002,003,004,005,006,007,008,009,010,011,015,018,019,130}
 	echo long:plain:tap:{520,521,522,523}
 	echo long:plain:{tap:{543,511},sidecar:history} long:sidecar:scenes
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
