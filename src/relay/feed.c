@@ -42,9 +42,12 @@
 #define BUSY 8					/* transactions that make a batch a busy one */
 #define BATCH_DISTANCE 500		/* us from one batch to the next */
 #define BUSY_DISTANCE 1000		/* and after a busy one */
+#define UNAWAITED_DISTANCE 4000 /* if no session has waited for a commit */
+#define UNAWAITED (10 * USECS_PER_SEC)	/* for so long */
 #define SHORT_TIMEOUT (10 * MLC_RELAY_IDLE) /* ms, of read sets */
 
 static bool busy = false;
+static bool caught_up = true;	/* the last turn decoded all that there was */
 static int	ntagged = 0;		/* commits of watched tables since the last
 								 * dispatch */
 static TimestampTz tagged_at = 0;	/* when decoding last caught up with them */
@@ -229,8 +232,9 @@ static MlcSink sink = {
 /*
  * Under load, batches keep a distance: the more commits share one the less each
  * costs, and nobody wakes a relay that is awake.  A batch after a quiet moment
- * goes at once.  Most commits of a watched table remove nothing, and so make no
- * batch.  They keep the same distance, or each of them would wake the relay.
+ * goes at once, and so does a backlog.  Most commits of a watched table remove
+ * nothing, and so make no batch.  They keep the same distance, or each of them
+ * would wake the relay.
  */
 static void
 keep_distance(void)
@@ -238,13 +242,16 @@ keep_distance(void)
 	static TimestampTz awaited_at = 0;
 	TimestampTz now = GetCurrentTimestamp();
 	long		distance = busy ? BUSY_DISTANCE : BATCH_DISTANCE;
-	long		left = Max(mlc_flow_sent_at(), tagged_at) + distance - now;
+	long		left;
 
 	/* Who has just waited for a commit is likely to wait for the next one. */
 	if (pg_atomic_read_u32(&mlc_relay->hurry) > 0)
 		awaited_at = now;
 	if (now >= awaited_at && now < awaited_at + BUSY_DISTANCE)
 		return;
+	if (busy && now >= awaited_at + UNAWAITED)
+		distance = UNAWAITED_DISTANCE;
+	left = Max(mlc_flow_sent_at(), tagged_at) + distance - now;
 
 	/* More than the distance is left only if the clock was set back. */
 	if (left > 0 && left <= distance)
@@ -323,7 +330,8 @@ decode_some(void)
 	int			before = ntagged;
 
 	mlc_readsets_catch_up(mlc_edge_rewind_to(lowest_applied(PG_UINT64_MAX)));
-	keep_distance();
+	if (caught_up)
+		keep_distance();
 	pursue_goal();
 	for (int i = 0; i < RECORDS_A_TURN && !must_dispatch(); i++)
 	{
@@ -343,13 +351,13 @@ bool
 mlc_feed_decode(void)
 {
 	TimestampTz sent_at = mlc_flow_sent_at();
-	bool		ended = decode_some();
 
+	caught_up = decode_some();
 	if (MLC_FAULT_SKIP("relay-finish-cut"))
-		return ended;
+		return caught_up;
 	if (must_dispatch() || mlc_flow_sent_at() != sent_at)
 		mlc_flow_finish();
-	return ended;
+	return caught_up;
 }
 
 /*
