@@ -146,6 +146,9 @@ my @unordered = (
 	"SELECT array_agg(k) FROM $ranking GROUP BY n ORDER BY n",
 	'WITH c AS (TABLE sale) SELECT id, (SELECT count(*) FROM c) FROM c LIMIT 4',
 	"SELECT k FROM $groups ORDER BY (SELECT NULL) LIMIT 2",
+	"SELECT k, row_number() OVER (ORDER BY (SELECT NULL)) FROM $groups",
+	"SELECT k, row_number() OVER (PARTITION BY n ORDER BY n DESC) FROM $groups",
+	"SELECT array_agg(k ORDER BY 1) FROM $groups",
 	'SELECT id % 9, count(*) FROM sale WHERE id % 2 = 1 GROUP BY 1, id % 2 ORDER BY id % 2 LIMIT 2',
 	'SELECT DISTINCT id FROM (TABLE sale ORDER BY id DESC) s');
 my @ordered = (

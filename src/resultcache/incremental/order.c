@@ -56,6 +56,7 @@ typedef struct OrderLevel
 } OrderLevel;
 
 static RowOrder order_of_query(OrderLevel *outer, Query *query);
+static bool sorts_rows(const OrderLevel *level, List *keys);
 
 /* Notes that something shows in which order these rows come. */
 static void
@@ -93,11 +94,11 @@ commutes(Oid function, Oid result_type, const Expr *argument)
 }
 
 static bool
-aggregate_needs_order(const Aggref *call)
+aggregate_needs_order(const OrderLevel *level, const Aggref *call)
 {
 	const Expr *first = NULL;
 
-	if (call->aggorder != NIL || call->aggdistinct != NIL)
+	if (call->aggdistinct != NIL || sorts_rows(level, get_sortgrouplist_exprs(call->aggorder, call->args)))
 		return false;
 	if (call->args != NIL)
 		first = linitial_node(TargetEntry, call->args)->expr;
@@ -105,13 +106,15 @@ aggregate_needs_order(const Aggref *call)
 }
 
 static bool
-window_needs_order(const Query *query, const WindowFunc * call)
+window_needs_order(const OrderLevel *level, const WindowFunc * call)
 {
+	const Query *query = level->query;
 	const		WindowClause *window = list_nth(query->windowClause, (int) call->winref - 1);
 	const Expr *first = NULL;
 
 	Assert(window->winref == call->winref);
-	if (window->orderClause != NIL)
+	if (sorts_rows(level, list_difference(get_sortgrouplist_exprs(window->orderClause, query->targetList),
+										  get_sortgrouplist_exprs(window->partitionClause, query->targetList))))
 		return false;
 	if (call->args != NIL)
 		first = linitial(call->args);
@@ -145,9 +148,9 @@ examine(Node *node, void *arg)
 		return false;
 	if (IsA(node, SubLink))
 		examine_sublink(level, (SubLink *) node);
-	else if (IsA(node, Aggref) && aggregate_needs_order((Aggref *) node))
+	else if (IsA(node, Aggref) && aggregate_needs_order(level, (Aggref *) node))
 		level_above(level, ((Aggref *) node)->agglevelsup)->aggregate_needs_order = true;
-	else if (IsA(node, WindowFunc) && window_needs_order(level->query, (WindowFunc *) node))
+	else if (IsA(node, WindowFunc) && window_needs_order(level, (WindowFunc *) node))
 		level->window_needs_order = true;
 	return expression_tree_walker(node, examine, level);
 }
@@ -298,13 +301,11 @@ is_fixed(const MlcSplit *split, const Query *query, Node *value)
 
 /* An ORDER BY under which all rows tie gives no order. */
 static bool
-sorts_rows(const OrderLevel *level)
+sorts_rows(const OrderLevel *level, List *keys)
 {
-	const Query *query = level->query;
-
-	foreach_ptr(Node, key, get_sortgrouplist_exprs(query->sortClause, query->targetList))
+	foreach_ptr(Node, key, keys)
 	{
-		if (!is_fixed(level->split, query, key))
+		if (!is_fixed(level->split, level->query, key))
 			return true;
 	}
 	return false;
@@ -364,7 +365,7 @@ order_of_query(OrderLevel *outer, Query *query)
 	 */
 	if (query->hasDistinctOn && list_length(query->sortClause) <= list_length(query->distinctClause))
 		rely_on(&level, rows);
-	if (sorts_rows(&level))
+	if (sorts_rows(&level, get_sortgrouplist_exprs(query->sortClause, query->targetList)))
 		rows.kind = Min(rows.kind, ORDER_SORTED);
 	if (query->limitCount != NULL || query->limitOffset != NULL)
 		rely_on(&level, rows);
