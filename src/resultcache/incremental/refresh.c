@@ -14,6 +14,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -266,7 +267,6 @@ describe_plan(MlcMaintainedState *state, const PlannedStmt *plan, const MlcTuple
 	state->result->planning_ns = previous->planning_ns;
 	state->result->running_ns = previous->running_ns;
 	state->result->loads = previous->loads;
-	state->result->elapsed_ms = previous->elapsed_ms;
 
 	foreach(lc, plan->relationOids)
 	{
@@ -331,6 +331,10 @@ mlc_refresh_by_load(void *arg)
 	}
 	if (refresh->is_list)
 		run_for_result(&state, chosen.plain);
+
+	/* The tables may have grown since the last plain run. */
+	state.result->elapsed_ms = Max(mlc_tuples_of(refresh->previous)->elapsed_ms,
+								   (uint32) ((mlc_clock_us() - refresh->began_us) / 1000));
 	store_state(refresh, &state, chosen.split, &load);
 }
 
