@@ -296,9 +296,7 @@ mlc_access_has_own_locale(const MlcRule *rule)
 
 	foreach_ptr(char, name, has_own_value(names) ? names : NIL)
 	{
-		const char *usual = has_own_value(list_make1(name)) ? mlc_settings_of_database(name) : NULL;
-
-		if (usual && strcmp(usual, GetConfigOption(name, false, false)) != 0)
+		if (has_own_value(list_make1(name)) && mlc_settings_differs_from_database(name))
 			return true;
 	}
 	return false;

@@ -208,6 +208,26 @@ mlc_settings_of_database(const char *name)
 	return setting ? database_value(setting, stored_settings()) : NULL;
 }
 
+bool
+mlc_settings_differs_from_database(const char *name)
+{
+	char	   *usual = mlc_settings_of_database(name);
+	char	   *own;
+	int			level;
+	bool		differs;
+
+	if (usual == NULL)
+		return false;
+
+	/* Setting a value gives it its canonical spelling. */
+	own = pstrdup(GetConfigOption(name, false, false));
+	level = NewGUCNestLevel();
+	(void) set_config_option(name, usual, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, DEBUG1, false);
+	differs = strcmp(own, GetConfigOption(name, false, false)) != 0;
+	AtEOXact_GUC(true, level);
+	return differs;
+}
+
 /* Nobody knows which settings of a library its indexes and functions read. */
 bool
 mlc_settings_may_decide(const char *name)

@@ -44,4 +44,7 @@ extern bool mlc_settings_has(List *settings, const char *name);
 /* The value in a session that has none of its own or of its role; NULL if unknown. */
 extern char *mlc_settings_of_database(const char *name);
 
+/* Has the session another value than that? */
+extern bool mlc_settings_differs_from_database(const char *name);
+
 #endif							/* MLC_RULE_SETTINGS_H */

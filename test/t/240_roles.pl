@@ -174,7 +174,10 @@ for ([ "'german'", 'row' ], [ "current_setting('default_text_search_config')", '
 		  . " mlcache.get('stem:' || pg_backend_pid()); END \$\$; SELECT source FROM mlcache.last_read()",
 		$_->[1], "a loader that searches text under $_->[0] gives: $_->[1]");
 }
-settled('DROP TABLE page CASCADE');
+$t->sql("ALTER DATABASE postgres SET default_text_search_config = 'german'");
+$t->is_soon("SET default_text_search_config = 'german'; DO \$\$ BEGIN PERFORM mlcache.get('stem:' || pg_backend_pid()); END \$\$;"
+	  . ' SELECT source FROM mlcache.last_read()', 'load', 'the database may spell the same value otherwise');
+settled('ALTER DATABASE postgres RESET default_text_search_config; DROP TABLE page CASCADE');
 
 $t->sql('REVOKE readers FROM team');
 is($t->sql($finding), 'own|GRANT SELECT ON public.film TO team;', 'health() tells of a right that has gone');
