@@ -200,7 +200,7 @@ mlc_map_watch(MlcDestination *destination, bool tick)
 	/* A master that is down may have been replaced. */
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
-		if (mlc_target_is_due(target))
+		if (mlc_target_is_due(target) && !mlc_target_is_emptying(target))
 			return true;
 	}
 	return destination->unsure && group->map && !destination->server->paused;

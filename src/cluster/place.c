@@ -137,10 +137,9 @@ find_state(MlcTarget *target)
  * map yet and has missed changes, which a later relay would take for a promoted replica.
  */
 static void
-remove_state(MlcTarget *from, const MlcReply *redirection)
+remove_state(MlcTarget *from, const char *key, const MlcReply *redirection)
 {
 	MlcGroup   *group = mlc_master(from)->group;
-	char	   *key = state_key(from);
 	MlcConn    *conn;
 
 	/* The new owner of the hash slot may have its own state there by now. */
@@ -192,9 +191,9 @@ replace_state(MlcTarget *target, const MlcReply *redirection, bool *replaced)
 {
 	MlcMaster  *master = mlc_master(target);
 	char	   *nonce = mlc_frontier_new_nonce();
+	char	   *old = state_key(target);
 	MlcReply   *reply;
 
-	remove_state(target, redirection);
 	set_tag(target, pick_hash_slot(target));
 	reply = mlc_target_call(target,
 							mlc_call_replace(target->server->ns, target->frontier->nonce, nonce,
@@ -203,6 +202,12 @@ replace_state(MlcTarget *target, const MlcReply *redirection, bool *replaced)
 											 target->frontier->applied));
 	if (reply == NULL)
 		return false;
+
+	/*
+	 * Only now, since a demoted master redirects too, to a state that is
+	 * good.
+	 */
+	remove_state(target, old, redirection);
 	*replaced = reply->integer == 1;
 	if (*replaced)
 		mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
