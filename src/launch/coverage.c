@@ -35,6 +35,7 @@
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
+#include "utils/timeout.h"
 #include "utils/timestamp.h"
 
 #define DIRECTORY "pg_stat"
@@ -376,7 +377,11 @@ recognize_slot(void *name)
 void
 mlc_coverage_after_enable(const char *name)
 {
-	MlcTimeLimit limit = {.deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ENABLE_PATIENCE)};
+	TimestampTz now = GetCurrentTimestamp();
+	MlcTimeLimit limit = {.deadline = TimestampTzPlusMilliseconds(now, ENABLE_PATIENCE)};
+
+	if (get_timeout_active(STATEMENT_TIMEOUT))
+		limit.deadline = Min(limit.deadline, now + (get_timeout_finish_time(STATEMENT_TIMEOUT) - now) / 4);
 
 	/* After a failure the tracker judges alone, and reports the publisher. */
 	(void) mlc_timelimit_catch(&limit, recognize_slot, unconstify(char *, name));
