@@ -345,7 +345,9 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 						   limit >= 0 && (total == 0 || limit < total) ? limit : total);
 		filled += warm_rule(rule, filter, limit, &vain);
 		mlc_progress_end();
-		if (!vain && filter == NULL && limit < 0)
+
+		/* Only the server that reads use has been filled. */
+		if (!vain && filter == NULL && limit < 0 && list_length(mlc_link_all(rule->nservers, rule->servers)) == 1)
 			mlc_uncached_clear_unloaded(rule->template, GetCurrentStatementStartTimestamp());
 	}
 	if (nrules == 0)
