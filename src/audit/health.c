@@ -151,7 +151,7 @@ check_server(Check *check, MlcTargetStat *stat, MlcServer *server)
 		return;
 	if (stat->state == MLC_TARGET_CATCHUP)
 		add(check, MLC_FINDING_CATCH_UP, server->name,
-			pstrdup("It gives neither hits nor permission to fill until it has been caught up. After a strong commit with too many keys this holds for the rules of that commit only."),
+			pstrdup("It gives neither hits nor permission to fill until it has been caught up, and the lock keeper has told it of all locks. After a strong commit with too many keys this holds for the rules of that commit only."),
 			pstrdup("SELECT * FROM mlcache.stat_progress;"));
 	behind = stat->repeat_due != 0 ? mlc_clock_ms() - stat->repeat_due : 0;
 	if (exceeds(check, MLC_FINDING_OVERDUE, server->name, behind, Min(mlc_alert_lag, REPEAT_GRACE)))
