@@ -112,6 +112,7 @@ accepts(const char *text, int ncolumns, bool tagged)
 static void
 test_parse(void)
 {
+	MlcKeyError error;
 	StringInfoData text;
 	char	   *long_text;
 
@@ -127,6 +128,7 @@ test_parse(void)
 	refuses("product:{}", 8, "has no name", true);
 	refuses("{a}:{}", 4, "has no name", true);
 	refuses("{a}{b}", 3, "Between two columns", true);
+	ok(!mlc_key_is_storable("p:{a}{b}", &error), "adjacent columns cannot be stored");
 	refuses("{a}{a}", 3, "Between two columns", true);
 	refuses("p:{a}-{b}", 6, "Between two columns", true);
 	refuses("p:{a}%25{b}", 8, "Between two columns", true);
