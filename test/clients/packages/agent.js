@@ -25,16 +25,18 @@ async function connect(address, username) {
   return client;
 }
 
-let redis, database, cache, locks, warnings, heard;
+let redis, database, cache, locks, warnings, heard, endings;
 const agent = {
   async open(address, postgres, pool, user, options) {
     delete options.retries; // ioredis needs no asking
     const { hook } = options;
     delete options.hook;
-    [locks, warnings, heard] = [{}, [], []];
+    [locks, warnings, heard, endings] = [{}, [], [], []];
     if (hook) options.onRead = (...read) => heard.push(read) && hook === 'broken' && hook.missing();
     database = pool ? new pg.Pool({ ...postgres, max: 1 }) : new pg.Client(postgres);
-    if (!pool) await database.connect();
+    // A pool's end() does not wait for its backends, and one that is terminated then ends this process.
+    if (pool) database.on('connect', (client) => endings.push(new Promise((ended) => client.once('end', ended))));
+    else await database.connect();
     redis = address && await connect(address, user);
     cache = new Cache(redis, database, { ...options, onWarning: (text) => warnings.push(text) });
   },
@@ -43,6 +45,7 @@ const agent = {
     // node-redis leaves a socket open that was connecting at the time of disconnect().
     const own = redis?.on('error', () => {}).on('connect', () => own.unref?.());
     await Promise.all([own?.disconnect(), database.end()]);
+    await Promise.all(endings);
   },
   warnings: () => warnings,
   async sql(query) { await database.query(query); },
