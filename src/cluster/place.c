@@ -46,9 +46,15 @@ pick_hash_slot(MlcTarget *target)
 }
 
 static char *
+state_key_with(MlcTarget *target, const char *tag)
+{
+	return psprintf("mlc:state:{%s}%s", tag, target->server->ns);
+}
+
+static char *
 state_key(MlcTarget *target)
 {
-	return psprintf("mlc:state:{%s}%s", mlc_master(target)->tag, target->server->ns);
+	return state_key_with(target, mlc_master(target)->tag);
 }
 
 typedef enum Whereabouts
@@ -177,8 +183,7 @@ mlc_place_tidy(MlcTarget *target)
 		{
 			MlcCall    *call = mlc_call_plain("UNLINK", "i");
 
-			mlc_command_add_cstr(&call->cmd,
-								 psprintf("mlc:state:{%u}%s", mlc_cluster_tag(hash_slot), target->server->ns));
+			mlc_command_add_cstr(&call->cmd, state_key_with(target, psprintf("%u", mlc_cluster_tag(hash_slot))));
 			mlc_pipeline_ask(target, call, read_removal, tidied);
 		}
 	}
@@ -274,7 +279,7 @@ bool
 mlc_place_recall(MlcTarget *target)
 {
 	MlcMaster  *master = mlc_master(target);
-	char	   *glob = psprintf("mlc:state:{*}%s", target->server->ns);
+	char	   *glob = state_key_with(target, "*");
 	MlcScan		scan = {0};
 	bool		good = true;
 	bool		found = false;
