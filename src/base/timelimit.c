@@ -19,6 +19,7 @@
 
 #include <signal.h>
 
+#include "base/compat.h"
 #include "base/conflict.h"
 #include "base/fault.h"
 #include "base/subxact.h"
@@ -42,6 +43,12 @@ typedef struct TimedWork
 	volatile sig_atomic_t has_deferred; /* a SIGINT has come since */
 	struct sigaction on_sigint; /* to put back, if has_cancelled */
 } TimedWork;
+
+typedef struct UserTimeout
+{
+	TimeoutId	timer;
+	int			setting_ms;
+} UserTimeout;
 
 static TimeoutId timer = MAX_TIMEOUTS;
 static TimedWork timed;
@@ -215,4 +222,23 @@ mlc_timelimit_run(void (*work) (void *), void *arg, int timeout)
 	if (error != NULL && !limit.has_expired)
 		ReThrowError(error);
 	return error == NULL;
+}
+
+int64
+mlc_timelimit_spare_ms(double reserve)
+{
+	const UserTimeout timeouts[] = MLC_STATEMENT_TIMEOUTS;
+	TimestampTz now = GetCurrentTimestamp();
+	int64		spare_ms = PG_INT64_MAX;
+
+	for (const UserTimeout *each = timeouts; each < timeouts + lengthof(timeouts); each++)
+	{
+		int64		left_ms = TimestampDifferenceMilliseconds(now, get_timeout_finish_time(each->timer));
+
+		if (MLC_FAULT_SKIP("timelimit-late"))
+			left_ms /= 4;
+		if (get_timeout_active(each->timer))
+			spare_ms = Min(spare_ms, left_ms - (int64) (reserve * each->setting_ms));
+	}
+	return spare_ms;
 }

@@ -35,4 +35,10 @@ extern ErrorData *mlc_timelimit_catch(MlcTimeLimit *limit, void (*work) (void *)
  */
 extern bool mlc_timelimit_run(void (*work) (void *), void *arg, int timeout);
 
+/*
+ * Returns how long the statement can go on and still leave this share of each of the user's
+ * timeouts.  That may be negative, and is PG_INT64_MAX without a timeout.
+ */
+extern int64 mlc_timelimit_spare_ms(double reserve);
+
 #endif							/* MLC_BASE_TIMELIMIT_H */

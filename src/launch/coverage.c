@@ -35,12 +35,12 @@
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
-#include "utils/timeout.h"
 #include "utils/timestamp.h"
 
 #define DIRECTORY "pg_stat"
 #define PREFIX "mlcache.subscription."
 #define ENABLE_PATIENCE 3000	/* ms */
+#define TIMEOUT_RESERVE 0.75
 #define MEMBERSHIPS 4			/* that are followed for one table */
 
 /*
@@ -377,11 +377,8 @@ recognize_slot(void *name)
 void
 mlc_coverage_after_enable(const char *name)
 {
-	TimestampTz now = GetCurrentTimestamp();
-	MlcTimeLimit limit = {.deadline = TimestampTzPlusMilliseconds(now, ENABLE_PATIENCE)};
-
-	if (get_timeout_active(STATEMENT_TIMEOUT))
-		limit.deadline = Min(limit.deadline, now + (get_timeout_finish_time(STATEMENT_TIMEOUT) - now) / 4);
+	int64		allowed_ms = Min(ENABLE_PATIENCE, mlc_timelimit_spare_ms(TIMEOUT_RESERVE));
+	MlcTimeLimit limit = {.deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), allowed_ms)};
 
 	/* After a failure the tracker judges alone, and reports the publisher. */
 	(void) mlc_timelimit_catch(&limit, recognize_slot, unconstify(char *, name));

@@ -109,7 +109,7 @@ is(scans("SELECT * FROM (SELECT id, sum(1 / (id - 2000)) FROM sale WHERE $slow A
 
 for my $timeout (split /\n/, sql("SELECT name FROM pg_settings WHERE name ~ '^(statement|transaction)_timeout'"))
 {
-	like(repeated("SET mlcache.fault_points = 'results-admission=skip,delta-late=skip'; SET $timeout = '1h';", $count, $sell, 2, 'last_reason'),
+	like(repeated("SET mlcache.fault_points = 'results-admission=skip,timelimit-late=skip'; SET $timeout = '1h';", $count, $sell, 2, 'last_reason'),
 		qr/too long/, "no load begins when $timeout is near");
 }
 

@@ -18,6 +18,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/parallel.h"
+#include "base/timelimit.h"
 #include "common/hashfn.h"
 #include "l1/l1.h"
 #include "recording/depend/budget.h"
@@ -27,11 +28,9 @@
 #include "resultcache/incremental/refresh.h"
 #include "resultcache/incremental/state.h"
 #include "resultcache/invalidate/config.h"
-#include "storage/proc.h"
 #include "utils/datum.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
-#include "utils/timeout.h"
 #include "utils/timestamp.h"
 
 #define SLOW_NS 1000000
@@ -48,12 +47,6 @@
 
 /* A failed attempt and the run after it must leave this share of each timeout unused. */
 #define TIMEOUT_RESERVE 0.3
-
-typedef struct UserTimeout
-{
-	TimeoutId	timer;
-	int			setting_ms;
-} UserTimeout;
 
 bool		mlc_result_incremental = false;
 
@@ -82,23 +75,13 @@ mlc_maintain_is_slow(int64 running_ns)
 static TimestampTz
 deadline_for(const MlcMaintenance *work, int runs)
 {
-	const UserTimeout timeouts[] = MLC_STATEMENT_TIMEOUTS;
 	int64		run_ms = mlc_tuples_of(work->entry)->elapsed_ms;
 	int64		allowed_ms = runs * run_ms + SPARE_MS;
 	TimestampTz now = GetCurrentTimestamp();
 
 	if (mlc_budget_is_untimed_test() && !MLC_FAULT_SKIP("delta-untimed"))
 		allowed_ms = (int64) SECS_PER_HOUR * 1000;
-	for (const UserTimeout *each = timeouts; each < timeouts + lengthof(timeouts); each++)
-	{
-		int64		left_ms = TimestampDifferenceMilliseconds(now, get_timeout_finish_time(each->timer));
-		int64		reserve_ms = (int64) (TIMEOUT_RESERVE * each->setting_ms) + run_ms;
-
-		if (MLC_FAULT_SKIP("delta-late"))
-			left_ms /= 4;
-		if (get_timeout_active(each->timer))
-			allowed_ms = Min(allowed_ms, left_ms - reserve_ms);
-	}
+	allowed_ms = Min(allowed_ms, mlc_timelimit_spare_ms(TIMEOUT_RESERVE) - run_ms);
 	return TimestampTzPlusMilliseconds(now, allowed_ms);
 }
 
