@@ -94,9 +94,11 @@ class Fastly(AnyCdn, unittest.TestCase):
                  'Bad request: Token "1" is bad')
 
     def test_the_advice_for_a_missing_secret(self):
+        # The relay may make one more call with the old secret, which must not get through.
+        self.account.password = "secret-2"
         sql("DROP USER MAPPING FOR PUBLIC SERVER edge")
         change(1)
-        advice_ends("HTTP cache down", "secret-1")
+        advice_ends("HTTP cache down", "secret-2")
 
     def test_a_token_that_may_not_purge_all_is_found(self):
         for scope, ok in (("purge_select", False), ("global:read purge_select", False),

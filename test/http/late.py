@@ -8,6 +8,7 @@ import psycopg2
 
 from apis import EVERYTHING
 from cdns import Cdn
+from mlctest import TIMEOUTS
 from world import applied, change, commit, configure, finds, kill_relay, relay, sql, stat, until
 
 
@@ -81,11 +82,13 @@ class Late(Cdn, unittest.TestCase):
         self.assertEqual(self.account.calls, [["maker:2"], ["maker:1"], ["maker:3"]])
 
     def add_redis(self, url: str) -> None:
-        sql("CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url %s)", url)
+        sql(f"CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url %s, {TIMEOUTS})", url)
         self.addCleanup(sql, "DROP SERVER second")
 
     def test_after_the_return_of_a_redis(self) -> None:
         self.add_redis(os.environ["MLC_OTHER_REDIS_URL"])
+        # A CDN that is defined while a Redis is missing would be emptied a second time.
+        until("the second Redis", lambda: stat("state", "second") == "armed")
         self.prepare("SELECT mlcache.attach('maker', 'maker:{id}')", slot_max_retained="16MB")
         sql("SELECT mlcache.pause('second')")
         until("the pause", lambda: stat("state", "second") in ("paused", "given up"))

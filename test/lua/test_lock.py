@@ -162,14 +162,15 @@ class Lock(LibraryTest):
         self.assertEqual(self.wait("c", "pg-1"), "ok")
         self.assertEqual(self.lock("c", "pg-2", "X", 60000, 60000, 1), "busy")
         self.unlock("c", "o1")
-        self.lock("c", "o4")
+        # another lock first ends the wait of pg-2, to which a program would yield after 50 ms
         self.lock("d", "pg-2", "X", 60000, 0, 2)
+        self.assertEqual(self.lock("c", "o4"), "ok")
         self.assertEqual(self.lock("c", "pg-2", "X", 60000, 60000, 3), "busy")
         self.assertEqual(self.lock("b", "o4", "X", 60000, 60000), "deadlock")
         self.unlock("c", "o4")
         # only pg-2, which is no holder yet, is between pg-1 and o5
-        self.lock("c:1", "o5")
         self.lock("e", "pg-2", "X", 60000, 0, 4)
+        self.assertEqual(self.lock("c:1", "o5"), "ok")
         self.assertEqual(self.wait("c:2", "pg-1"), "ok")
         self.assertEqual(self.lock("c", "pg-2", "X", 60000, 60000, 5), "busy")
         self.assertEqual(self.lock("b", "o5", "X", 60000, 60000), "busy")
