@@ -35,6 +35,9 @@ my $sell = 'INSERT INTO sale VALUES (1, 1, now());';
 my $off = 'SET mlcache.result_incremental = off;';
 my $statements = 0;
 
+# Advice waits until the misses have cost four plans, and a plan that has lost its CPU can count as a run.
+my $until_advice = 4;
+
 # Runs a new statement once, and again after each of so many writes.  Returns some of its statistics.
 sub repeated
 {
@@ -50,7 +53,7 @@ my $count = "SELECT count(*) FROM sale WHERE $slow";
 
 is(repeated('', $count, $sell, 5, 'hits, maintained, misses'), '3|3|3', 'the third changed run is a hit');
 is(sql('SELECT maintained FROM mlcache.stat_result_totals'), 3, 'the totals count it');
-like(repeated($off, $count, $sell, 3, 'hits, cure'), qr/^0\|SET mlcache.result_incremental/, 'with the setting off, it is the cure');
+like(repeated($off, $count, $sell, $until_advice, 'hits, cure'), qr/^0\|SET mlcache.result_incremental/, 'with the setting off, it is the cure');
 
 my $copy = "COPY sale (id) FROM PROGRAM 'echo 1';";
 my %hopeless = (
@@ -83,7 +86,7 @@ my %advised = (
 
 for my $query (sort keys %advised)
 {
-	is(repeated($off, $query, $sell, 2, "(cure ~ 'incremental')::int") . repeated('', $query, $sell, 3, 'maintained'),
+	is(repeated($off, $query, $sell, $until_advice, "(cure ~ 'incremental')::int") . repeated('', $query, $sell, 3, 'maintained'),
 		$advised{$query} x 2, "advice and maintenance agree on $query");
 }
 like(repeated($off, $count, $copy, 1, 'cure'), qr/mlcache\.watch/, 'after COPY the advice is to watch the table');

@@ -63,11 +63,14 @@ SQL
 
 for my $size (qw(small large))
 {
+	# The sample of a large Redis may run out of time, which holds back the purges of an unconfirmed rule.
+	my ($confirm_user, $confirm_code) = map { $size eq 'large' ? "SET mlcache.confirm_template = '${_}_{id}';" : '' } qw(user code);
+
 	$t->enlarge if $size eq 'large';
 	finds_all_keys($_) for sort keys %values;
 	for my $action (@actions)
 	{
-		my $attach = "SELECT mlcache.attach('users', 'user_{id}', action => '$action')";
+		my $attach = "$confirm_user SELECT mlcache.attach('users', 'user_{id}', action => '$action')";
 		my $create = 'CREATE TABLE users (id ident PRIMARY KEY)';
 
 		takes_only_rows("$size, $action: attach", "$create; $attach");
@@ -78,7 +81,7 @@ for my $size (qw(small large))
 		  if $action ne 'delete';
 		takes_only_rows('...detach', "SELECT mlcache.detach('users')");
 		takes_only_rows('...attach_query',
-			"SELECT mlcache.attach_query('user_{id}', 'SELECT id FROM users WHERE id = {id}', '$action')");
+			"$confirm_user SELECT mlcache.attach_query('user_{id}', 'SELECT id FROM users WHERE id = {id}', '$action')");
 		takes_only_rows('...detach_query', "SELECT mlcache.detach_query('user_{id}')");
 		$t->apply($attach);
 		takes_only_rows('...DROP TABLE while no relay runs', 'DROP TABLE users', 'without_relay');
@@ -95,7 +98,7 @@ for my $size (qw(small large))
 		for my $action (@actions, 'replicate')
 		{
 			$t->apply('CREATE TABLE code (id int PRIMARY KEY);'
-				  . " SELECT mlcache.attach('code', 'code_{id}', action => '$action')");
+				  . "$confirm_code SELECT mlcache.attach('code', 'code_{id}', action => '$action')");
 			$t->put('code_7', 'code_lock');
 			$t->$method('TRUNCATE code; ALTER TABLE code ALTER id TYPE text');
 			is($t->present('code_7', 'code_lock'), 'code_lock', "...$action: purges up to a wider type keep the old one");

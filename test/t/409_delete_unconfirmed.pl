@@ -60,7 +60,10 @@ for my $query ('* FROM session WHERE id', 'count(*) + 1 FROM session WHERE id',
 	$t->sql("SELECT mlcache.detach_query('session:{n}')");
 	is(logins(), $all, '...leaves the keys');
 }
-like($t->messages("BEGIN; SELECT mlcache.attach('session', 'session:{id}')"), qr/WARNING:  most keys/, 'other actions warn');
+
+# They look for the rows only for a moment, and say nothing if that runs out.
+$t->ok_soon(sub { $t->messages("BEGIN; SELECT mlcache.attach('session', 'session:{id}')") =~ /WARNING:  most keys/ },
+	'other actions warn');
 
 my $counter = "SELECT mlcache.attach_query('n:{id}:{l}', 'SELECT count(*), {l}::text FROM talk WHERE id = {id}', 'delete')";
 

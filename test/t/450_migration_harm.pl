@@ -98,6 +98,15 @@ SQL
 }
 $_->run('SET search_path = north') for $migration, $application;
 
+# The migration's locks on these tables.  NOWAIT would also meet the brief ones of the monitor and the relay.
+sub locks_on
+{
+	my ($tables) = @_;
+
+	return $t->sql("SELECT relation::regclass, mode FROM pg_locks WHERE pid = @{[ $migration->pid ]}"
+		  . " AND relation = ANY ('{$tables}'::regclass[])");
+}
+
 my $place = 0;
 my $replace = 'CREATE OR REPLACE FUNCTION loud(text) RETURNS text RETURN upper($1)';
 for ([ 0, 'ALTER TABLE product ADD note text' ], [ 0, q{ALTER TYPE state ADD VALUE 'closed'} ], [ 0, $replace ],
@@ -110,7 +119,8 @@ for ([ 0, 'ALTER TABLE product ADD note text' ], [ 0, q{ALTER TYPE state ADD VAL
 	$place++;
 	$application->run('BEGIN; TRUNCATE ranking');
 	$waits ? $migration->start($sql) : $migration->run($sql);
-	is($application->error_of("LOCK product, brand NOWAIT; INSERT INTO ranking VALUES (1, $place); COMMIT")
+	is(locks_on('north.product, north.brand')
+		  . $application->error_of("LOCK product, brand; INSERT INTO ranking VALUES (1, $place); COMMIT")
 		  . ($waits ? $migration->finish : ''), '', "the job goes on beside $sql");
 	is_cached('north:1', "KETTLE$place", 'and the document is cached again');
 }
@@ -128,7 +138,7 @@ for ([ '', 'ADD note text' ], [ '', 'RENAME note TO remark' ], [ 'deadlock detec
 }
 
 $migration->run('BEGIN; ALTER TABLE product ADD later text');
-is($application->error_of('LOCK ranking NOWAIT; SELECT'), '', 'a new column leaves the other table free');
+is(locks_on('north.ranking'), '', 'a new column leaves the other table free');
 $application->run('SET search_path = south');
 is($application->error_of($_), '', "another tenant does not wait with $_")
   for 'ALTER TABLE product ADD note text', q{ALTER TYPE state ADD VALUE 'closed'}, $replace, 'CREATE TABLE place ()';

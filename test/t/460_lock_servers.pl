@@ -214,7 +214,7 @@ $t->wait_for('the keeper to try', sub { expiry('early') ne $expiry });
 is($two->ask(lock_sql('unseen', '0')), 'f', 'no lock is granted past it meanwhile');
 is($t->count_log(qr/server "third" is armed/), 0, 'nor is it armed while the keeper cannot reach it');
 rename "$way.away", $way or die $!;
-$t->wait_armed('third');
+$t->wait_log(qr/server "third" is armed/);
 is(take($third, 'early'), 'busy', 'but once it has the locks');
 
 connect_without_keeper(sub { $t->sql('SELECT pg_terminate_backend(' . $t->running_relay . ')') });

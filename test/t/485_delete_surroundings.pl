@@ -29,7 +29,7 @@ sub severity
 # ---------- other databases ----------
 
 my $users = "CREATE TABLE users (id int PRIMARY KEY); SELECT mlcache.attach('users', 'user:{id}', action => 'delete')";
-my $setup = "CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url')";
+my $setup = "CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $MlcWait::TIMEOUTS)";
 my $refused = "SELECT count(*) FROM mlcache.health() WHERE finding = 'Redis used by another database'";
 
 sub in_other { return ($t->node->psql('other', shift))[1] }
