@@ -38,7 +38,6 @@ SELECT mlcache.attach('b', key => 'b:{id}', action => 'replicate');
 INSERT INTO b TABLE a;
 SQL
 $t->wait_applied;
-$t->set_conf('mlcache.refresh_timeout = 1s');
 $t->sql("SELECT mlcache.pause('redis')");
 $t->wait_state('paused');
 $t->sql('UPDATE a SET v = 10; UPDATE b SET v = 10');
@@ -50,6 +49,9 @@ $migration->ask('COMMIT');
 $migration->quit;
 $t->is_soon(sub { version_in($t->redis, 'a:1') }, 10, 'its row is loaded once the lock is gone');
 
+# A key that is still in the queue needs no room.  It has left once a later one is loaded.
+$t->sql('UPDATE b SET v = 5');
+$t->wait_for('a later load', sub { version_in($t->redis, 'b:1') eq '5' });
 $t->set_relay_fault('reload-room=skip');
 $t->sql('UPDATE a SET v = 5');
 $t->wait_applied;
@@ -59,10 +61,10 @@ $t->is_soon($unloaded, 'a:1', 'health() names a row for which the queue had no r
 is($t->sql("SELECT mlcache.warm('a', 'id > 1'), mlcache.warm('b'); $unloaded"), "0|0\na:1", 'also after other rows were warmed');
 $t->advice_ends('value not cached');
 is(version_in($t->redis, 'a:1'), 5, 'and loads the row');
-$t->set_relay_conf('mlcache.refresh_timeout = 1s');
+$t->set_relay_fault;
 
 my $other = MlcRedis->new('other')->start;
-$t->sql("CREATE SERVER other FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $other->url . "')");
+$t->sql("CREATE SERVER other FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $other->url . "', $TIMEOUTS)");
 $t->wait_state('armed', 'other');
 
 # A prepared strong commit keeps a Redis that has restarted from being armed.

@@ -227,7 +227,8 @@ sub ring
 		  . " LOOP PERFORM pg_sleep(0.01); END LOOP; END \$\$; SELECT mlcache.lock_acquire('z', wait => '$wait') IS NOT NULL");
 	push @runs, start("SELECT mlcache.lock_acquire('z'); SELECT pg_advisory_lock(3); "
 		  . "SELECT mlcache.lock_acquire('x', wait => '$wait') IS NOT NULL");
-	$t->wait_for('both hold', sub { holders('y') == 1 && holders('z') == 1 });
+	$t->wait_for('the holder of y to wait for z',
+		sub { $t->sql("SELECT count(*) FROM pg_locks WHERE locktype = 'userlock' AND NOT granted") == 1 });
 	is(outside('mlc_lock', 'y', 'outside', 'X', 60000, 60000)->[0], 'busy', 'the program waits');
 	$last->quit;
 	my $all = join '', map { finish($_) } @runs;

@@ -128,9 +128,10 @@ kill 'STOP', $relay;
 $t->sql("UPDATE p SET name = 'two'");
 expect('relay stopped: lag', 'lag begin redis');
 like($heard[0]{detail}, qr/Changes of \d+\.\d s ago are not applied/, '...and how much');
+# The alert is judged after its sample is taken, so only the next one may be past the limit.
+$t->is_soon('SELECT max(lag_ms) > 1500 FROM mlcache.stat_history', 't', 'the history has it');
 kill 'CONT', $relay;
 expect('it goes on: lag is over', 'lag begin redis', 'lag over redis');
-cmp_ok($t->sql('SELECT max(lag_ms) FROM mlcache.stat_history'), '>', 1500, 'the history has it');
 forget();
 
 # ---- a value about its limit does not ring again and again ----

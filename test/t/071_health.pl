@@ -263,7 +263,7 @@ gone('hit ratio: reads');
 		$clock->start;
 	}
 	my $url = $clock->url;
-	$t->sql("CREATE SERVER clock FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url')");
+	$t->sql("CREATE SERVER clock FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $TIMEOUTS)");
 	$t->wait_armed('clock');
 	my $now = $t->sql('SELECT clock_timestamp()');
 	$t->wait_for('looks at it', sub {

@@ -123,8 +123,8 @@ SKIP:
 	$t->wait_for('the keeper', sub { $t->sql("SELECT pid $keeper") });
 	IPC::Run::run([ @prlimit, '--nproc=1:' ]);
 
-	# Not every kernel enforces the limit.
-	if (error_of('SELECT'))
+	# Not every kernel enforces the limit.  A psql that is refused would break the pipe to its input.
+	if (!PostgreSQL::Test::Utils::run_log([ 'psql', '-Xq', '-d', $node->connstr('postgres'), '-c', '' ]))
 	{
 		$holder->query_safe("SELECT pg_terminate_backend(pid) $keeper");
 		$t->wait_log(qr/could not fork (?:background )?worker/, $position);

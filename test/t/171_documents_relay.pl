@@ -156,14 +156,17 @@ $t->sql('SELECT pg_terminate_backend(' . $t->running_relay . ')');
 $holder->quit;
 is($t->sql("SELECT mlcache.wait_applied('$version', '$PATIENCE s')"), 't', 'changes are applied while all tables are locked');
 is(cached('page:20'), undef, 'a way back that meets a long lock removes all documents');
-$writer->quit;
 like($t->sql("SELECT detail FROM mlcache.health() WHERE finding = 'slow way back' AND subject = 'page:{id}'"),
 	qr/met a locked table/, 'health() says so');
+$t->set_relay_conf($patient);
+$writer->query_safe('COMMIT');
+
+# Until a round has found the tables free, the relay takes the next lock for the same one.
+$t->sql("UPDATE agency SET name = 'newer' WHERE agency_id = 7");
+$t->wait_applied;
 
 # A lock that ends in time costs no other document, and holds up no other key.
-$t->set_relay_conf($patient);
 fill('page:20', 'page:9', 'page:10');
-$writer = $t->node->background_psql('postgres');
 $writer->query_safe('BEGIN; REINDEX TABLE actor');
 $version = rename_agency(9);
 $t->sql("SELECT mlcache.invalidate('page:10')");
