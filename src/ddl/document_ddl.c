@@ -685,15 +685,21 @@ list_unchecked(void *ids)
 	*(List **) ids = mlc_spi_run("SELECT rule FROM mlcache.document WHERE unchecked");
 }
 
+/* Whoever has locked a table may need the view next, so we never wait for one while we hold the other. */
 static void
 check_one(void *id)
 {
 	DdlChange	change = {.repairs = true};
-	MlcRule    *rule;
+	MlcRule    *rule = mlc_rule_read(pg_strtoint32(id));
+	List	   *reads;
 
-	rule = mlc_rule_read(pg_strtoint32(id));
-	if (rule && get_rel_name(rule->relid))
-		follow_document(rule, &change, NULL);
+	if (rule == NULL || get_rel_name(rule->relid) == NULL)
+		return;
+	reads = mlc_locks_add_reads(NIL, rule);
+	if (!mlc_locks_acquire(mlc_locks_add(list_copy(reads), rule->relid, ShareUpdateExclusiveLock), false))
+		return;
+	follow_document(rule, &change, NULL);
+	mlc_locks_release(reads);
 }
 
 /* A document whose view is in use stays unchecked until the next call. */

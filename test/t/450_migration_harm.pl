@@ -137,6 +137,23 @@ for ([ '', 'ADD note text' ], [ '', 'RENAME note TO remark' ], [ 'deadlock detec
 	is($application->finish, '', 'the job is not the victim');
 }
 
+# The monitor comes back for a document that is unchecked.  If it waited for a table while it
+# held the view, a migration that has the table and needs the view would be in a deadlock.
+$application->run('BEGIN; LOCK ranking');
+$migration->run('ALTER TABLE product ADD spare text');
+is($t->sql('SELECT count(*) FROM mlcache.document WHERE unchecked'), 1, 'a document is left to the monitor');
+is($migration->error_of(<<'SQL'), '', 'which never queues for its table');
+DO $$ BEGIN
+	WHILE (SELECT count(*) < 2 FROM mlcache.stat_history WHERE at > now()) LOOP
+		ASSERT NOT EXISTS (SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
+			WHERE NOT granted AND relation = 'ranking'::regclass AND backend_type = 'mlcache monitor');
+		PERFORM pg_sleep(0.01);
+	END LOOP;
+END $$
+SQL
+$application->run('END');
+is_cached('north:1', "KETTLE$place", 'and checks it once the table is free');
+
 $migration->run('BEGIN; ALTER TABLE product ADD later text');
 is(locks_on('north.ranking'), '', 'a new column leaves the other table free');
 $application->run('SET search_path = south');
