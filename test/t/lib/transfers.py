@@ -95,6 +95,15 @@ class Worker:
             self.session(f"SELECT pg_advisory_unlock{'_shared' * shared}(id) FROM unnest(%s) id",
                          list(ACCOUNTS) if account == PATH else [account])
 
+    def roll_back(self) -> None:
+        """A cancelled ROLLBACK leaves a failed transaction, which would refuse the releases."""
+        while not self.session.connection.closed:
+            try:
+                self.session("ROLLBACK")
+                return
+            except psycopg2.errors.QueryCanceled as error:
+                count_error(error)
+
     @contextmanager
     def locked(self, accounts: list[int], shared: bool, wait: int) -> Iterator[None]:
         """A transaction under these locks, which end in one of the ways that there are."""
@@ -116,8 +125,7 @@ class Worker:
                 yield
                 self.session("COMMIT")
             except (Busy, mlcache.LockTimeout, psycopg2.Error):
-                if not self.session.connection.closed:
-                    self.session("ROLLBACK")
+                self.roll_back()
                 raise
 
     def balances(self, accounts: list[int]) -> Any:
