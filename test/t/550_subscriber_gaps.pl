@@ -132,6 +132,9 @@ my $links = "SELECT string_agg(subject || ': ' || finding, ', ' ORDER BY subject
 MlcWait::wait_for('both streams', sub { there('SELECT count(active_pid) FROM pg_replication_slots') == 2 });
 there('ALTER ROLE archivist NOLOGIN');
 $t->is_soon($links, 'kept: publisher not reached', 'one publisher refuses the tracker');
+
+# The tracker must find the apply worker missing.  One that outlives this interval is replaced without a pause.
+$t->sql("ALTER SYSTEM SET wal_retrieve_retry_interval = '5s'; SELECT pg_reload_conf()");
 there('ALTER TABLE product ADD colour text; UPDATE product SET price = 1');
 $t->is_soon($links, 'cached: subscription stopped, kept: publisher not reached', 'which hides no finding of another');
 there('ALTER ROLE archivist LOGIN');
@@ -139,6 +142,7 @@ $t->sql("SELECT mlcache.cache_results(except_tables => '{tagging, archive}')");
 $t->is_soon($findings, 'subscription stopped', 'a migration stops the subscription');
 there('ALTER PUBLICATION cached DROP TABLE note');
 $t->is_soon($findings, 'subscription stopped, table not replicated', 'the primary is still looked at meanwhile');
+$t->sql('ALTER SYSTEM RESET wal_retrieve_retry_interval; SELECT pg_reload_conf()');
 $t->sql("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $t->redis->url . "')");
 $t->sql("DROP SUBSCRIPTION kept; ALTER TABLE product ADD colour text; SELECT mlcache.attach('product', 'product:{id}')");
 ok(vouches($PATIENCE), 'a gap in a table without a rule fails no read');
