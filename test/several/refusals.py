@@ -121,6 +121,10 @@ def come_to_rest(group):
 
 
 def verdicts(group, sums, most):
+    # A second or two after DDL the flusher writes refused rows, and removes their entries.
+    for site in group:
+        until("the retries after the migrations", lambda site=site: site(
+            "SELECT NOT EXISTS (SELECT FROM mlcache.site_definition WHERE to_retry)"))
     come_to_rest(group)
     listed = sum(site("SELECT count(*) FROM mlcache.rejected") for site in group)
     unnamed = unnamed_differences(group)

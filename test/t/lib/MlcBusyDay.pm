@@ -200,6 +200,16 @@ sub purged
 	return grep { !($has_stalled && /^joined:/) } @cold;
 }
 
+# A purge comes again after the last delay, and must not be taken for one of the next recipe.
+# Only the positions of the versions count, and a cluster does not tell its own.
+sub wait_repeated
+{
+	my ($self, $version) = @_;
+
+	return if $self->{layout} eq 'cluster';
+	return $self->wait_for('the repeated purges', sub { substr($self->pending || $version, 8) ge substr($version, 8) });
+}
+
 sub judge
 {
 	my ($self, $recipe) = @_;
@@ -209,12 +219,15 @@ sub judge
 	$self->is_soon($faults, '{}', "$name: what was cached before is right, and hits") if $self->{row};
 	$self->{row} = $self->ask('move_on');
 	$self->is_soon($faults, '{}', "$name: so is what was written meanwhile");
+	my $recovered = $self->sql('SELECT mlcache.fill_version()');
+
 	$self->{spare}->command('SET', "page:$self->{row}", 'old') if $self->{spare};
 	is_deeply($self->ask('change', $self->{row}), [], "$name: exact reads show a later change at once");
 	$self->ask('store_late', $self->{row});
 	$self->is_soon($faults, '{}', "$name: the others follow, despite a late SET");
 	$self->is_soon(sub { $self->{spare}->command('EXISTS', "page:$self->{row}") }, 0, "$name: the other server follows")
 	  if $self->{spare};
+	$self->wait_repeated($recovered) if $recipe->{purges};
 	push @{ $self->{ends} }, { name => $name, at => time, lsn => $self->node->lsn('insert') };
 	$self->releases_wal($WINDOW);
 	$self->is_soon($FINDINGS, '', "$name: health() is quiet");
