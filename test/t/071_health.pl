@@ -44,10 +44,11 @@ sub findings
 # Waits for a finding, and looks at its words.
 sub found
 {
-	my ($what, $severity, $detail, $advice) = @_;
+	my ($what, $severity, $detail, $advice, $load) = @_;
 	my $found;
 
-	$t->wait_for($what, sub { $found = findings()->{$what} });
+	# A finding about a rate lasts only as long as its load.
+	$t->wait_for($what, sub { $t->sql($load) if $load; $found = findings()->{$what} });
 	is($found->[0], $severity, "$what: $severity");
 	like($found->[1], $detail, '...the detail');
 	like($found->[2], $advice, '...and what to type');
@@ -225,23 +226,17 @@ follow(found('rule never read: busy:{id}', 'info', qr/^10000 changes were delive
 gone('rule never read: busy:{id}');
 
 # more than L1 holds, again and again
-my $small;
-$t->wait_for('L1 too small', sub {
-	$t->sql("SELECT count(mlcache.get('p:' || g)) FROM generate_series(1, 5000) g");
-	$small = findings()->{'L1 too small: L1'};
-});
-is($small->[0], 'warning', 'L1 too small');
-like($small->[1], qr/A line lives about [\d.]+ s: it holds \d+ lines, and evicts \d+ a second\. Values take \d+ % of it\./,
-	'...the detail');
-like($small->[2], qr/^ALTER SYSTEM SET mlcache\.l1_size = '4 MB';/, '...and what to type');
+my $small = found('L1 too small: L1', 'warning',
+	qr/A line lives about [\d.]+ s: it holds \d+ lines, and evicts \d+ a second\. Values take \d+ % of it\./,
+	qr/^ALTER SYSTEM SET mlcache\.l1_size = '4 MB';/, "SELECT count(mlcache.get('p:' || g)) FROM generate_series(1, 5000) g");
 gone('L1 too small: L1');
 
 # the last seconds, not what was long ago
 $t->wait_for('enough samples', sub { $t->sql('SELECT count(*) >= 60 FROM mlcache.stat_history WHERE seconds = 1') eq 't' });
 $t->sql("DELETE FROM p WHERE id > 3000");
 $t->wait_applied;
-$t->sql("SELECT count(mlcache.get('p:' || g)) FROM generate_series(3001, 5000) g");
-found('hit ratio: reads', 'warning', qr/Of \d+ keys read within \d+ s, [\d.]+ % were cached/, qr/ORDER BY misses DESC;$/);
+found('hit ratio: reads', 'warning', qr/Of \d+ keys read within \d+ s, [\d.]+ % were cached/, qr/ORDER BY misses DESC;$/,
+	"SELECT count(*) FROM mlcache.mget(ARRAY(SELECT 'p:' || (1e6 + random() * 1e9)::int FROM generate_series(1, 2000)))");
 gone('hit ratio: reads');
 
 # ---- the clock ----

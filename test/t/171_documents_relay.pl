@@ -142,7 +142,7 @@ $t->set_relay_conf($patient);
 $t->sql("CREATE TABLE part (id int PRIMARY KEY, n int) PARTITION BY RANGE (id);"
 	  . " CREATE TABLE part1 PARTITION OF part DEFAULT; INSERT INTO part VALUES (1, 1);"
 	  . " SELECT mlcache.attach('part', key => 'part:{id}', action => 'replicate'), mlcache.watch('part')");
-fill('page:20');
+fill('page:20', 'page:10');
 my $holder = $t->hold('relay-turn');
 
 $t->set_conf("$patient\nmlcache.fault_points = 'relay-turn=wait'");
@@ -151,9 +151,13 @@ $t->sql("UPDATE part SET n = 2; SELECT mlcache.invalidate_pattern('part:2*')");
 my $version = rename_agency(7);
 
 $writer->query_safe('BEGIN; LOCK actor, agency, film_actor, part');
-$t->set_conf('mlcache.document_timeout = 1s');
 $t->sql('SELECT pg_terminate_backend(' . $t->running_relay . ')');
 $holder->quit;
+
+# The first lookup of a relay is its slowest, and must end at the lock rather than at the timeout.
+$t->sql("SELECT mlcache.invalidate('page:10')");
+$t->is_soon(sub { cached('page:10') }, undef, 'a new relay delivers while all tables are locked');
+$t->set_relay_conf('mlcache.document_timeout = 1s');
 is($t->sql("SELECT mlcache.wait_applied('$version', '$PATIENCE s')"), 't', 'changes are applied while all tables are locked');
 is(cached('page:20'), undef, 'a way back that meets a long lock removes all documents');
 like($t->sql("SELECT detail FROM mlcache.health() WHERE finding = 'slow way back' AND subject = 'page:{id}'"),
