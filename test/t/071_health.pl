@@ -233,8 +233,6 @@ gone('L1 too small: L1');
 
 # the last seconds, not what was long ago
 $t->wait_for('enough samples', sub { $t->sql('SELECT count(*) >= 60 FROM mlcache.stat_history WHERE seconds = 1') eq 't' });
-$t->sql("DELETE FROM p WHERE id > 3000");
-$t->wait_applied;
 found('hit ratio: reads', 'warning', qr/Of \d+ keys read within \d+ s, [\d.]+ % were cached/, qr/ORDER BY misses DESC;$/,
 	"SELECT count(*) FROM mlcache.mget(ARRAY(SELECT 'p:' || (1e6 + random() * 1e9)::int FROM generate_series(1, 2000)))");
 gone('hit ratio: reads');
