@@ -257,7 +257,8 @@ class Model(Rules):
         place = name if exact else ''
         if p.stamps and place in stamps:
             stamp = stamps[place]
-            others = list(stamp.pending) if self.has('the pending columns of others') else []
+            busy = stamp.count > 1 and self.has('the pending columns of others')
+            others = list(stamp.pending) if busy else []
             if columns in others:
                 others.remove(columns)
             stamps[place] = stamp._replace(count=stamp.count - 1, pending=tuple(others))
