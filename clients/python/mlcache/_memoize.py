@@ -120,8 +120,16 @@ class Memoizer:
             load = await recorder.ask(question[0], await visit(*question[1:], in_loop=True))
             return await recorder.through(load, lambda: resume(load, start))
 
+        def fits(question: Question, *arguments: Any) -> bool:
+            if is_inferred and self.scope is None:
+                return True
+            asked, now = question[0], run_within((), describe, *arguments)
+            return bool(now and has_same_tenant(asked, now[0])
+                        and (is_inferred or now[0].name == asked.name))
+
         async def in_threads(start: Start) -> Any:
-            question: Question | None = await recorder.where_queries_run(start.as_called, describe)
+            question: Question | None = await recorder.where_queries_run(
+                start.key_in_thread, describe, fits)
             if not question:
                 return await start.run(function)
             load = await recorder.ask_in_threads(

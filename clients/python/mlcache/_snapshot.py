@@ -47,11 +47,12 @@ class Snapshot:
 
     def restore(self, ids: list[int]) -> CopyOf:
         """Returns what gives a copy for these objects and their holders, and any other as it is."""
-        wanted = list(ids)
+        wanted, holders = set[int](), set(ids)
         copies: dict[int, object] = {}
-        for held in wanted:
-            wanted += [at for at, state in self.states.items()
-                       if at not in wanted and held in map(id, state.held())]
+        while holders:
+            wanted |= holders
+            holders = {at for at, state in self.states.items()
+                       if at not in wanted and not holders.isdisjoint(map(id, state.held()))}
 
         def copy_of(value: Any) -> Any:
             if id(value) in copies or id(value) not in wanted:

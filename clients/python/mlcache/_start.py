@@ -58,10 +58,11 @@ class Start:
         self.snapshot = Snapshot([*self.context.values(), *roots])
         spelled = [(part, part.spell(arguments)) for part in parts if self.snapshot.states]
         self.at_call = [(part, text) for part, text in spelled if text != NEEDS_THREAD]
+        self.is_spelled = len(self.at_call) == len(spelled) > 0
 
     def changed_objects(self) -> list[int]:
         """As few as the parts need copies of, so that a lock or a client stays itself."""
-        if self._spell(self.arguments) == [text for _, text in self.at_call]:
+        if self._is_as_called(self.arguments):
             return []
         needed = self.snapshot.changed()
         best = self._spell_restoring(needed)
@@ -81,6 +82,20 @@ class Start:
                 return key
             changed += further
 
+    def key_in_thread(self, make_key: Callable[..., T], fits: Callable[..., bool]) -> T:
+        """A tenant may go and come back unseen, so the key must also fit copies of everything.
+
+        Copies serve only as a check, since a page watches what is read of its own request.
+        """
+        key = self.as_called(make_key)
+        if not (key and self.is_spelled):
+            return key
+        with self._with_copies(self.snapshot.restore([*self.snapshot.states])) as arguments:
+            # A part that goes by an object's identity has no use for its copy.
+            if self._is_as_called(arguments) and not fits(key, *arguments):
+                return make_key(*arguments)
+        return key
+
     async def run(self, function: Callable[..., Awaitable[Any]]) -> Any:
         """Runs the function as it was called."""
         if changed := self.changed_objects():
@@ -90,6 +105,9 @@ class Start:
 
     def _spell(self, arguments: Arguments) -> list[str]:
         return [part.spell(arguments) for part, _ in self.at_call]
+
+    def _is_as_called(self, arguments: Arguments) -> bool:
+        return self._spell(arguments) == [text for _, text in self.at_call]
 
     def _spell_restoring(self, objects: list[int]) -> list[str]:
         with self._with_copies(self.snapshot.restore(objects)) as arguments:

@@ -13,7 +13,7 @@ from unittest import mock
 from asgiref.sync import async_to_sync, sync_to_async
 from common import Case, start
 from mlctest import PATIENCE, main
-from tenant_scenes import HOMES, Scene, loops_for
+from tenant_scenes import HOMES, Scene, loops_for, shared
 
 now = types.SimpleNamespace()
 Case.session = start("sharing", "MLCACHE['OPTIONS']['vary'] = lambda: 1")
@@ -246,6 +246,37 @@ class Sharing(Case):
                 with self.subTest(way=way.__name__, home=at, loop=loop.__name__, is_warm=is_warm):
                     scene = Scene(home, sync_to_async(names))
                     async_to_sync(scene.check)(self, way(scene), loop, is_warm)
+
+    def test_a_tenant_that_goes_and_comes_back_while_a_thread_makes_the_key(self):
+        class Context(Token):
+            @property
+            def tenant(self):
+                """Other tasks have their turns just before and after one look of that thread."""
+                is_due = threading.current_thread() is threading.main_thread() and next(now.turns)
+                with mock.patch.object(context, "id", 2 if is_due else context.id):
+                    return self.id
+
+        async def read(*_):
+            return f"{context.id}{await sync_to_async(names)()}"
+
+        async def view(_):
+            return HttpResponse(await read())
+
+        def calls(**options):
+            return (async_to_sync(memoize(**options)(read)),
+                    functools.partial(self.page, async_to_sync(cache_view(**options)(view))))
+
+        self.addCleanup(shared.reset, shared.set(context := Context(id=1)))
+        by_key = async_to_sync(memoize(key=lambda given: given.tenant)(read))
+        for at, call in enumerate([*calls(vary=lambda: shared.get().tenant),
+                                   *calls(scope=lambda *_: shared.get().tenant),
+                                   lambda: by_key(context)]):
+            now.turns = itertools.repeat(False)
+            self.settles(lambda: [call() for context.id in (2, 1)], ["2", "1"])
+            for due in range(6):
+                with self.subTest(call=at, due=due):
+                    now.turns = map(due.__eq__, itertools.count())
+                    self.assertEqual(call(), "1")
 
     def test_a_coroutine_keeps_its_hits_under_a_vary_that_is_imported_or_runs_a_query(self):
         @memoize(vary=lambda given: len(given["user"]))

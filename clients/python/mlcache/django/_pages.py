@@ -100,8 +100,8 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
                     async with traced_in_thread():
                         return await sync_to_async(_rendered)(await view(request, *args, **kwargs))
 
-            question = await sync_to_async(start.as_called)(
-                lambda *_: page.begin(view, using, args, kwargs))
+            question = await sync_to_async(start.key_in_thread)(
+                lambda *_: page.begin(view, using, args, kwargs), page.fits)
             try:
                 while question:
                     load = await page.recorder.ask_in_threads(question)
@@ -265,16 +265,21 @@ class Page:
                        keyed_by=[self.recorder.gateway.options.vary, self.own.vary],
                        private=self.seen.private, vary_values=self.seen.vary_values)
 
-    def check_tenant(self, *_: object) -> bool:
-        """Do vary and scope still give what the key holds?  If not, the page is not stored."""
-        assert self.load
+    def fits(self, asked: Request, *_: object) -> bool:
+        """Do vary and scope give what the key holds?"""
         with tolerated():
             now = Request("", "", scope=self.scope_of and self.scope_of(self.request))
             if told := self.own.told(self.recorder.gateway.options, self.request):
                 told.context()
                 now.vary, now.vary_values = told.vary, told.vary_values
-            if has_same_tenant(self.load.request, now):
-                return True
+            return has_same_tenant(asked, now)
+        return False
+
+    def check_tenant(self, *_: object) -> bool:
+        """A page that no longer fits its key is not stored."""
+        assert self.load
+        if self.fits(self.load.request):
+            return True
         self.load.spoil(CHANGED, passing=True)
         return False
 
