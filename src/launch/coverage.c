@@ -377,7 +377,8 @@ recognize_slot(void *name)
 void
 mlc_coverage_after_enable(const char *name)
 {
-	int64		allowed_ms = Min(ENABLE_PATIENCE, mlc_timelimit_spare_ms(TIMEOUT_RESERVE));
+	int64		spare_ms = mlc_timelimit_spare_ms(TIMEOUT_RESERVE);
+	int64		allowed_ms = Min(ENABLE_PATIENCE, spare_ms);
 	MlcTimeLimit limit = {.deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), allowed_ms)};
 
 	/* After a failure the tracker judges alone, and reports the publisher. */

@@ -78,11 +78,11 @@ deadline_for(const MlcMaintenance *work, int runs)
 	int64		run_ms = mlc_tuples_of(work->entry)->elapsed_ms;
 	int64		allowed_ms = runs * run_ms + SPARE_MS;
 	TimestampTz now = GetCurrentTimestamp();
+	int64		left_ms = mlc_timelimit_spare_ms(TIMEOUT_RESERVE) - run_ms;
 
 	if (mlc_budget_is_untimed_test() && !MLC_FAULT_SKIP("delta-untimed"))
 		allowed_ms = (int64) SECS_PER_HOUR * 1000;
-	allowed_ms = Min(allowed_ms, mlc_timelimit_spare_ms(TIMEOUT_RESERVE) - run_ms);
-	return TimestampTzPlusMilliseconds(now, allowed_ms);
+	return TimestampTzPlusMilliseconds(now, Min(allowed_ms, left_ms));
 }
 
 static bool
