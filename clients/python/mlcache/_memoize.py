@@ -14,8 +14,8 @@ from ._options import Vary, positive
 from ._recorder import Recorder, settings_in
 from ._sources import configuration, visit
 from ._stable import Opaque, name_of, stable, token
-from ._start import CHANGED, OFF, Part, Start, Starter
-from ._vary import Own, Told, has_same_tenant, noter_of, signature_of
+from ._start import ARGUMENTS, CHANGED, OFF, Part, Start, Starter
+from ._vary import Ask, Own, Told, ask_now, has_same_tenant, noter_of, signature_of
 
 F = TypeVar("F", bound=Callable[..., Any])
 Question = tuple[Request, list[Any], bool]      # with its sources, and whether one is an argument
@@ -120,16 +120,8 @@ class Memoizer:
             load = await recorder.ask(question[0], await visit(*question[1:], in_loop=True))
             return await recorder.through(load, lambda: resume(load, start))
 
-        def fits(question: Question, *arguments: Any) -> bool:
-            if is_inferred and self.scope is None:
-                return True
-            asked, now = question[0], run_within((), describe, *arguments)
-            return bool(now and has_same_tenant(asked, now[0])
-                        and (is_inferred or now[0].name == asked.name))
-
         async def in_threads(start: Start) -> Any:
-            question: Question | None = await recorder.where_queries_run(
-                start.key_in_thread, describe, fits)
+            question: Question | None = await recorder.where_queries_run(start.as_called, describe)
             if not question:
                 return await start.run(function)
             load = await recorder.ask_in_threads(
@@ -150,8 +142,7 @@ class Memoizer:
 
         return in_loop if recorder.is_async else in_threads
 
-    def _describer(self, function: Callable[..., Any]) -> Callable[
-            [tuple[Any, ...], dict[str, Any]], Question | None]:
+    def _describer(self, function: Callable[..., Any]) -> Callable[..., Question | None]:
         label, signature = name_of(function), signature_of(function)
         serializer = getattr(self.serializer, "__name__", name_of(type(self.serializer)))
         key_code = getattr(self.key, "__code__", None)
@@ -166,21 +157,22 @@ class Memoizer:
         note_vary = self.vary.noter(label)
         note_scope = noter_of(label, not self.scope_takes_arguments and self.scope)
 
-        def describe(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Question | None:
-            values: Any = args
-            told = self.vary.told(options, *args, **kwargs)
+        def describe(args: tuple[Any, ...], kwargs: dict[str, Any],
+                     ask: Ask = ask_now) -> Question | None:
+            values, named = ask(ARGUMENTS.give, *args, **kwargs)
+            told = self.vary.told(options, ask, *args, **kwargs)
             if kwargs or not simple or len(args) != len(names):
                 # Programs without vary rely on hits whatever the order of their keywords.
-                bound = signature.bind(*args, **kwargs if told else dict(sorted(kwargs.items())))
+                bound = signature.bind(*values, **named if told else dict(sorted(named.items())))
                 bound.apply_defaults()
                 values = bound.arguments.values()
             arguments = [(f"its argument {name}", value) for name, value in zip(names, values)]
             if self.key:
-                arguments = [("its key", self.key(*args, **kwargs))]
+                arguments = [("its key", ask(self.key, *args, **kwargs))]
             scope, ambient = self.scope, False
             if callable(scope):
                 ambient = not self.scope_takes_arguments
-                scope = scope() if ambient else scope(*args, **kwargs)
+                scope = ask(scope) if ambient else ask(scope, *args, **kwargs)
             if outers := open_loads():
                 note_vary(*args, **kwargs)
                 if not _is_only_settings(scope):

@@ -7,8 +7,10 @@ import enum
 import functools
 import operator
 import threading
+from pathlib import PurePath
 from types import ModuleType, SimpleNamespace
 from typing import Any, Callable, Iterable, NamedTuple
+from uuid import UUID
 
 from ._drivers import kind_of
 from ._stable import BY_REPR, is_lazy, slots_of, state_of
@@ -70,7 +72,7 @@ class Snapshot:
 @functools.lru_cache(maxsize=1000)
 def _base_of(kind: Any) -> Any:
     """The built-in class that can make a copy, if any.  __del__() might close what both hold."""
-    is_unique = issubclass(kind, (type, enum.Enum, ModuleType, threading.local))
+    is_unique = issubclass(kind, (type, enum.Enum, ModuleType, threading.local, PurePath, UUID))
     if kind in BY_REPR or kind is object or is_unique or hasattr(kind, "__del__") or is_lazy(kind):
         return None
     base: Any = next(each for each in BASES if issubclass(kind, each))

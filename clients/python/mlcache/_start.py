@@ -16,6 +16,7 @@ from ._names import Names
 from ._options import Options, check_flag
 from ._snapshot import CopyOf, Snapshot
 from ._stable import name_of, stable
+from ._vary import Ask
 
 T = TypeVar("T")
 Arguments = tuple[tuple[Any, ...], dict[str, Any]]
@@ -36,13 +37,11 @@ class Part(NamedTuple):
     give: Any
     takes_arguments: bool
 
+    def value(self, arguments: Arguments) -> Any:
+        return self.give(*arguments[0], **arguments[1]) if self.takes_arguments else self.give()
+
     def spell(self, arguments: Arguments) -> str:
-        args, kwargs = arguments if self.takes_arguments else ((), {})
-        try:
-            return stable(self.give(*args, **kwargs), True, _identity, evaluates=False)
-        except Exception as error:      # as when no tenant is set
-            let_through(error)
-            return "raises " + name_of(type(error))
+        return _spelling_of(lambda: self.value(arguments))
 
 
 ARGUMENTS = Part("arguments", lambda *args, **kwargs: (args, kwargs), True)
@@ -58,11 +57,10 @@ class Start:
         self.snapshot = Snapshot([*self.context.values(), *roots])
         spelled = [(part, part.spell(arguments)) for part in parts if self.snapshot.states]
         self.at_call = [(part, text) for part, text in spelled if text != NEEDS_THREAD]
-        self.is_spelled = len(self.at_call) == len(spelled) > 0
 
     def changed_objects(self) -> list[int]:
         """As few as the parts need copies of, so that a lock or a client stays itself."""
-        if self._is_as_called(self.arguments):
+        if self._spell(self.arguments) == [text for _, text in self.at_call]:
             return []
         needed = self.snapshot.changed()
         best = self._spell_restoring(needed)
@@ -72,29 +70,15 @@ class Start:
                 needed = fewer
         return needed
 
-    def as_called(self, make_key: Callable[[tuple[Any, ...], dict[str, Any]], T]) -> T:
+    def as_called(self, make_key: Callable[[tuple[Any, ...], dict[str, Any], Ask], T]) -> T:
         """Makes a key after the call, perhaps in a thread while other tasks run."""
         changed = self.changed_objects()
         while True:
             with self._with_copies(self.snapshot.restore(changed)) as arguments:
-                key = make_key(*arguments)
+                key = make_key(*arguments, self._ask)
             if not (further := set(self.changed_objects()).difference(changed)):
                 return key
             changed += further
-
-    def key_in_thread(self, make_key: Callable[..., T], fits: Callable[..., bool]) -> T:
-        """A tenant may go and come back unseen, so the key must also fit copies of everything.
-
-        Copies serve only as a check, since a page watches what is read of its own request.
-        """
-        key = self.as_called(make_key)
-        if not (key and self.is_spelled):
-            return key
-        with self._with_copies(self.snapshot.restore([*self.snapshot.states])) as arguments:
-            # A part that goes by an object's identity has no use for its copy.
-            if self._is_as_called(arguments) and not fits(key, *arguments):
-                return make_key(*arguments)
-        return key
 
     async def run(self, function: Callable[..., Awaitable[Any]]) -> Any:
         """Runs the function as it was called."""
@@ -103,11 +87,19 @@ class Start:
         with self._with_copies(self.snapshot.restore(changed)) as (args, kwargs):
             return await function(*args, **kwargs)
 
+    def _ask(self, give: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """Checks the very value that goes into a key, since a tenant may go and come back."""
+        value = give(*args, **kwargs)
+        if not (known := [each for each in self.at_call if each[0].give is give]):
+            return value
+        (part, text), value = known[0], _unshared(value)
+        if _spelling_of(lambda: value) == text:
+            return value
+        with self._with_copies(self.snapshot.restore([*self.snapshot.states])) as arguments:
+            return part.value(arguments) if part.spell(arguments) == text else value
+
     def _spell(self, arguments: Arguments) -> list[str]:
         return [part.spell(arguments) for part, _ in self.at_call]
-
-    def _is_as_called(self, arguments: Arguments) -> bool:
-        return self._spell(arguments) == [text for _, text in self.at_call]
 
     def _spell_restoring(self, objects: list[int]) -> list[str]:
         with self._with_copies(self.snapshot.restore(objects)) as arguments:
@@ -171,6 +163,24 @@ class Starter:
 
     def _parts(self, options: Options) -> list[Part]:
         return [*([Part("vary", options.vary, False)] if callable(options.vary) else ()), *self.own]
+
+
+def _unshared(value: Any) -> Any:
+    """Copies plain data, so that no other task changes it before it is spelled.
+
+    The copy of any other object may be spelled differently.
+    """
+    now = Snapshot([value])
+    is_plain = all(type(each.original) in (dict, list, set, tuple) for each in now.states.values())
+    return now.restore([*now.states])(value) if is_plain else value
+
+
+def _spelling_of(give: Callable[[], object]) -> str:
+    try:
+        return stable(give(), True, _identity, evaluates=False)
+    except Exception as error:      # as when no tenant is set
+        let_through(error)
+        return "raises " + name_of(type(error))
 
 
 def _identity(value: object) -> int:

@@ -248,35 +248,48 @@ class Sharing(Case):
                     async_to_sync(scene.check)(self, way(scene), loop, is_warm)
 
     def test_a_tenant_that_goes_and_comes_back_while_a_thread_makes_the_key(self):
+        def is_due():
+            """Other tasks have their turns around one look of that thread."""
+            return threading.current_thread() is threading.main_thread() and next(now.turns)
+
         class Context(Token):
-            @property
             def tenant(self):
-                """Other tasks have their turns just before and after one look of that thread."""
-                is_due = threading.current_thread() is threading.main_thread() and next(now.turns)
-                with mock.patch.object(context, "id", 2 if is_due else context.id):
+                with mock.patch.object(context, "id", 2 if is_due() else context.id):
                     return self.id
 
+            def leave(self):
+                job["id"] = 2 if is_due() else job["id"]
+
+            def come_back(self):
+                job["id"] = context.id
+
         async def read(*_):
-            return f"{context.id}{await sync_to_async(names)()}"
+            return f"{shared.get().id}{await sync_to_async(names)()}"
 
         async def view(_):
             return HttpResponse(await read())
 
-        def calls(**options):
-            return (async_to_sync(memoize(**options)(read)),
-                    functools.partial(self.page, async_to_sync(cache_view(**options)(view))))
-
-        self.addCleanup(shared.reset, shared.set(context := Context(id=1)))
-        by_key = async_to_sync(memoize(key=lambda given: given.tenant)(read))
-        for at, call in enumerate([*calls(vary=lambda: shared.get().tenant),
-                                   *calls(scope=lambda *_: shared.get().tenant),
-                                   lambda: by_key(context)]):
+        def check(label, call):
             now.turns = itertools.repeat(False)
             self.settles(lambda: [call() for context.id in (2, 1)], ["2", "1"])
-            for due in range(6):
-                with self.subTest(call=at, due=due):
+            for due in range(4):
+                with self.subTest(label, due=due):
                     now.turns = map(due.__eq__, itertools.count())
                     self.assertEqual(call(), "1")
+
+        self.addCleanup(shared.reset, shared.set(context := Context(id=1, home=pathlib.Path("a"))))
+        for options in ({"vary": lambda: shared.get().tenant()},
+                        {"scope": lambda *_: shared.get().tenant()}):
+            cached = async_to_sync(memoize(**options)(read))
+            check(options, lambda: cached(SimpleLazyObject(list)))
+            check(options, functools.partial(self.page, async_to_sync(cache_view(**options)(view))))
+        cached = async_to_sync(memoize(key=lambda given: (given.tenant(), given.home))(read))
+        check("key", lambda: cached(context))
+
+        # The arguments are spelled between the looks at scope and vary.
+        job, cached = {}, async_to_sync(memoize(scope=lambda: shared.get().leave(),
+                                                vary=lambda: shared.get().come_back())(read))
+        check("argument", lambda: context.come_back() or cached(job))
 
     def test_a_coroutine_keeps_its_hits_under_a_vary_that_is_imported_or_runs_a_query(self):
         @memoize(vary=lambda given: len(given["user"]))

@@ -20,7 +20,7 @@ from .._memoize import pass_by
 from .._options import Vary, positive
 from .._stable import name_of, stable
 from .._start import CHANGED, Part, Starter
-from .._vary import Own, Told, has_same_tenant
+from .._vary import Ask, Own, Told, ask_now, has_same_tenant
 from ._effects import Effect, effects_of, is_storable, repeat, report_reads
 from ._inputs import (OF_THE_SERVER, VISITOR, Watch, address_of, header_of, is_rewritten,
                       is_watched, name_of_header, spelled, value_of)
@@ -100,8 +100,8 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
                     async with traced_in_thread():
                         return await sync_to_async(_rendered)(await view(request, *args, **kwargs))
 
-            question = await sync_to_async(start.key_in_thread)(
-                lambda *_: page.begin(view, using, args, kwargs), page.fits)
+            question = await sync_to_async(start.as_called)(
+                lambda _, __, ask: page.begin(view, using, args, kwargs, ask))
             try:
                 while question:
                     load = await page.recorder.ask_in_threads(question)
@@ -109,7 +109,8 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
                 if page.hit is not None:
                     return page.hit
                 try:
-                    if page.load and not await sync_to_async(start.as_called)(page.check_tenant):
+                    if page.load and not await sync_to_async(start.as_called)(
+                            lambda _, __, ask: page.check_tenant(ask)):
                         starter.note_change(page.recorder.gateway.options)
                     if page.load and start.changed_objects():
                         page.load.spoil(CHANGED, passing=True)
@@ -197,7 +198,8 @@ class Page:
         self.omitted: list[str] = []
         self.error: BaseException | None = None     # of the view
 
-    def begin(self, view: object, using: str, args: object, kwargs: object) -> Request | None:
+    def begin(self, view: object, using: str, args: object, kwargs: object,
+              ask: Ask = ask_now) -> Request | None:
         """Returns what to ask the cache for, if anything."""
         request, cache = self.request, prepared_cache(using)
         if cache is None:
@@ -205,10 +207,10 @@ class Page:
         self.recorder = cache._recorder
         if self.scope_of:
             with Watch(request) as watch:
-                self.scope = self.scope_of(request)
-            self.in_scope = set(watch.inputs()) - {VISITOR}
+                self.scope = ask(self.scope_of, request)
+            self.in_scope |= set(watch.inputs()) - {VISITOR}
         try:
-            told = self.own.told(self.recorder.gateway.options, request)
+            told = self.own.told(self.recorder.gateway.options, ask, request)
             self.base = stable([
                 FORMAT, settings.CACHE_MIDDLEWARE_KEY_PREFIX, self.label, self.ttl,
                 *(self._told(view, told) if told else self._inferred(view)),
@@ -265,21 +267,16 @@ class Page:
                        keyed_by=[self.recorder.gateway.options.vary, self.own.vary],
                        private=self.seen.private, vary_values=self.seen.vary_values)
 
-    def fits(self, asked: Request, *_: object) -> bool:
-        """Do vary and scope give what the key holds?"""
+    def check_tenant(self, ask: Ask = ask_now) -> bool:
+        """Do vary and scope still give what the key holds?  If not, the page is not stored."""
+        assert self.load
         with tolerated():
-            now = Request("", "", scope=self.scope_of and self.scope_of(self.request))
-            if told := self.own.told(self.recorder.gateway.options, self.request):
+            now = Request("", "", scope=self.scope_of and ask(self.scope_of, self.request))
+            if told := self.own.told(self.recorder.gateway.options, ask, self.request):
                 told.context()
                 now.vary, now.vary_values = told.vary, told.vary_values
-            return has_same_tenant(asked, now)
-        return False
-
-    def check_tenant(self, *_: object) -> bool:
-        """A page that no longer fits its key is not stored."""
-        assert self.load
-        if self.fits(self.load.request):
-            return True
+            if has_same_tenant(self.load.request, now):
+                return True
         self.load.spoil(CHANGED, passing=True)
         return False
 
