@@ -32,10 +32,10 @@ mlc_tier_first()
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,rubocop,phpcs,actionlint}
 	echo queue model-rechecks format unit tree layering build-switches
 	echo regress docs isolation lua http tap:{040,090,103,030,050,070,001}
-	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,callers,spans,vary}
-	echo django:{querysets,pages,many_to_many,sessions}
-	echo tap:{401,028,071,211,034,061,190,004,011,202,321,012,150,160,222,272,310}
-	echo tap:{394,360,361,363,350,330,340,016,196,020,331,300,014,032,120,240,278}
+	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,vary}
+	echo django:{querysets,pages,sessions}
+	echo tap:{401,028,071,211,034,061,190,011,202,321,012,150,160,222,272,310}
+	echo tap:{394,360,361,350,330,016,196,020,300,014,032,120,240}
 	echo tap:{023,134,200,029,124,022,052,073,151,174,220,121,370,452}
 }
 
@@ -50,7 +50,8 @@ mlc_tier_second()
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; s/^/plain:/'
 	echo sidecar:{scenes,start} tap:080 history plain:installcheck clients:examples tap:{410,276,260,010,323,362,345}
-	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool} django:{commands,sharing}
+	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,spans}
+	echo django:{commands,sharing,many_to_many}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
 	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
 }
