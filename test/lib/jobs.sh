@@ -187,7 +187,8 @@ mlc_jobs_staged()				# JOB...
 
 	short=" $({ mlc_tier_first && mlc_tier_second; } | xargs) "
 	for job; do
-		stage=$(mlc_stage_of "$job") limit=$((60 * MLC_PATIENCE))
+		# The longest jobs compute for over twenty minutes, and get two fifths of a CPU.
+		stage=$(mlc_stage_of "$job") limit=$((120 * MLC_PATIENCE))
 		[[ $short != *" $job "* || $stage = 3 ]] || limit=$((10 * MLC_PATIENCE))
 		echo "$job $stage $limit"
 	done
