@@ -33,8 +33,11 @@ class Query(random.Random):
         self.is_generic = self.random() < 0.25
         if self.is_generic:
             settings.append("plan_cache_mode = force_generic_plan")
-        self.settings = "".join(f"SET LOCAL {setting};" for setting in settings)
         self.text = self.select(self.choice([0, 1, 1, 1, 2]))
+        if "least_after" in self.text:
+            # It runs for each row.  With a worker or JIT each time, a plain read can take minutes.
+            settings += ["max_parallel_workers_per_gather = 0", "jit = off"]
+        self.settings = "".join(f"SET LOCAL {setting};" for setting in settings)
 
     def column(self, aliases: str) -> str:
         return f"{self.choice(aliases)}.{self.choice('xyz')}"
