@@ -54,7 +54,8 @@ class Query(random.Random):
                 f"{column} {self.choice(['IN', 'NOT IN'])} (SELECT {inner} {rows})",
                 f"{self.choice(['', 'NOT'])} EXISTS (SELECT {rows} AND {inner} = {column})",
                 f"{column} < (SELECT min({inner}) {rows})",
-                f"{n} < (SELECT min({inner}) {rows} AND {self.column('s')} > (SELECT {column}))"])
+                f"{n} < (SELECT min({inner}) {rows}"
+                f" AND {self.column('s')} {'>='[m % 2]} (SELECT {column}))"])
         clock = f"{alias}.ends {self.choice(['>', '<='])} now()"
         # These keys are computed at run time, and passed by reference.
         given = "$1" if self.is_generic else "me()"

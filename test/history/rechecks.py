@@ -75,7 +75,7 @@ NEEDS = {**{f"standby-{rule}": r"^SELECT \S+ k, count.*FROM [ab] p WHERE [^(]* G
          "delta-policies": r"FROM guarded p WHERE",
          "delta-scale": r"sum\(p\.price\).*FROM [ab] p WHERE.*GROUP BY 1",
          "recheck-arms": r"OR ( ?EXISTS|least_after|t\.. NOT IN)",
-         "recheck-correlated": r"> \(SELECT t\.",
+         "recheck-correlated": r"^(?!.*(JOIN|LIMIT|least_after)).*= \(SELECT t\.",
          "recheck-combined": r"OVER \(\).*ORDER BY [13][^)]*LIMIT",
          "recheck-nullable": r"^SELECT q.*LEFT JOIN \(.*ORDER BY 1 (DESC|NULLS)[^)]*LIMIT",
          "recheck-once": r"q\.. [xyz].*LATERAL.*LIMIT 1\)"}
