@@ -15,8 +15,8 @@ from typing import Any, Callable
 from . import _drivers as drivers
 from ._code import class_files, code_digest, file_digest
 from ._interrupts import let_through
-from ._stable import (FORMS, Opaque, digest, is_lazy, is_named, items_of, name_of, stable, state_of,
-                      token)
+from ._stable import (FORMS, Opaque, digest, is_lazy, is_named, is_unevaluated, items_of, name_of,
+                      stable, state_of, token)
 
 PRIVATE = "@"   # begins a name that holds an object's identity, and is useless after that object
 MOST_CAPTURED = 100     # objects and functions that are compared by their content
@@ -66,7 +66,7 @@ class Definition:
         self.name = PRIVATE + spelled if self.is_private else spelled
 
     def _spell(self, value: object, other: Callable[[Any], object]) -> str:
-        return stable(value, True, other, self._class_name, evaluates=False)
+        return stable(value, True, other, self._class_name, is_unevaluated)
 
     def _other(self, value: Any) -> object:
         kind = type(value)

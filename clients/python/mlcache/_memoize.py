@@ -11,10 +11,11 @@ from ._interrupts import tolerated
 from ._io import run
 from ._load import Load, Request, Serializer, open_loads, run_within, spoil
 from ._options import Vary, positive
+from ._parts import ARGUMENTS, Part
 from ._recorder import Recorder, settings_in
 from ._sources import configuration, visit
 from ._stable import Opaque, name_of, stable, token
-from ._start import ARGUMENTS, CHANGED, OFF, Part, Start, Starter
+from ._start import CHANGED, OFF, QUERIES, Start, Starter
 from ._vary import Ask, Own, Told, ask_now, has_same_tenant, noter_of, signature_of
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -102,9 +103,8 @@ class Memoizer:
                 return await start.run(function)
             first = await look(start.as_called, describe)
             if not first or not has_same_tenant(asked, first):
-                recorder.refusals.tell_once(f"a call of {asked.label} is not cached: {CHANGED}")
                 load.spoil(CHANGED, passing=True)
-                starter.note_change(options)
+                starter.note_change(recorder, asked.label)
                 return await start.run(function)
             value = await start.run(function)
             may_differ = load.token and (asked.vary or asked.scope is not None)
@@ -122,7 +122,7 @@ class Memoizer:
 
         async def in_threads(start: Start) -> Any:
             question: Question | None = await recorder.where_queries_run(start.as_called, describe)
-            if not question:
+            if not question or pass_if_doubtful(recorder, name_of(function), starter, start):
                 return await start.run(function)
             load = await recorder.ask_in_threads(
                 question[0], await visit(*question[1:], in_loop=True))
@@ -263,6 +263,20 @@ def pass_at_call(recorder: Recorder, label: str, obstacle: str) -> None:
         _tell_uncached(recorder, label, obstacle)
 
 
+def pass_if_doubtful(recorder: Recorder, label: str, starter: Starter, start: Start) -> bool:
+    """Tells why a call is not looked up, if its key may be another tenant's."""
+    if start.was_stopped:
+        recorder.refusals.tell_once(f"a call of {label} is not cached: {QUERIES}")
+    elif not (start.differing and starter.is_told(recorder.gateway.options)):
+        return False
+    elif start.differing & {"vary", "scope"}:   # arguments may only have loaded their relations
+        starter.note_change(recorder, label)
+    reason = QUERIES if start.was_stopped else CHANGED
+    spoil(reason, passing=True)
+    _count_uncached(recorder, label, reason)
+    return True
+
+
 def pass_by(recorder: Recorder, label: str, error: Exception) -> None:
     """Tells why a call that has no key runs uncached."""
     why = "a value holds itself" if isinstance(error, RecursionError) else error
@@ -270,8 +284,12 @@ def pass_by(recorder: Recorder, label: str, error: Exception) -> None:
 
 
 def _tell_uncached(recorder: Recorder, label: str, reason: str) -> None:
-    recorder.refusals.count(label, reason)
     recorder.refusals.tell_once(f"{label} is not cached: {reason}")
+    _count_uncached(recorder, label, reason)
+
+
+def _count_uncached(recorder: Recorder, label: str, reason: str) -> None:
+    recorder.refusals.count(label, reason)
     recorder.gateway.monitor.count_recorded("", "uncacheable")
 
 

@@ -102,12 +102,17 @@ def is_lazy(kind: Any) -> bool:
     return not LAZY.isdisjoint(map(name_of, kind.__mro__))
 
 
+def is_promise(kind: Any) -> bool:
+    """Is it made by lazy(), and so evaluated at each use?"""
+    return is_lazy(kind) and kind.__name__ == "__proxy__"
+
+
 def is_unevaluated(value: Any) -> bool:
     """Would its spelling run code of the application?  Django's own lazy texts and URLs do not."""
     kind: Any = type(value)
     if not is_lazy(kind):
         return False
-    if kind.__name__ == "__proxy__":    # of lazy(), which shows its function only to pickle
+    if is_promise(kind):    # it shows its function only to pickle
         module = getattr(value.__reduce__()[1][0], "__module__", "")
         return not str(module).startswith(("django.utils.", "django.urls."))
     return type(state_of(value).get("_wrapped")) is object
@@ -164,17 +169,18 @@ def refuse(value: object) -> object:
 
 
 def stable(value: Any, ordered: bool = False, other: Form = refuse,
-           named: Callable[[type], str] = name_of, evaluates: bool = True) -> str:
+           named: Callable[[type], str] = name_of,
+           is_hidden: Callable[[Any], bool] | None = None) -> str:
     """other gives what stands for a value that has no such spelling, or raises TypeError.
 
     ordered makes the order in a dict count, which a function may turn into an ORDER BY.
     named gives what stands for the class of an instance.
-    Without evaluates, a lazy object that nobody has used yet has no spelling.
+    is_hidden picks instances that are left to other although they have a spelling.
     """
     kind: Any = type(value)
     if kind in BY_REPR:
         return repr(value)
-    how = ordered, other, named, evaluates
+    how = ordered, other, named, is_hidden
     if kind is tuple or kind is list:
         inner = ",".join([repr(item) if type(item) in BY_REPR
                           else stable(item, *how) for item in value])
@@ -187,7 +193,7 @@ def stable(value: Any, ordered: bool = False, other: Form = refuse,
     if kind is set:
         items = [stable(item, *how) for item in list(value)]
         return f"<{','.join(sorted(items))}>"
-    if not (form := form_of(kind)) or not evaluates and is_unevaluated(value):
+    if not (form := form_of(kind)) or is_hidden and is_hidden(value):
         return f"{name_of(kind)}({stable(other(value), *how)})"
     try:
         return f"{named(kind)}({stable(form(value), *how)})"

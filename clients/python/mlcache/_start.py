@@ -6,61 +6,48 @@ in those have changed by then, it gets copies from the time of its call.  Any ot
 at its call, as it would without a cache.
 """
 import contextlib
+import functools
 from contextvars import Context, ContextVar, copy_context
-from typing import Any, Awaitable, Callable, Iterator, NamedTuple, Sequence, TypeVar
+from typing import Any, Awaitable, Callable, Iterator, Sequence, TypeVar
 
-from ._drivers import kind_of
-from ._interrupts import let_through, tolerated
+from ._interrupts import tolerated
 from ._load import spoil
 from ._names import Names
 from ._options import Options, check_flag
+from ._parts import ARGUMENTS, NEEDS_THREAD, Arguments, Part, spelling_of
+from ._recorder import Recorder
 from ._snapshot import CopyOf, Snapshot
-from ._stable import name_of, stable
 from ._vary import Ask
 
 T = TypeVar("T")
-Arguments = tuple[tuple[Any, ...], dict[str, Any]]
 
 CHANGED = "Its vary, scope or arguments have changed between its call and its start."
 OFF = "The cache is not enabled."
 FIX = ("Keep the tenant in a ContextVar or an argument.  If it never changes during a call, set the"
        " option steady.")
 UNSTEADY = f"Its vary or scope has changed in a way that no copy undoes.  {FIX}"
-# Django lets a part run its queries only in a thread, where the key is made later.
-NEEDS_THREAD = "raises django.core.exceptions.SynchronousOnlyOperation"
-
-
-class Part(NamedTuple):
-    """A vary, scope or key."""
-
-    option: str
-    give: Any
-    takes_arguments: bool
-
-    def value(self, arguments: Arguments) -> Any:
-        return self.give(*arguments[0], **arguments[1]) if self.takes_arguments else self.give()
-
-    def spell(self, arguments: Arguments) -> str:
-        return _spelling_of(lambda: self.value(arguments))
-
-
-ARGUMENTS = Part("arguments", lambda *args, **kwargs: (args, kwargs), True)
+QUERIES = ("Its vary, scope or key runs a query, so later calls are cached without a check that its"
+           " tenant stays the same.  Give each task its own objects, and set the option steady.")
 
 
 class Start:
     """One call.  If it has an obstacle, the function must start at once."""
 
-    def __init__(self, arguments: Arguments, obstacle: str = "", parts: Sequence[Part] = (),
+    def __init__(self, arguments: Arguments, obstacle: str = "",
                  variables: Sequence[ContextVar[Any]] = (), roots: Sequence[object] = ()) -> None:
         self.arguments, self.obstacle = arguments, obstacle
         self.context = {variable: variable.get(None) for variable in variables}
         self.snapshot = Snapshot([*self.context.values(), *roots])
-        spelled = [(part, part.spell(arguments)) for part in parts if self.snapshot.states]
-        self.at_call = [(part, text) for part, text in spelled if text != NEEDS_THREAD]
+        self.at_call: list[tuple[Part, str]] = []
+        self.differing: set[str] = set()    # the options that have since given a key another value
+        self.was_stopped = False            # a part came to a query, and may be half done
+
+    def has_changed(self) -> bool:
+        return self._spell(self.arguments) != [text for _, text in self.at_call]
 
     def changed_objects(self) -> list[int]:
         """As few as the parts need copies of, so that a lock or a client stays itself."""
-        if self._spell(self.arguments) == [text for _, text in self.at_call]:
+        if not self.has_changed():
             return []
         needed = self.snapshot.changed()
         best = self._spell_restoring(needed)
@@ -82,8 +69,10 @@ class Start:
 
     async def run(self, function: Callable[..., Awaitable[Any]]) -> Any:
         """Runs the function as it was called."""
-        if changed := self.changed_objects():
+        changed = []
+        if self.has_changed():
             spoil(CHANGED, passing=True)
+            changed = self.changed_objects()
         with self._with_copies(self.snapshot.restore(changed)) as (args, kwargs):
             return await function(*args, **kwargs)
 
@@ -93,10 +82,13 @@ class Start:
         if not (known := [each for each in self.at_call if each[0].give is give]):
             return value
         (part, text), value = known[0], _unshared(value)
-        if _spelling_of(lambda: value) == text:
+        if spelling_of(lambda: value) == text:
             return value
         with self._with_copies(self.snapshot.restore([*self.snapshot.states])) as arguments:
-            return part.value(arguments) if part.spell(arguments) == text else value
+            if part.spell(arguments) == text:
+                return part.value(arguments)
+        self.differing.add(part.option)
+        return value
 
     def _spell(self, arguments: Arguments) -> list[str]:
         return [part.spell(arguments) for part, _ in self.at_call]
@@ -121,11 +113,12 @@ class Starter:
     """The calls of one function.  Its parts that are no functions are fixed, or None."""
 
     def __init__(self, vary: Part, scope: Part, key: Part | None, steady: bool | None) -> None:
-        self.is_told = vary.give is not None or scope.give is not None
+        self.has_tenant = vary.give is not None or scope.give is not None
         self.own = [part for part in (vary, scope, key) if part and callable(part.give)]
         self.key, self.steady = key, steady
         check_flag("steady", steady or False)
         self.obstacle = ""
+        self.stopped: list[tuple[Part, bool]] = []      # and whether in an empty context
         # A scope that is no function counts as fixed, until it is seen to change.
         self.scope = Part("scope", lambda: None if callable(scope.give) else scope.give, False)
         self.first_scope = self.scope.spell(((), {}))
@@ -141,25 +134,45 @@ class Starter:
             return Start(arguments, self.obstacle)
         parts = [] if is_steady else self._parts(options)
         variables: list[ContextVar[Any]] = []
-        # A function with neither vary nor scope keeps its hits, whatever its key reads.
-        for part in parts if self.is_told or options.vary is not None else ():
+        stops = len(self.stopped)
+        for part in [*parts] if self.is_told(options) else ():
             names = _names_of(part)
-            if shared := _shared_by(part, names, arguments):
+            if shared := _shared_by(names, functools.partial(self._spell, part, arguments)):
                 return Start(arguments, f"Its {part.option} uses {shared}, which another task may"
                                         f" change while Redis is asked.  {FIX}")
             variables += names.context
             if names.unknown or names.has_local:
                 variables += [each for each in copy_context() if "mlcache" not in each.name]
-        if not self.key:    # a view, whose request is its own
-            return Start(arguments, "", parts, variables)
-        if not self.key.give:
+            if not (self.key or names.sources):     # a view's request is its own
+                parts.remove(part)
+        roots = [*arguments[0], *arguments[1].values()] if self.key else []
+        start = Start(arguments, "", variables, roots)
+        if self.key and not self.key.give:
             parts.append(ARGUMENTS)
-        return Start(arguments, "", parts, variables, [*arguments[0], *arguments[1].values()])
+        if start.snapshot.states:
+            start.at_call = [(part, text) for part in parts
+                             if (text := self._spell(part, arguments)) != NEEDS_THREAD]
+        start.was_stopped = len(self.stopped) > stops
+        return start
 
-    def note_change(self, options: Options) -> None:
+    def is_told(self, options: Options) -> bool:
+        """A function with neither vary nor scope keeps its hits, whatever its key reads."""
+        return self.has_tenant or options.vary is not None
+
+    def note_change(self, recorder: Recorder, label: str) -> None:
         """A part has changed although no copy could undo that.  Only a clock may do so again."""
-        if not any(_names_of(part).has_clock for part in self._parts(options)):
+        recorder.refusals.tell_once(f"a call of {label} is not cached: {CHANGED}")
+        if not any(_names_of(part).has_clock for part in self._parts(recorder.gateway.options)):
             self.obstacle = UNSTEADY
+
+    def _spell(self, part: Part, arguments: Arguments, in_empty_context: bool = False) -> str:
+        """A part is stopped only once, since that may leave its objects half changed."""
+        if (part, in_empty_context) in self.stopped:
+            return NEEDS_THREAD
+        text = Context().run(part.spell, arguments) if in_empty_context else part.spell(arguments)
+        if text == NEEDS_THREAD:
+            self.stopped.append((part, in_empty_context))
+        return text
 
     def _parts(self, options: Options) -> list[Part]:
         return [*([Part("vary", options.vary, False)] if callable(options.vary) else ()), *self.own]
@@ -175,26 +188,13 @@ def _unshared(value: Any) -> Any:
     return now.restore([*now.states])(value) if is_plain else value
 
 
-def _spelling_of(give: Callable[[], object]) -> str:
-    try:
-        return stable(give(), True, _identity, evaluates=False)
-    except Exception as error:      # as when no tenant is set
-        let_through(error)
-        return "raises " + name_of(type(error))
-
-
-def _identity(value: object) -> int:
-    """Classes and connections have no spelling, and are never copied."""
-    return id(value) if issubclass(type(value), type) or kind_of(value) else 0
-
-
 def _names_of(part: Part) -> Names:
     with tolerated():       # a vary that is given by its name may not be found
         return Names(part.give)
     return Names(part)
 
 
-def _shared_by(part: Part, names: Names, arguments: Arguments) -> str:
+def _shared_by(names: Names, spell: Callable[..., str]) -> str:
     """Names what the part may read outside its arguments and the context, if anything."""
     if names.variables:
         return ", ".join(names.variables)
@@ -202,8 +202,8 @@ def _shared_by(part: Part, names: Names, arguments: Arguments) -> str:
         return "" if names.sources else ", ".join(names.lookups)
     if len(names.sources) > 1:      # the trial below cannot tell which of them reads the context
         return ", ".join(names.unknown)
-    here = part.spell(arguments)
+    here = spell()
     if here == "None" and names.context:   # no tenant is set anywhere
         return ""
-    needs_context = Context().run(part.spell, arguments) != here and part.spell(arguments) == here
+    needs_context = spell(in_empty_context=True) != here and spell() == here
     return "" if needs_context else ", ".join(names.unknown)

@@ -5,13 +5,13 @@ from typing import Any
 
 from .._definition import Definition, class_name, is_transparent
 from .._interrupts import tolerated
-from .._stable import digest, refuse, stable, state_of
+from .._stable import digest, is_unevaluated, refuse, stable, state_of
 
 
 def content_digest(value: object) -> str | None:
     """Stands for all that a view could read of it.  None if a part of that cannot be seen."""
     with tolerated():       # __cache_key__() may raise anything
-        return digest(stable(value, True, _content, class_name, evaluates=False))
+        return digest(stable(value, True, _content, class_name, is_unevaluated))
     return None
 
 

@@ -16,10 +16,11 @@ from .._definition import class_name
 from .._interrupts import tolerated
 from .._io import run
 from .._load import Load, Request
-from .._memoize import pass_by
+from .._memoize import pass_by, pass_if_doubtful
 from .._options import Vary, positive
+from .._parts import Part
 from .._stable import name_of, stable
-from .._start import CHANGED, Part, Starter
+from .._start import CHANGED, Starter
 from .._vary import Ask, Own, Told, ask_now, has_same_tenant
 from ._effects import Effect, effects_of, is_storable, repeat, report_reads
 from ._inputs import (OF_THE_SERVER, VISITOR, Watch, address_of, header_of, is_rewritten,
@@ -102,6 +103,8 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
 
             question = await sync_to_async(start.as_called)(
                 lambda _, __, ask: page.begin(view, using, args, kwargs, ask))
+            if question and pass_if_doubtful(page.recorder, label, starter, start):
+                question = None
             try:
                 while question:
                     load = await page.recorder.ask_in_threads(question)
@@ -111,8 +114,8 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
                 try:
                     if page.load and not await sync_to_async(start.as_called)(
                             lambda _, __, ask: page.check_tenant(ask)):
-                        starter.note_change(page.recorder.gateway.options)
-                    if page.load and start.changed_objects():
+                        starter.note_change(page.recorder, label)
+                    if page.load and start.has_changed():
                         page.load.spoil(CHANGED, passing=True)
                     response = await start.run(respond)
                     if page.load:

@@ -6,7 +6,7 @@ from typing import Any, Callable
 
 from .._code import class_files, note_file
 from .._definition import Definition, class_name
-from .._stable import Opaque, name_of, stable, state_of
+from .._stable import Opaque, is_unevaluated, name_of, stable, state_of
 
 # What Django and its REST framework put on every instance of a view.
 USUAL = ("request", "args", "kwargs", "action_map")
@@ -60,7 +60,7 @@ def noted_by(instance: object, request: Any) -> list[str]:
     for name, value in state_of(instance).items():
         try:
             if not is_usual(instance, name, value, request):
-                noted += name, stable(value, True, named=class_name, evaluates=False)
+                noted += name, stable(value, True, named=class_name, is_hidden=is_unevaluated)
         except TypeError:
             raise Opaque(f"self.{name} holds a {name_of(type(value))}, which has no stable form."
                          "  Decorate the result of as_view() instead") from None
