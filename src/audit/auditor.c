@@ -37,7 +37,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "redis/command.h"
-#include "remote/upstream.h"
+#include "delivery/remote/upstream.h"
 #include "rule/match.h"
 #include "session/link.h"
 #include "shm/delivery.h"

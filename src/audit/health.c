@@ -33,7 +33,7 @@
 #include "lock/registry.h"
 #include "miscadmin.h"
 #include "redis/server.h"
-#include "remote/upstream.h"
+#include "delivery/remote/upstream.h"
 #include "resultcache/invalidate/database_mode.h"
 #include "rule/disabled.h"
 #include "rule/hint.h"

@@ -18,7 +18,7 @@
 
 #include "audit/look.h"
 #include "base/guc.h"
-#include "buffer/report.h"
+#include "writeback/buffer/report.h"
 #include "redis/calls.h"
 #include "redis/cluster.h"
 #include "session/refusal.h"

@@ -569,7 +569,7 @@ release_server(MlcStrongServer *server, bool committed)
 	return mlc_link_send_whole(server->link);
 }
 
-/* Leaves the rules that were closed to deliver/reopen.c; false if there are none. */
+/* Leaves the rules that were closed to delivery/deliver/reopen.c; false if there are none. */
 static bool
 want_reopening(void)
 {

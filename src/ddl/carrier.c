@@ -31,7 +31,7 @@
 #include "commands/event_trigger.h"
 #include "commands/extension.h"
 #include "ddl/carrier.h"
-#include "decode/consumers.h"
+#include "delivery/decode/consumers.h"
 #include "miscadmin.h"
 #include "rule/disguise.h"
 #include "rule/spi.h"

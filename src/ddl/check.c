@@ -21,7 +21,7 @@
 #include "ddl/identity.h"
 #include "ddl/ready.h"
 #include "ddl/unique.h"
-#include "merge/table.h"
+#include "writeback/merge/table.h"
 #include "miscadmin.h"
 #include "model/key.h"
 #include "model/keytype.h"

@@ -20,7 +20,7 @@
 #include "ddl/holder.h"
 #include "ddl/identity.h"
 #include "ddl/unique.h"
-#include "merge/table.h"
+#include "writeback/merge/table.h"
 #include "model/tag.h"
 #include "rule/hint.h"
 #include "rule/mention.h"

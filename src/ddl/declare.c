@@ -11,12 +11,12 @@
 #include "catalog/partition.h"
 #include "catalog/pg_type.h"
 #include "ddl/declare.h"
-#include "merge/rights.h"
-#include "merge/trigger.h"
-#include "merge/value.h"
-#include "merge/write.h"
+#include "writeback/merge/rights.h"
+#include "writeback/merge/trigger.h"
+#include "writeback/merge/value.h"
+#include "writeback/merge/write.h"
 #include "rule/spi.h"
-#include "site/state.h"
+#include "writeback/site/state.h"
 #include "utils/lsyscache.h"
 
 static void

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "merge/table.h"
+#include "writeback/merge/table.h"
 #include "utils/jsonb.h"
 
 /*

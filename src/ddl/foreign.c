@@ -11,9 +11,9 @@
 #include "catalog/pg_class.h"
 #include "ddl/foreign.h"
 #include "foreign/foreign.h"
-#include "remote/stream.h"
-#include "remote/tables.h"
-#include "remote/upstream.h"
+#include "delivery/remote/stream.h"
+#include "delivery/remote/tables.h"
+#include "delivery/remote/upstream.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 

@@ -15,7 +15,7 @@
 /* Raises 42809 if this is a foreign table. */
 extern void mlc_foreign_refuse(Oid relid);
 
-/* Raises an error that names the fix, unless remote/reader.c can follow this rule. */
+/* Raises an error that names the fix, unless delivery/remote/reader.c can follow this rule. */
 extern void mlc_foreign_check(const MlcRule *rule, const char *capture);
 
 #endif							/* MLC_DDL_FOREIGN_H */

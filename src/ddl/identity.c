@@ -26,7 +26,7 @@
 #include "ddl/identity.h"
 #include "ddl/locks.h"
 #include "ddl/purge.h"
-#include "decode/consumers.h"
+#include "delivery/decode/consumers.h"
 #include "rule/rule.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"

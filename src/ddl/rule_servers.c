@@ -7,7 +7,7 @@
  * sees the changed row, and purges the rule only on the servers that it gains or loses.
  *
  * For a rename the rows change first.  They then name a server that does not exist yet, by
- * which the relay knows that there is nothing to purge (relay/feed.c).
+ * which the relay knows that there is nothing to purge (delivery/relay/feed.c).
  *
  * Locks: the writers of strong rules are held off, since each remembers the names.
  *
@@ -22,7 +22,7 @@
 #include "ddl/purge.h"
 #include "ddl/ready.h"
 #include "ddl/rule_servers.h"
-#include "decode/rulebook.h"
+#include "delivery/decode/rulebook.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "redis/claim.h"

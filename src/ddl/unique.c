@@ -23,7 +23,7 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_index.h"
 #include "ddl/unique.h"
-#include "merge/table.h"
+#include "writeback/merge/table.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
 #include "utils/builtins.h"

@@ -4,7 +4,7 @@
  *	  Lists the keys of a purged rule or a pattern, so that a CDN need not be emptied.
  *
  * A CDN cannot purge by prefix.  So a transaction that purges a rule writes the keys
- * of the table's rows into WAL, as they were and as they are, and relay/edge.c purges
+ * of the table's rows into WAL, as they were and as they are, and delivery/relay/edge.c purges
  * those.  Without such a message the relay purges everything, so a list that may be
  * incomplete is not written, and the statement warns.
  *

@@ -27,7 +27,7 @@
 #include "launch/coverage.h"
 #include "launch/primary.h"
 #include "miscadmin.h"
-#include "remote/login.h"
+#include "delivery/remote/login.h"
 #include "resultcache/invalidate/config.h"
 #include "rule/subscription.h"
 #include "storage/fd.h"

@@ -17,7 +17,7 @@
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
-#include "decode/slot.h"
+#include "delivery/decode/slot.h"
 #include "l1/heat.h"
 #include "launch/launcher.h"
 #include "launch/scout.h"

@@ -23,7 +23,7 @@
 #include "common/hashfn.h"
 #include "launch/primary.h"
 #include "port/pg_bitutils.h"
-#include "remote/login.h"
+#include "delivery/remote/login.h"
 #include "rule/rule.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"

@@ -29,7 +29,7 @@
 #include "launch/primary.h"
 #include "launch/tracker.h"
 #include "miscadmin.h"
-#include "remote/login.h"
+#include "delivery/remote/login.h"
 #include "replication/walreceiver.h"
 #include "resultcache/invalidate/config.h"
 #include "rule/rule.h"

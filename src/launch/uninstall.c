@@ -9,7 +9,7 @@
  */
 #include "postgres.h"
 
-#include "decode/slot.h"
+#include "delivery/decode/slot.h"
 #include "launch/uninstall.h"
 #include "redis/visit.h"
 #include "replication/slot.h"

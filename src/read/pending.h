@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "merge/table.h"
+#include "writeback/merge/table.h"
 
 /* What is on its way to the row of one key. */
 typedef struct MlcPending

@@ -20,7 +20,7 @@
  * A Redis process arms a namespace once for all its numbered databases.  So of two
  * servers of one database that meet there, the second is refused like a copy.
  *
- * Redis' side is in lua/tenure.lua, the relay's in deliver/tenure.c.
+ * Redis' side is in lua/tenure.lua, the relay's in delivery/deliver/tenure.c.
  *
  * Locks: none.
  *

@@ -8,7 +8,7 @@
  * asks Redis only where that has expired.
  *
  * Marks on a master that serves are enough, since no two serve a key at one time
- * (deliver/term.c).  If it does not serve, another one may: the one it has replaced,
+ * (delivery/deliver/term.c).  If it does not serve, another one may: the one it has replaced,
  * or the one that has replaced it.  Behind one address only the processes tell the
  * two apart (redis/endpoint.c).
  *

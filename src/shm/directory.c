@@ -9,7 +9,7 @@
  * relay finds the entry, or the load finds the name.
  *
  * An entry leaves only with a commit, and that is logged in a second ring.  A relay
- * that decodes the commit again finds its removals there (relay/readsets.c).
+ * that decodes the commit again finds its removals there (delivery/relay/readsets.c).
  *
  * Locks: one of its own, a leaf.
  *

@@ -12,7 +12,7 @@
 #include "funcapi.h"
 #include "l1/l1.h"
 #include "mb/pg_wchar.h"
-#include "merge/queue.h"
+#include "writeback/merge/queue.h"
 #include "miscadmin.h"
 #include "near/holds.h"
 #include "read/free.h"

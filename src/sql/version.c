@@ -15,7 +15,7 @@
 #include "base/interval.h"
 #include "base/wal.h"
 #include "commit/xact.h"
-#include "decode/plugin.h"
+#include "delivery/decode/plugin.h"
 #include "fmgr.h"
 #include "funcapi.h"
 #include "launch/scout.h"

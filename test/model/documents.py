@@ -31,7 +31,7 @@ class State(NamedTuple):
 
 
 def look_up(state: State, position: int, without: str) -> State:
-    """One round over the commits up to position, as in src/relay/round.c."""
+    """One round over the commits up to position, as in src/delivery/relay/round.c."""
     found, depth = False, 0
     for number in range(state.position, position):
         table, early = state.log[number]

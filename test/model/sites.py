@@ -1,4 +1,4 @@
-"""Random histories of sites that all write: the rules of src/site, and each one left out.
+"""Random histories of sites that all write: the rules of src/writeback/site, and each one left out.
 
     sites.py [RUNS]
 

@@ -1,4 +1,4 @@
-"""One sidecar through the rules of src/remote/README.md.
+"""One sidecar through the rules of src/delivery/remote/README.md.
 
 A scene that names a rule also runs without it, and must fail.
 """

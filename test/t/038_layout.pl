@@ -16,8 +16,9 @@ system_or_bail(
 	$ENV{CC} // 'cc', qw(-fPIC -shared -ffunction-sections -fvisibility=hidden -D_GNU_SOURCE),
 	'-Wl,--gc-sections', '-DPGDLLEXPORT=__attribute__((visibility("default")))',
 	'-I', $src, '-I', $include, '-o', $module, "$FindBin::RealBin/lib/layout.c",
-	map { "$src/$_.c" } qw(decode/batch deliver/plan deliver/layout redis/calls redis/command
-	  redis/index redis/cluster model/key model/event model/version model/glob));
+	map { "$src/$_.c" } qw(delivery/decode/batch delivery/deliver/plan delivery/deliver/layout
+	  redis/calls redis/command redis/index redis/cluster
+	  model/key model/event model/version model/glob));
 
 my $node = PostgreSQL::Test::Cluster->new('layout');
 $node->init;

@@ -2,7 +2,7 @@
 -- ======================================================================
 -- Write-back: what Redis knows of column types and merge rules.
 --
--- A kind stands for some of PostgreSQL's types (buffer/describe.c), and has:
+-- A kind stands for some of PostgreSQL's types (writeback/buffer/describe.c), and has:
 --
 --	 parse(text, column)  the operand in its one spelling, or nil if it is bad
 --	 less(a, b)			  the order, if Redis can know it
@@ -25,7 +25,7 @@ merging.column = (function()
 			not decimal.less(value, '-' .. column.size)) and value or nil
 	end
 
-	-- Each operand is rounded, as in merge/value.c.
+	-- Each operand is rounded, as in writeback/merge/value.c.
 	local function parse_number(text, column)
 		local value = decimal.parse(text)
 		return in_range(value and column.scale and decimal.round(value, column.scale) or value, column)

@@ -5,8 +5,8 @@
 -- A floor is a scope and a version.  An entry or a lease in the scope counts only
 -- if it is known to be no older than that version.  Under the highest version of
 -- all nothing counts, and no lease is given.  The relay removes what is void in
--- steps and then lifts the floor (deliver/void.c).  The name of a floor says what
--- its scope is (deliver/scope.c).
+-- steps and then lifts the floor (delivery/deliver/void.c).  The name of a floor says what
+-- its scope is (delivery/deliver/scope.c).
 --
 -- A guard has only hashes of its tags, and that of a result of fetch() has none.
 -- So the floor of a tag may hide more than its members.  Only members are removed.

@@ -5,7 +5,7 @@
 #include "postgres.h"
 
 #include "base/list.h"
-#include "deliver/layout.h"
+#include "delivery/deliver/layout.h"
 #include "fmgr.h"
 #include "redis/index.h"
 #include "utils/builtins.h"

@@ -1,0 +1,640 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/cluster/detour.c
+ *	  Keys of a Redis Cluster that were not where the map says.
+ *
+ * While a hash slot is on its way, each of its keys is on either side, and so is
+ * each guard; commands about what is not there are refused.  Such keys are
+ * removed from every master, whatever each has of them, which needs no
+ * knowledge of the move and does no harm; and what is replicated or set is set
+ * where it belongs.  A hash slot may be on its way for as long as it likes.
+ *
+ * So may the index of a tag, on another side than its members: all masters are
+ * asked for it, and members of which one of them has not all are such keys, too.
+ * A key that is set enters its indexes wherever these are.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/list.h"
+#include "base/utf8.h"
+#include "delivery/cluster/detour.h"
+#include "delivery/deliver/aside.h"
+#include "delivery/deliver/frontier.h"
+#include "delivery/deliver/pipeline.h"
+#include "delivery/deliver/send.h"
+#include "model/glob.h"
+#include "redis/index.h"
+#include "redis/open.h"
+#include "utils/memutils.h"
+
+#define REMOVE_KEYS 256			/* a call */
+#define TRIES 5					/* until the map stays what it was */
+
+typedef struct LostIndex
+{
+	MlcBulk		bulk;
+	char	   *tag;			/* the hash tag in its name */
+} LostIndex;
+
+typedef struct MlcDetours
+{
+	MemoryContext context;
+	List	   *events;			/* of the batch, whose keys are removed first */
+	List	   *touches;		/* of the batch, whose keys stay */
+	List	   *keys;			/* strings that a tag or pattern has led to */
+	List	   *indexes;		/* of LostIndex */
+	List	   *bulks;			/* the tags and patterns of the batch */
+	List	   *streamed;		/* parcels for a stream that has left, */
+	MlcTarget  *streamer;		/* and the master that it has left */
+} MlcDetours;
+
+/* ---- taking notes ---- */
+
+/* Returns the notes of a master's group, and switches to their context. */
+static MlcDetours *
+open_notes(MlcTarget *target, MemoryContext *old)
+{
+	MlcGroup   *group = mlc_master(target)->group;
+
+	if (group->detours == NULL)
+	{
+		MemoryContext context = AllocSetContextCreate(group->destination.context, "mlcache detours",
+													  ALLOCSET_DEFAULT_SIZES);
+
+		group->detours = MemoryContextAllocZero(context, sizeof(MlcDetours));
+		group->detours->context = context;
+	}
+	*old = MemoryContextSwitchTo(group->detours->context);
+	return group->detours;
+}
+
+void
+mlc_detour_add_event(MlcTarget *target, MlcBatchEvent *event)
+{
+	MemoryContext old;
+	MlcDetours *detours = open_notes(target, &old);
+
+	if (event->op == MLC_OP_TOUCH)
+		detours->touches = lappend(detours->touches, event);
+	else
+		detours->events = lappend(detours->events, event);
+	MemoryContextSwitchTo(old);
+}
+
+void
+mlc_detour_add_keys(MlcTarget *target, const MlcReply *keys)
+{
+	for (size_t i = 0; i < keys->nelements; i++)
+	{
+		MemoryContext old;
+		MlcDetours *detours = open_notes(target, &old);
+
+		detours->keys = lappend(detours->keys, pstrdup(keys->elements[i]->str));
+		MemoryContextSwitchTo(old);
+	}
+}
+
+void
+mlc_detour_add_indexes(MlcTarget *target, const MlcBulk *bulk, const MlcReply *tags)
+{
+	for (size_t i = 0; i < tags->nelements; i++)
+	{
+		MemoryContext old;
+		MlcDetours *detours = open_notes(target, &old);
+		LostIndex  *index = palloc(sizeof(LostIndex));
+
+		index->bulk = *bulk;
+		index->bulk.name = pstrdup(bulk->name);
+		index->tag = pstrdup(tags->elements[i]->str);
+		detours->indexes = lappend(detours->indexes, index);
+		MemoryContextSwitchTo(old);
+	}
+}
+
+/* ---- removing ---- */
+
+static bool
+send_asking(MlcTarget *target)
+{
+	return mlc_target_call(target, mlc_call_plain("ASKING", "+")) != NULL;
+}
+
+void
+mlc_detour_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg)
+{
+	mlc_pipeline_ask(target, mlc_call_plain("ASKING", "+"), NULL, NULL);
+	mlc_pipeline_ask(target, call, reader, arg);
+}
+
+MlcReply *
+mlc_detour_call(MlcTarget *target, MlcCall *call)
+{
+	return send_asking(target) ? mlc_target_call(target, call) : NULL;
+}
+
+bool
+mlc_detour_untag(MlcTarget *target, const MlcBulk *bulk, const char *tag)
+{
+	MlcScan		scan = {0};
+	bool		good = true;
+
+	while (mlc_cursor_loop(&scan, good))
+	{
+		MlcCall    *call = mlc_call_untag_slots(target->server->ns, bulk->name, bulk->version,
+												MLC_BULK_UNTAG, 0, &scan.cursor, tag);
+		MlcStepAnswer step;
+
+		good = mlc_call_read_step(mlc_detour_call(target, call), &scan.cursor, &step);
+		if (good)
+			mlc_detour_add_keys(target, step.keys);
+	}
+	return good;
+}
+
+static bool
+untag_everywhere(MlcGroup *group)
+{
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		foreach_ptr(LostIndex, index, group->detours->indexes)
+		{
+			if (mlc_target_is_reached(target) && !mlc_detour_untag(target, &index->bulk, index->tag))
+				return false;
+		}
+	}
+	return true;
+}
+
+static List *
+keys_to_remove(MlcDetours *detours)
+{
+	List	   *keys = list_copy(detours->keys);
+
+	foreach_ptr(MlcBatchEvent, event, detours->events)
+		keys = lappend(keys, event->key);
+	return keys;
+}
+
+/* Has every master remove what it has of the keys.  False: one of them went down. */
+static bool
+remove_everywhere(MlcGroup *group)
+{
+	List	   *keys = keys_to_remove(group->detours);
+	List	   *asked = NIL;
+	bool		good = true;
+
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		if (!mlc_target_is_reached(target))
+			continue;
+		for (int from = 0; from < list_length(keys); from += REMOVE_KEYS)
+		{
+			MlcArgs    *some = mlc_call_args(NULL, 0);
+
+			for (int i = from; i < Min(from + REMOVE_KEYS, list_length(keys)); i++)
+				mlc_command_add_cstr(some, list_nth(keys, i));
+			mlc_detour_ask(target, mlc_call_remove(some, target->server->ns, ""), NULL, NULL);
+		}
+		(void) mlc_pipeline_push(target);
+		asked = lappend(asked, target);
+	}
+	foreach_ptr(MlcTarget, target, asked)
+		good &= mlc_pipeline_drain(target);
+	return good;
+}
+
+/* ---- setting ---- */
+
+/* The live master that a redirection names, or else the one that has the hash slot. */
+static MlcTarget *
+master_at(MlcGroup *group, int hash_slot, const char *address)
+{
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		MlcNode    *node = &mlc_master(target)->address;
+
+		if (mlc_target_is_live(target) &&
+			(address ? strcmp(psprintf("%s:%d", node->host, node->port), address) == 0 :
+			 mlc_map_owns(target, hash_slot)))
+			return target;
+	}
+	return NULL;
+}
+
+/*
+ * The node that a redirection names; asking: whether it needs ASKING first.  Where it names
+ * no host, or "?", it is another master with that port, if possible on the same host.
+ */
+static const char *
+redirected_to(MlcTarget *from, const MlcReply *reply, bool *asking)
+{
+	const char *address = strrchr(reply->str, ' ');
+	const char *port = strrchr(reply->str, ':');
+	const char *host = NULL;
+
+	*asking = reply->str[0] == 'A';
+	if (address == NULL || port == NULL)
+		return NULL;
+	if (port != address + 1 && address[1] != '?')
+		return address + 1;
+	foreach_ptr(MlcMaster, other, mlc_master(from)->group->destination.targets)
+	{
+		if (&other->target != from && other->address.port == atoi(port + 1) &&
+			(host == NULL || strcmp(other->address.host, from->options.host) == 0))
+			host = other->address.host;
+	}
+	return psprintf("%s%s", host ? host : "", port);
+}
+
+/* Sets one entry, wherever its hash slot is going. */
+static bool
+set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
+		  const char *payload, uint32 payloadlen)
+{
+	char		version[MLC_VERSION_LEN + 1];
+	const char *address = NULL;
+	bool		asking = false;
+
+	mlc_version_print(event->version, version);
+	for (int attempt = 0; attempt < 3; attempt++)
+	{
+		MlcTarget  *target = master_at(group, mlc_map_hash_slot(event), address);
+		MlcReply   *reply;
+
+		if (target == NULL)
+			return false;
+		if (asking && !send_asking(target))
+			return false;
+		reply = mlc_call_ask(target->conn,
+							 mlc_call_apply(true, mlc_call_args(event->key, event->keylen),
+											target->server->ns, target->frontier->nonce, "r", ttl, version,
+											mlc_call_args(payload ? payload : "", payloadlen)));
+		if (reply && event->op == MLC_OP_SET && reply->error == MLC_REDIS_OOM)
+			return true;		/* it is removed, as anywhere */
+		if (!mlc_target_good(target, reply, "delivery"))
+			return false;
+		if (reply->type == MLC_REPLY_ARRAY && reply->nelements == 3)
+			return true;
+
+		/* a command with the key tells where it is */
+		reply = mlc_command_simple(target->conn, "EXISTS",
+								   event->key, NULL);
+		if (reply == NULL)
+			return mlc_target_good(target, reply, "EXISTS");
+		if (reply->error == MLC_REDIS_NOPERM)
+			return true;		/* so nothing can be there */
+		if (!mlc_cluster_is_redirect(reply))
+			continue;
+		address = redirected_to(target, reply, &asking);
+	}
+	return false;
+}
+
+/* ---- free keys ---- */
+
+/* Does a later tag or pattern of the batch remove what the event sets? */
+static bool
+is_overtaken(MlcGroup *group, MlcBatchEvent *event, MlcBody body)
+{
+	foreach_ptr(MlcBatchEvent, bulk, group->detours->bulks)
+	{
+		MlcBody		tags = body;
+		const char *tag;
+		uint32		len;
+
+		if (mlc_version_compare(bulk->version, event->version) <= 0)
+			continue;
+		if (bulk->op == MLC_OP_PATTERN &&
+			mlc_utf8_test(mlc_glob_match, bulk->key, bulk->keylen, event->key, event->keylen))
+			return true;
+		while (bulk->op == MLC_OP_TAG && mlc_event_body_next_tag(&tags, &tag, &len))
+			if (len == bulk->keylen && memcmp(tag, bulk->key, len) == 0)
+				return true;
+	}
+	return false;
+}
+
+/*
+ * The node to ask for a key, which may be on its way there: then with ASKING,
+ * which is sent.  NULL: none, or down.
+ */
+static MlcTarget *
+find(MlcGroup *group, int hash_slot, const char *key)
+{
+	const char *address = NULL;
+	bool		asking = false;
+
+	for (int attempt = 0; attempt < 3; attempt++)
+	{
+		MlcTarget  *target = master_at(group, hash_slot, address);
+		MlcReply   *reply;
+
+		if (target == NULL ||
+			(asking && !send_asking(target)))
+			return NULL;
+		reply = mlc_command_simple(target->conn, "EXISTS", key, NULL);
+		if (reply == NULL)
+		{
+			mlc_target_fail(target, mlc_conn_error(target->conn));
+			return NULL;
+		}
+		if (!mlc_cluster_is_redirect(reply))
+			return asking && !send_asking(target) ? NULL : target;
+		address = redirected_to(target, reply, &asking);
+	}
+	return NULL;
+}
+
+/* Enters the key into one index, wherever that is. */
+static bool
+enter_index(MlcGroup *group, MlcBatchEvent *event, int64 ttl, char kind,
+			const char *text, uint32 len)
+{
+	StringInfoData name;
+	MlcTarget  *target;
+
+	initStringInfo(&name);
+	mlc_index_name(&name, group->destination.server->ns, mlc_map_hash_slot(event), kind, text, len);
+	target = find(group, mlc_map_hash_slot(event), name.data);
+	return target && mlc_target_call(target, mlc_call_enter(name.data, name.len, event->key,
+															event->keylen, ttl));
+}
+
+static bool
+enter_indexes(MlcGroup *group, MlcBatchEvent *event, MlcBody body)
+{
+	const char *tag;
+	uint32		len;
+
+	if (!enter_index(group, event, body.ttl, MLC_INDEX_FREE, NULL, 0))
+		return false;
+	while (mlc_event_body_next_tag(&body, &tag, &len))
+		if (!enter_index(group, event, body.ttl, MLC_INDEX_TAG, tag, len))
+			return false;
+	return true;
+}
+
+/*
+ * A key that is set enters its indexes first, since an invalidation must find
+ * it, and once more, since a member without an entry may be tidied away.
+ */
+static bool
+set_on_its_way(MlcGroup *group, MlcBatchEvent *event, MlcBody body)
+{
+	return enter_indexes(group, event, body) &&
+		set_value(group, event, body.ttl, body.value, body.valuelen) &&
+		enter_indexes(group, event, body);
+}
+
+/* Where its hash slot has arrived, the usual call does it. */
+static bool
+set_free_key(MlcGroup *group, MlcBatchEvent *event)
+{
+	MlcAddress	to;
+	MlcTarget  *target = master_at(group, mlc_map_hash_slot(event), NULL);
+	MlcBody		body;
+	MlcReply   *reply;
+
+	if (!mlc_event_body_open(&body, event->payload, event->payloadlen) ||
+		is_overtaken(group, event, body) || MLC_FAULT_SKIP("relay-detour-set"))
+		return true;
+	if (target == NULL)
+		return false;
+	body.ttl = mlc_batch_time_left(event, body.ttl);
+	to = mlc_send_address(target);
+	to.indexes = mlc_map_hash_slot(event);
+	reply = mlc_call_ask(target->conn, mlc_layout_free_key(&to, event));
+	if (reply && (reply->error == MLC_REDIS_OOM || reply->error == MLC_REDIS_NOPERM))
+		return true;			/* it is removed, as anywhere */
+	if (reply && mlc_cluster_is_redirect(reply))
+		return set_on_its_way(group, event, body);
+	return mlc_target_good(target, reply, "delivery");
+}
+
+/* One that is in two places at once keeps its time to live. */
+static bool
+touch(MlcGroup *group, MlcBatchEvent *event)
+{
+	MlcTarget  *target = find(group, mlc_map_hash_slot(event), event->key);
+	MlcBody		body;
+	MlcReply   *reply;
+
+	if (target == NULL)
+		return false;
+	if (!mlc_event_body_open(&body, event->payload, event->payloadlen))
+		return true;
+	reply = mlc_call_ask(target->conn,
+						 mlc_call_touch(mlc_call_args(event->key, event->keylen), target->server->ns,
+										target->frontier->nonce, event->version,
+										mlc_batch_time_left(event, body.ttl)));
+	return (reply && mlc_cluster_is_redirect(reply)) ||
+		mlc_target_good(target, reply, "touch");
+}
+
+/* ---- all of it ---- */
+
+static bool
+set_values(MlcGroup *group)
+{
+	MlcDetours *detours = group->detours;
+
+	for (int i = 0; i < group->batch->nevents; i++)
+		if (mlc_event_is_bulk(group->batch->events[i].op))
+			detours->bulks = lappend(detours->bulks, &group->batch->events[i]);
+	foreach_ptr(MlcBatchEvent, event, list_concat_copy(detours->events, detours->touches))
+	{
+		if ((event->op == MLC_OP_REPLICATE &&
+			 !set_value(group, event, event->rule->ttl, event->payload, event->payloadlen)) ||
+			(event->op == MLC_OP_SET && !set_free_key(group, event)) ||
+			(event->op == MLC_OP_TOUCH && !touch(group, event)))
+			return false;
+	}
+	return true;
+}
+
+/* Does all that was noted belong to the same masters on both maps? */
+static bool
+same_owners(MlcDetours *detours, MlcClusterMap *a, MlcClusterMap *b)
+{
+	List	   *names = keys_to_remove(detours);
+
+	foreach_ptr(MlcBatchEvent, event, detours->touches)
+		names = lappend(names, event->key);
+	foreach_ptr(LostIndex, index, detours->indexes)
+		names = lappend(names, index->tag);
+	foreach_ptr(char, name, names)
+	{
+		int			hash_slot = mlc_cluster_slot(name, strlen(name));
+
+		if (a->owner[hash_slot] == MLC_NO_NODE || b->owner[hash_slot] == MLC_NO_NODE ||
+			!mlc_cluster_same_node(&a->nodes[a->owner[hash_slot]], &b->nodes[b->owner[hash_slot]]))
+			return false;
+	}
+	return true;
+}
+
+static bool
+deliver(MlcGroup *group)
+{
+	/*
+	 * If a master is set aside, the whole batch will come again.  Keys that a
+	 * pattern has led to must keep their guards until then, or they would not
+	 * be found again.
+	 */
+	bool		comes_again = mlc_aside_any(group->destination.targets);
+
+	if (comes_again)
+		group->detours->keys = NIL;
+	for (int attempt = 0; attempt < TRIES; attempt++)
+	{
+		MlcClusterMap *map;
+		char	   *error;
+		bool		same;
+
+		/*
+		 * A key may go from one master to another while we are between them.
+		 * The second round meets it there.  A master that goes down is caught
+		 * up later.
+		 */
+		for (int round = 0; round < MLC_ROUNDS; round++)
+			if (!untag_everywhere(group))
+				return true;
+		for (int round = 0; round < MLC_ROUNDS; round++)
+			if (!remove_everywhere(group))
+				return true;
+		if ((map = mlc_map_ask(group, &error)) == NULL)
+			return false;
+		same = same_owners(group->detours, group->map, map);
+		(void) mlc_map_take(group, map);
+		if (group->destination.unsure)
+			return false;
+		if (same)
+			return comes_again || set_values(group);
+	}
+	return false;
+}
+
+static void
+forget(MlcGroup *group)
+{
+	if (group->detours)
+		MemoryContextDelete(group->detours->context);
+	group->detours = NULL;
+}
+
+void
+mlc_detour_remove(MlcGroup *group)
+{
+	for (int round = 0; group->detours && round < MLC_ROUNDS; round++)
+		(void) remove_everywhere(group);
+	forget(group);
+}
+
+bool
+mlc_detour_deliver(MlcGroup *group)
+{
+	bool		delivered = true;
+
+	if (group->detours && !group->failed && !MLC_FAULT_SKIP("relay-detour"))
+	{
+		MemoryContext old = MemoryContextSwitchTo(group->detours->context);
+
+		delivered = deliver(group);
+		MemoryContextSwitchTo(old);
+	}
+	forget(group);
+	return delivered;
+}
+
+/* ---- the side connection, and the stream ---- */
+
+void
+mlc_detour_hang_up(MlcGroup *group)
+{
+	if (group->side)
+		MemoryContextDelete(GetMemoryChunkContext(group->side));
+	group->side = NULL;
+}
+
+MlcConn *
+mlc_detour_follow(MlcTarget *from, const MlcReply *redirection)
+{
+	MlcGroup   *group = mlc_master(from)->group;
+	bool		asking;
+	const char *address = redirected_to(from, redirection, &asking);
+	const char *colon = address ? strrchr(address, ':') : NULL;
+	MlcNode		node = {0};
+	MlcRedisOptions options;
+
+	if (colon == NULL)
+		return NULL;
+	node.host = colon > address ? pnstrdup(address, colon - address) : from->options.host;
+	node.port = atoi(colon + 1);
+	if (group->side && mlc_conn_port(group->side) == node.port && strcmp(mlc_conn_host(group->side), node.host) == 0)
+		return group->side;
+	mlc_detour_hang_up(group);
+	mlc_cluster_options(&from->server->options, &node, &options);
+	group->side = mlc_conn_create(AllocSetContextCreate(group->destination.context, "mlcache side connection",
+														ALLOCSET_SMALL_SIZES), &options);
+	return group->side;
+}
+
+bool
+mlc_detour_add_streamed(MlcTarget *target, MlcParcel *parcel, const MlcReply *redirection)
+{
+	MemoryContext old;
+	MlcDetours *detours;
+
+	if (mlc_detour_follow(target, redirection) == NULL)
+		return false;
+	detours = open_notes(target, &old);
+	detours->streamed = lappend(detours->streamed, parcel);
+	detours->streamer = target;
+	MemoryContextSwitchTo(old);
+	return true;
+}
+
+/* Returns NULL, or why not all were appended. */
+static const char *
+append_streamed(MlcDetours *detours, MlcConn *conn)
+{
+	MlcAddress	to = mlc_send_address(detours->streamer);
+
+	if (mlc_conn_check_closed(conn) && !mlc_conn_open(conn))
+		return mlc_conn_error(conn);
+	foreach_ptr(MlcParcel, parcel, detours->streamed)
+	{
+		mlc_call_append(conn, mlc_call_plain("ASKING", "+"));
+		mlc_call_append(conn, mlc_layout_parcel(&to, parcel));
+	}
+	for (int i = 0; i < 2 * list_length(detours->streamed); i++)
+	{
+		MlcReply   *reply = mlc_conn_reply(conn);
+
+		if (reply == NULL)
+			return mlc_conn_error(conn);
+		if (reply->type == MLC_REPLY_ERROR)
+			return reply->str;
+	}
+	return NULL;
+}
+
+void
+mlc_detour_stream(MlcGroup *group)
+{
+	MlcDetours *detours = group->detours;
+	const char *error;
+
+	if (detours == NULL || detours->streamed == NIL)
+		return;
+	error = append_streamed(detours, group->side);
+	if (error)
+	{
+		mlc_target_fail(detours->streamer, psprintf("The stream has moved to a node that does not take it: %s", error));
+		mlc_detour_hang_up(group);
+	}
+	forget(group);
+}

@@ -1,0 +1,396 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/cluster/group.c
+ *	  A destination that is a Redis Cluster: what its masters owe each other.
+ *
+ * Each master is a target with its own nonce and state, but keys move between them.
+ * So every master is told what is being applied before any gets a command, and "applied"
+ * moves for all together: an entry that arrives with its hash slot has had every event
+ * that its new master calls applied.  While one is away or set aside, the others are
+ * delivered to, but nothing is called applied.
+ *
+ * A promoted replica may lack the last writes.  If hash slots have moved meanwhile, what
+ * it lost may be with the others by now, and all go back to where it stands.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/list.h"
+#include "delivery/cluster/detour.h"
+#include "delivery/cluster/group.h"
+#include "delivery/cluster/master.h"
+#include "delivery/cluster/place.h"
+#include "delivery/deliver/arming.h"
+#include "delivery/deliver/aside.h"
+#include "delivery/deliver/bulk.h"
+#include "delivery/deliver/frontier.h"
+#include "delivery/deliver/pipeline.h"
+#include "delivery/deliver/purge.h"
+#include "delivery/deliver/send.h"
+#include "delivery/deliver/void.h"
+
+#define MOST_ROUNDS 5			/* of scans, however many hash slots move */
+
+/* ---- sending ---- */
+
+static bool
+is_untold(MlcTarget *target)
+{
+	return mlc_target_is_reached(target) && target->frontier->unanswered > 0;
+}
+
+/* Is there anybody who would go on without the target? */
+static bool
+others_go_on(MlcTarget *target)
+{
+	foreach_ptr(MlcTarget, other, mlc_targets)
+	{
+		if (other != target && mlc_target_is_reached(other) &&
+			(other->server == target->server ? !is_untold(other) : mlc_pipeline_is_idle(other)))
+			return true;
+	}
+	return false;
+}
+
+/* Polls, and returns a master that is still untold; the held one only if it is the last. */
+static MlcTarget *
+find_untold(List *masters, MlcTarget *held)
+{
+	MlcTarget  *found = NULL;
+
+	foreach_ptr(MlcTarget, target, masters)
+	{
+		if (is_untold(target))
+			(void) mlc_pipeline_poll(target);
+		if (is_untold(target) && (found == NULL || found == held))
+			found = target;
+	}
+	return found;
+}
+
+/* Waits until each master knows what is being applied, or has been set aside. */
+static void
+wait_until_told(List *masters, MlcTarget *held)
+{
+	MlcTarget  *target;
+
+	while ((target = find_untold(masters, held)) != NULL)
+	{
+		/*
+		 * All others know, and its own commands cannot overtake its
+		 * publication.
+		 */
+		if (target == held)
+			mlc_pipeline_hold(held, false);
+		mlc_pipeline_wait(target, MLC_PATIENCE);
+		if (mlc_aside_is_overdue(target) && others_go_on(target))
+			mlc_aside_put(target, target->frontier->applied);
+	}
+}
+
+static void
+purge_everywhere(MlcDestination *destination, MlcBatchEvent *purge)
+{
+	List	   *masters = destination->targets;
+
+	wait_until_told(masters, NULL);
+	if (mlc_void_begin(destination, purge))
+		return;
+	for (int round = 1; round <= MLC_ROUNDS; round++)
+	{
+		foreach_ptr(MlcTarget, target, masters)
+		{
+			if (mlc_target_is_reached(target) &&
+				mlc_plan_concerns(purge, target->server->serverid, target->frontier->applied) &&
+				mlc_purge_rule(target, purge->rule) && round == MLC_ROUNDS)
+				target->stat->purges++;
+		}
+	}
+}
+
+/* Queues the events of a master's own keys, and those that may concern any key. */
+static bool
+queue_share(MlcTarget *target, MlcBatch *batch)
+{
+	List	   *share = NIL;
+
+	foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, batch))
+	{
+		if (event->op == MLC_OP_TRUNCATE || mlc_event_is_bulk(event->op) ||
+			mlc_map_owns(target, mlc_map_hash_slot(event)))
+			share = lappend(share, event);
+	}
+	mlc_map_check_coverage(target);
+	mlc_bulk_begin_batch(target);
+	return mlc_send_queue(target, share, NIL);
+}
+
+/*
+ * What one master has missed while it was set aside goes to all of them, too, since
+ * its keys may have moved meanwhile.
+ */
+static void
+send_batch(MlcDestination *destination, MlcBatch *batch)
+{
+	MlcGroup   *group = (MlcGroup *) destination;
+	bool		told = batch->purges != NIL;
+
+	group->batch = batch;
+	group->rounds = 0;
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (!mlc_target_is_reached(target))
+			continue;
+		mlc_frontier_publish(target, batch->applying);
+		(void) mlc_pipeline_push(target);
+	}
+	foreach_ptr(MlcBatchEvent, purge, batch->purges)
+		purge_everywhere(destination, purge);
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		bool		complete;
+
+		if (!mlc_target_is_reached(target) ||
+			(MLC_FAULT_SKIP("relay-aside-members") && mlc_aside_is_for_others(target)))
+			continue;
+		MLC_FAULT("relay-before-applying");
+		mlc_master(target)->fresh = false;
+
+		/*
+		 * The first share is laid out while the publications are on their
+		 * way.
+		 */
+		mlc_pipeline_hold(target, !told);
+		complete = queue_share(target, batch);
+		if (!told && !MLC_FAULT_SKIP("relay-announced"))
+			wait_until_told(destination->targets, target);
+		told = true;
+		mlc_pipeline_hold(target, false);
+		mlc_send_flush(target, complete);
+	}
+}
+
+/* ---- when all replies are in ---- */
+
+/*
+ * A key may move past the scans of both its masters.  To do so twice, its hash slot
+ * must have arrived and left again, which the map would show.
+ */
+static bool
+may_have_passed(MlcGroup *group)
+{
+	MlcClusterMap *map;
+	char	   *error;
+	bool		moved;
+
+	if (group->failed || mlc_map_idle_master(group) == NULL || MLC_FAULT_SKIP("relay-sweep-again"))
+		return false;
+	if (++group->rounds < MLC_ROUNDS)
+		return true;
+	map = mlc_map_ask(group, &error);
+	moved = map && mlc_map_take(group, map);
+	if (map == NULL || group->destination.unsure)
+		mlc_map_fail_batch(group);
+	return moved && !group->failed && group->rounds < MOST_ROUNDS;
+}
+
+/* Sends the patterns of the batch once more, if that is needed. */
+static bool
+scan_again(MlcGroup *group)
+{
+	MlcBatch   *batch = group->batch;
+	bool		any = false;
+	bool		sent = false;
+
+	for (int i = 0; batch->nlast > 0 && i < batch->nevents; i++)
+		any |= batch->events[i].op == MLC_OP_PATTERN;
+	if (!any || !may_have_passed(group))
+		return false;
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		if (!mlc_target_is_reached(target))
+			continue;
+		foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, batch))
+		{
+			if (event->op == MLC_OP_PATTERN)
+				(void) mlc_send_queue(target, list_make1(event), NIL);
+		}
+		sent |= mlc_pipeline_push(target);
+	}
+	return sent;
+}
+
+/* One master has the stream.  It must not tell of what the others have yet to do. */
+static bool
+send_stream(MlcDestination *destination, MlcBatch *batch)
+{
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (mlc_target_is_reached(target) && mlc_map_holds(target, MLC_STREAM, strlen(MLC_STREAM)))
+		{
+			mlc_send_stream(target, batch);
+			return true;
+		}
+	}
+	return false;
+}
+
+static bool
+poll_batch(MlcDestination *destination)
+{
+	MlcGroup   *group = (MlcGroup *) destination;
+	MlcBatch   *batch = group->batch;
+
+	if (batch == NULL)
+	{
+		mlc_detour_stream(group);
+		return true;
+	}
+	if (scan_again(group))
+		return false;
+	if (!mlc_detour_deliver(group))
+		mlc_map_fail_batch(group);
+	group->batch = NULL;
+	return destination->server->stream == 0 || !send_stream(destination, batch);
+}
+
+static bool
+is_complete(MlcDestination *destination)
+{
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (!mlc_target_is_reached(target) && target->state != MLC_TARGET_GIVEN_UP)
+			return false;
+	}
+	return !destination->unsure;
+}
+
+static bool
+is_applied(MlcDestination *destination)
+{
+	return (!((MlcGroup *) destination)->failed && is_complete(destination)) ||
+		MLC_FAULT_SKIP("relay-together");
+}
+
+/* ---- delivering again ---- */
+
+/* Has it been sent more than it calls applied? */
+static bool
+is_ahead(MlcTarget *target)
+{
+	return mlc_target_is_live(target) &&
+		mlc_version_compare(target->frontier->applied, target->frontier->applying) < 0;
+}
+
+/* Could such masters show older rows while they are sent the same again? */
+static bool
+redelivery_shows(List *masters)
+{
+	bool		ahead = false;
+
+	foreach_ptr(MlcTarget, target, masters)
+		ahead |= is_ahead(target);
+	foreach_ptr(MlcTarget, target, masters)
+	{
+		if (ahead && mlc_target_is_reached(target) && mlc_pipeline_drain(target) &&
+			mlc_arming_replicates(target))
+			return true;
+	}
+	return false;
+}
+
+static void
+rewound(MlcDestination *destination)
+{
+	MlcGroup   *group = (MlcGroup *) destination;
+	bool		shows = group->failed && redelivery_shows(destination->targets);
+
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (shows && is_ahead(target))
+			mlc_arming_go_back(target, target->frontier->applied, NULL);
+	}
+	group->failed = false;
+}
+
+/* A master has joined that has applied so much.  Takes the others back where needed. */
+static void
+align_masters(MlcGroup *group, MlcVersion lowest, bool purged)
+{
+	List	   *masters = group->destination.targets;
+	bool		shows;
+
+	mlc_aside_drop(masters);
+	shows = redelivery_shows(masters);
+	foreach_ptr(MlcTarget, target, masters)
+	{
+		if (!purged && mlc_target_is_live(target) &&
+			mlc_version_compare(target->frontier->applied, lowest) < 0)
+			lowest = target->frontier->applied;
+	}
+	foreach_ptr(MlcTarget, target, masters)
+	{
+		if (!mlc_target_is_live(target))
+			continue;
+		if (group->moved && purged && !mlc_master(target)->fresh)
+		{
+			mlc_arming_go_back(target, lowest, "Slots came from a master that had to be purged.");
+			mlc_master(target)->fresh = mlc_target_is_live(target);
+		}
+		else if (group->moved && mlc_version_compare(lowest, target->frontier->applied) < 0)
+			mlc_arming_go_back(target, lowest, NULL);
+		else if (shows && is_ahead(target))
+			mlc_arming_go_back(target, target->frontier->applied, NULL);
+	}
+	if (is_complete(&group->destination))
+		group->moved = false;
+}
+
+static bool
+connect_master(MlcDestination *destination, MlcTarget *target)
+{
+	MlcMaster  *master = mlc_master(target);
+	bool		replaced;
+	bool		purged = false;
+
+	if (!mlc_place_state(target, &replaced) ||
+		!(replaced ? mlc_arming_continue(target) : mlc_arming_connect(target, master->is_added, &purged)))
+		return false;
+	if (!replaced)
+		master->fresh = purged;
+	align_masters((MlcGroup *) destination, target->frontier->applied, purged && !master->is_added);
+	master->is_added = false;
+	return mlc_target_is_live(target);
+}
+
+static bool
+watch(MlcDestination *destination, bool tick)
+{
+	MlcGroup   *group = (MlcGroup *) destination;
+	bool		is_due = mlc_map_watch(destination, tick);
+
+	if (tick && group->detours == NULL)
+		mlc_detour_hang_up(group);
+	foreach_ptr(MlcTarget, target, tick ? destination->targets : NIL)
+	{
+		if (target->state == MLC_TARGET_ARMED && !target->aside)
+			mlc_place_tidy(target);
+	}
+	return is_due;
+}
+
+const MlcDestinationKind mlc_group_kind = {
+	.size = sizeof(MlcGroup),
+	.target_size = sizeof(MlcMaster),
+	.dialect = &mlc_master_dialect,
+	.connect = connect_master,
+	.send = send_batch,
+	.poll = poll_batch,
+	.applied = is_applied,
+	.rewound = rewound,
+	.watch = watch,
+	.discover = mlc_map_discover,
+	.recall_state = mlc_place_recall
+};

@@ -1,0 +1,110 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/cluster/map.h
+ *	  The masters of a Redis Cluster, and which hash slots each of them has.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_CLUSTER_MAP_H
+#define MLC_CLUSTER_MAP_H
+
+#include "postgres.h"
+
+#include "delivery/deliver/destination.h"
+#include "redis/cluster.h"
+
+/* No key is passed by in so many rounds over all masters, unless its hash slot moves on. */
+#define MLC_ROUNDS 2
+
+typedef struct MlcGroup
+{
+	MlcDestination destination; /* its targets are MlcMaster */
+
+	/* map.c */
+	MlcClusterMap *map;			/* NULL: nobody has told us yet */
+	MlcClusterMap *news;		/* one that waits for the end of a batch */
+	bool		moved;			/* hash slots have, since all masters were
+								 * last here */
+
+	/* detour.c */
+	struct MlcDetours *detours; /* NULL: none */
+	MlcConn    *side;			/* see mlc_detour_follow(); or NULL */
+
+	/* group.c */
+	MlcBatch   *batch;			/* in flight, or NULL */
+	int			rounds;			/* of scans for its patterns */
+	bool		failed;			/* a key could not be delivered */
+} MlcGroup;
+
+typedef struct MlcMaster
+{
+	MlcTarget	target;
+
+	/* map.c */
+	MlcGroup   *group;			/* NULL until there is a map */
+	MlcNode		address;
+	int			node;			/* in the map; -1: it is no master any more */
+	bool		is_added;		/* it replaces none, and was never connected */
+
+	/* place.c */
+	char		tag[12];		/* the hash tag of its state; "": not known */
+	int			place_tries;
+	bool		tidied[MLC_SLOTS];	/* it owns the hash slot, and no state
+									 * lies there */
+
+	/* group.c */
+	bool		fresh;			/* purged, and nothing sent since */
+} MlcMaster;
+
+static inline MlcMaster *
+mlc_master(MlcTarget *target)
+{
+	return (MlcMaster *) target;
+}
+
+static inline bool
+mlc_map_owns(MlcTarget *target, int hash_slot)
+{
+	return mlc_master(target)->group->map->owner[hash_slot] == mlc_master(target)->node;
+}
+
+static inline int
+mlc_map_hash_slot(MlcBatchEvent *event)
+{
+	if (event->route < 0)
+		event->route = mlc_cluster_slot(event->key, event->keylen);
+	return event->route;
+}
+
+/* The batch in flight is to come again, under a new map. */
+static inline void
+mlc_map_fail_batch(MlcGroup *group)
+{
+	group->failed = group->destination.unsure = group->destination.needs_rewind = true;
+}
+
+/*
+ * Events of a hash slot without a master go nowhere.  So if the map has such hash slots, this
+ * queues a question that fails the batch if the target has taken one of them since.
+ */
+extern void mlc_map_check_coverage(MlcTarget *target);
+
+extern bool mlc_map_holds(MlcTarget *target, const char *key, uint32 keylen);
+
+/* A master that has nothing in flight, or NULL. */
+extern MlcTarget *mlc_map_idle_master(MlcGroup *group);
+
+/* Asks for a new map and waits.  Returns NULL with *error if nobody answers. */
+extern MlcClusterMap *mlc_map_ask(MlcGroup *group, char **error);
+
+/*
+ * Takes that map over.  If it names other masters, the destination becomes unsure.
+ * Returns whether a hash slot has gone from one old master to another.
+ */
+extern bool mlc_map_take(MlcGroup *group, MlcClusterMap *map);
+
+/* As MlcDestinationKind describes them. */
+extern bool mlc_map_watch(MlcDestination *destination, bool tick);
+extern const char *mlc_map_discover(MlcDestination *destination);
+
+#endif							/* MLC_CLUSTER_MAP_H */

@@ -1,0 +1,30 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/cluster/place.h
+ *	  Where the state of a master of a Redis Cluster lies.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_CLUSTER_PLACE_H
+#define MLC_CLUSTER_PLACE_H
+
+#include "postgres.h"
+
+#include "delivery/deliver/target.h"
+
+/*
+ * Tells the function library in which hash slot the state is, or is to be.  *replaced:
+ * the old state has left with its hash slot, and a new one goes on where it stood.
+ */
+extern bool mlc_place_state(MlcTarget *target, bool *replaced);
+
+/*
+ * Queues the removal of states that have come to an armed master with their hash slots.
+ * Its replica would go by the oldest one after a promotion, and be purged.
+ */
+extern void mlc_place_tidy(MlcTarget *target);
+
+/* Only tells it of a state that exists, if it has forgotten that. */
+extern bool mlc_place_recall(MlcTarget *target);
+
+#endif							/* MLC_CLUSTER_PLACE_H */

@@ -1,0 +1,318 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/decode/large.c
+ *	  Which rows of a large transaction are replaced by a purge of their rules.
+ *
+ * PostgreSQL replays a transaction in one call at its commit record, and all later
+ * commits wait for that.  So rows are counted as they are queued.  Past the limit,
+ * unless cost.c finds a purge dearer, the table with the most rows is cut off: its further
+ * rows are dropped, and the plugin purges its rules at the first row that it sees of it.
+ *
+ * This needs no catalogs, so it also works behind DDL.  The plugin must see a row
+ * wherever one was dropped, under the rules of that moment.  So one row of each file
+ * is queued as a witness in each subtransaction, and after each change of the
+ * catalogs.  Rows of catalogs, which mlcache.rule is one of, are never dropped.
+ *
+ * Two decodings of one transaction may decide differently.  Either result is right,
+ * and so is one on top of a part of the other.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/guc.h"
+#include "base/list.h"
+#include "delivery/decode/large.h"
+#include "utils/hsearch.h"
+#include "utils/memutils.h"
+
+#define FEW_ROWS 1000			/* that a transaction queues without a tally */
+#define MOST_EXTRA_BYTES (48 * 1024 * 1024) /* queued past the limit */
+
+typedef struct LargeTable
+{
+	Oid			table;			/* hash key */
+	int64		rows;
+	TransactionId cut_in;		/* invalid: its rows are queued */
+} LargeTable;
+
+typedef struct LargeFile
+{
+	MlcRelFile	file;			/* hash key */
+	LargeTable *table;			/* that its rows count for, or NULL */
+	LargeTable *owner;			/* whose TOAST it holds, or NULL */
+	TransactionId witnessed;	/* the last one whose witness was queued */
+	uint32		ninvalidations; /* of the top transaction, at that time */
+} LargeFile;
+
+typedef struct LargeTally
+{
+	TransactionId xid;
+	MemoryContext context;
+	HTAB	   *tables;
+	HTAB	   *files;
+	int64		rows;			/* of the tables that are not cut off */
+	int			ncut;
+	MlcCost		cost;
+	Size		size;			/* of its queue in memory, at the last row */
+	Size		extra_bytes;	/* by which that has grown past the limit */
+	MlcRelFile	catalog;		/* the last one that it has written to */
+} LargeTally;
+
+int			mlc_large_cdn_backlog = 0;
+
+static List *tallies = NIL;
+
+/* The limit halves, since the rows that were queued before a cut still cost time. */
+int
+mlc_large_limit(int purges)
+{
+	int			limit = Max(mlc_purge_threshold >> Min(purges, 30), Min(mlc_purge_threshold, FEW_ROWS));
+
+	return Max(limit, mlc_large_cdn_backlog);
+}
+
+static LargeTally *
+find_tally(TransactionId xid)
+{
+	foreach_ptr(LargeTally, tally, tallies)
+	{
+		if (tally->xid == xid)
+			return tally;
+	}
+	return NULL;
+}
+
+static HTAB *
+make_hash(Size keysize, Size entrysize)
+{
+	HASHCTL		ctl = {.keysize = keysize,.entrysize = entrysize,.hcxt = CurrentMemoryContext};
+
+	return hash_create("mlcache tally", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+}
+
+static LargeTally *
+make_tally(TransactionId xid)
+{
+	MemoryContext old = MemoryContextSwitchTo(AllocSetContextCreate(TopMemoryContext, "mlcache large transaction",
+																	ALLOCSET_SMALL_SIZES));
+	LargeTally *tally = palloc0(sizeof(LargeTally));
+
+	tally->xid = xid;
+	tally->context = CurrentMemoryContext;
+	tally->tables = make_hash(sizeof(Oid), sizeof(LargeTable));
+	tally->files = make_hash(sizeof(MlcRelFile), sizeof(LargeFile));
+	MemoryContextSwitchTo(TopMemoryContext);
+	tallies = lcons(tally, tallies);
+	MemoryContextSwitchTo(old);
+	return tally;
+}
+
+/* NULL while the transaction is small.  Until then its private pointer is the count. */
+static LargeTally *
+tally_for(const MlcLargeRecord *record)
+{
+	uintptr_t	rows = (uintptr_t) record->txn->output_plugin_private;
+	LargeTally *tally;
+
+	if (likely(rows < FEW_ROWS))
+	{
+		record->txn->output_plugin_private = DatumGetPointer(rows + record->rows);
+		return NULL;
+	}
+	tally = find_tally(record->txn->xid);
+	return tally ? tally : make_tally(record->txn->xid);
+}
+
+static void
+cut_largest(LargeTally *tally, LargeTable *largest, TransactionId xid)
+{
+	HASH_SEQ_STATUS status;
+	LargeTable *table;
+
+	hash_seq_init(&status, tally->tables);
+	while ((table = hash_seq_search(&status)) != NULL)
+		if (table->rows > largest->rows)
+			largest = table;
+	tally->rows -= largest->rows;
+	tally->ncut++;
+	largest->rows = 0;
+	largest->cut_in = xid;
+}
+
+static bool
+is_cut(const LargeTable *table)
+{
+	return table && TransactionIdIsValid(table->cut_in);
+}
+
+static LargeFile *
+enter_file(LargeTally *tally, MlcRelFile key)
+{
+	bool		found;
+	LargeFile  *file = hash_search(tally->files, &key, HASH_ENTER, &found);
+
+	if (!found)
+	{
+		file->table = file->owner = NULL;
+		file->witnessed = InvalidTransactionId;
+	}
+	return file;
+}
+
+/* Counts the record's cost.  Must a table be cut off now? */
+static bool
+is_too_large(LargeTally *tally, const MlcLargeRecord *record)
+{
+	Size		size_before = tally->size;
+
+	tally->size = record->txn->total_size;
+	tally->cost.changes[record->cost] += record->rows;
+	if (tally->rows <= mlc_large_limit(tally->ncut))
+		return false;
+
+	/* Wide rows spill to disk, and are read back even if a purge follows. */
+	if (tally->size > size_before)
+		tally->extra_bytes += tally->size - size_before;
+	return tally->extra_bytes > MOST_EXTRA_BYTES || !mlc_cost_favors_delivery(&tally->cost);
+}
+
+/* A file stays with its first table, or the plugin might not hear of a cut. */
+static LargeFile *
+count(LargeTally *tally, const MlcLargeRecord *record)
+{
+	LargeFile  *file = enter_file(tally, record->file);
+
+	if (file->table == NULL)
+	{
+		bool		found;
+
+		file->table = hash_search(tally->tables, &record->table, HASH_ENTER, &found);
+		if (!found)
+		{
+			file->table->rows = 0;
+			file->table->cut_in = InvalidTransactionId;
+		}
+	}
+	if (is_cut(file->table))
+		return file;
+	file->table->rows += record->rows;
+	tally->rows += record->rows;
+	if (is_too_large(tally, record))
+		cut_largest(tally, file->table, record->xid);
+	return file;
+}
+
+bool
+mlc_large_drops(const MlcLargeRecord *record)
+{
+	LargeTally *tally = tally_for(record);
+	LargeFile  *file;
+
+	if (likely(tally == NULL) || memcmp(&tally->catalog, &record->file, sizeof(MlcRelFile)) == 0)
+		return false;
+	file = count(tally, record);
+	if (!is_cut(file->table))
+		return false;
+	if (record->toast)
+		enter_file(tally, *record->toast)->owner = file->table;
+	else if (file->witnessed == record->xid && file->ninvalidations == record->txn->ninvalidations)
+		return true;
+	else if (TransactionIdIsValid(file->witnessed) && MLC_FAULT_SKIP("large-witness"))
+		return true;
+	if (record->is_certain)
+	{
+		file->witnessed = record->xid;
+		file->ninvalidations = record->txn->ninvalidations;
+	}
+	return false;
+}
+
+static LargeFile *
+find_file(const ReorderBufferTXN *txn, MlcRelFile file)
+{
+	LargeTally *tally = find_tally(txn->xid);
+
+	return tally ? hash_search(tally->files, &file, HASH_FIND, NULL) : NULL;
+}
+
+bool
+mlc_large_drops_chunks(const ReorderBufferTXN *txn, MlcRelFile toast)
+{
+	LargeFile  *file = find_file(txn, toast);
+
+	return file && is_cut(file->owner);
+}
+
+void
+mlc_large_note_catalog(const ReorderBufferTXN *txn, MlcRelFile file)
+{
+	LargeTally *tally = find_tally(txn->xid);
+
+	if (tally)
+		tally->catalog = file;
+}
+
+bool
+mlc_large_lacks_rows(const ReorderBufferTXN *txn, MlcRelFile file)
+{
+	LargeFile  *found = find_file(txn, file);
+
+	return found && is_cut(found->table);
+}
+
+/*
+ * Whatever was dropped since the cut is rolled back with its subtransaction, since
+ * all that ran meanwhile was a part of that.
+ */
+static void
+undo_cuts(LargeTally *tally, TransactionId aborted)
+{
+	HASH_SEQ_STATUS status;
+	LargeTable *table;
+
+	hash_seq_init(&status, tally->tables);
+	while ((table = hash_seq_search(&status)) != NULL)
+	{
+		if (table->cut_in != aborted)
+			continue;
+		table->cut_in = InvalidTransactionId;
+		tally->ncut--;
+	}
+}
+
+void
+mlc_large_end(TransactionId xid, bool committed)
+{
+	ListCell   *lc;
+
+	foreach(lc, tallies)
+	{
+		LargeTally *tally = lfirst(lc);
+
+		if (tally->xid == xid)
+		{
+			tallies = foreach_delete_current(tallies, lc);
+			MemoryContextDelete(tally->context);
+		}
+		else if (!committed && tally->ncut > 0)
+			undo_cuts(tally, xid);
+	}
+}
+
+void
+mlc_large_forget(TransactionId oldest)
+{
+	ListCell   *lc;
+
+	foreach(lc, tallies)
+	{
+		LargeTally *tally = lfirst(lc);
+
+		if (TransactionIdIsValid(oldest) && !TransactionIdPrecedes(tally->xid, oldest))
+			continue;
+		tallies = foreach_delete_current(tallies, lc);
+		MemoryContextDelete(tally->context);
+	}
+}

@@ -1,0 +1,54 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/decode/large.h
+ *	  Which rows of a large transaction are replaced by a purge of their rules.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DECODE_LARGE_H
+#define MLC_DECODE_LARGE_H
+
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "delivery/decode/cost.h"
+#include "replication/reorderbuffer.h"
+
+/* The most keys that a CDN of this database takes one by one; 0 without a CDN. */
+extern int	mlc_large_cdn_backlog;
+
+/* How many changes a transaction delivers whatever it costs, once it has purged so many rules. */
+extern int	mlc_large_limit(int purges);
+
+/* A record of WAL that is about to be queued. */
+typedef struct MlcLargeRecord
+{
+	ReorderBufferTXN *txn;		/* the top transaction */
+	TransactionId xid;			/* it, or one of its subtransactions */
+	MlcRelFile	file;
+	Oid			table;			/* files with the same one count together */
+	int			rows;
+	MlcCostKind cost;			/* of each */
+	bool		is_certain;		/* if it is queued, the plugin gets to see it */
+	const		MlcRelFile *toast;	/* where its queued chunks lie, or NULL */
+} MlcLargeRecord;
+
+/* Counts the record.  True: it need not be queued. */
+extern bool mlc_large_drops(const MlcLargeRecord *record);
+
+/* Do the TOAST chunks in this file belong to rows that are dropped? */
+extern bool mlc_large_drops_chunks(const ReorderBufferTXN *txn, MlcRelFile toast);
+
+/* The next row that the transaction writes to this file is a catalog's. */
+extern void mlc_large_note_catalog(const ReorderBufferTXN *txn, MlcRelFile file);
+
+/* For the plugin: may rows of this file be missing from the transaction? */
+extern bool mlc_large_lacks_rows(const ReorderBufferTXN *txn, MlcRelFile file);
+
+/* A transaction or subtransaction has ended.  The plugin has had it, if it committed. */
+extern void mlc_large_end(TransactionId xid, bool committed);
+
+/* Forgets the transactions before this one, or all if it is invalid. */
+extern void mlc_large_forget(TransactionId oldest);
+
+#endif							/* MLC_DECODE_LARGE_H */

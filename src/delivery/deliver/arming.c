@@ -1,0 +1,548 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/deliver/arming.c
+ *	  From an open connection to a target that serves readers.
+ *
+ * The function library keeps the armed nonce in volatile memory, so a Redis that has
+ * restarted or was promoted serves nobody until a relay has caught it up and said so.
+ * Such a Redis may also have lost the marks of strong commits.  It is armed only when
+ * the commits that were under way are over and their changes have been delivered.
+ *
+ * A Redis that refuses writes goes on answering reads.  Since the arming is in memory,
+ * a function that writes nothing can end it, and the relay calls that after a second.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "base/utf8.h"
+#include "base/wal.h"
+#include "delivery/decode/catalogs.h"
+#include "delivery/decode/intake.h"
+#include "delivery/decode/slot.h"
+#include "delivery/deliver/arming.h"
+#include "delivery/deliver/dialect.h"
+#include "delivery/deliver/frontier.h"
+#include "delivery/deliver/incomplete.h"
+#include "delivery/deliver/layout.h"
+#include "delivery/deliver/pipeline.h"
+#include "delivery/deliver/purge.h"
+#include "delivery/deliver/shape.h"
+#include "delivery/deliver/tenure.h"
+#include "delivery/deliver/term.h"
+#include "lock/keeper.h"
+#include "miscadmin.h"
+#include "redis/calls_deliver.h"
+#include "redis/calls_state.h"
+#include "redis/claim.h"
+#include "redis/visit.h"
+#include "rule/spi.h"
+#include "shm/commits.h"
+#include "storage/procarray.h"
+
+#define SLICE 100				/* ms that a purge keeps other servers waiting */
+#define COPY_WAIT 1000			/* ms after which copies of locks are overdue */
+
+/* Ends the nonce of a first purge, so that one which is cut off is still the first. */
+#define FIRST_MARK 'z'
+
+struct MlcArming
+{
+	MlcCommits *commits;		/* whose marks may be lost; NULL: they are
+								 * over */
+	List	   *prepared;		/* xids that were prepared when those ended */
+	XLogRecPtr	goal;			/* counts once they are */
+	bool		was_used;		/* its server was ours before this connection */
+	uint32		copies;			/* the request to the lock keeper */
+	int64		requested_at;
+	bool		copies_overdue;
+};
+
+static const char *const too_old = "It is further behind than the redelivery window.";
+
+MlcArming *
+mlc_arming_create(const MlcServer *server)
+{
+	MlcArming  *arming = palloc0(sizeof(MlcArming));
+
+	arming->was_used = mlc_visit_find(server, MLC_VISIT_USED) != NULL;
+	return arming;
+}
+
+static char *
+system_identifier(void)
+{
+	return psprintf(UINT64_FORMAT, GetSystemIdentifier());
+}
+
+/* Gives Redis a state that goes on at applied, and that serves nobody yet. */
+static bool
+begin(MlcTarget *target, const char *nonce, MlcVersion applied)
+{
+	mlc_frontier_set(target, nonce, applied, applied);
+	return mlc_target_call(target, mlc_call_begin(target->server->ns, nonce, system_identifier(),
+												  applied)) != NULL;
+}
+
+/* The same after removing all that is ours from a disarmed one.  False also when a slice ends. */
+static bool
+empty_and_begin(MlcTarget *target, MlcVersion applied)
+{
+	/* The masters of a cluster go live in one turn (delivery/relay/upkeep.c). */
+	bool		awaits_others = target->server->options.nseeds > 0 && mlc_arming_is_scanning(target);
+
+	if (!MLC_FAULT_SKIP("relay-purge") && (!mlc_purge_all(target, target->emptying.is_first) || awaits_others))
+		return false;
+	memset(&target->emptying, 0, sizeof(MlcEmptying));
+	if (!begin(target, mlc_frontier_new_nonce(), applied))
+		return false;
+	target->stat->purges++;
+	return true;
+}
+
+static bool
+start_over(MlcTarget *target, MlcVersion applied, const char *reason, bool is_first)
+{
+	char	   *nonce = mlc_frontier_new_nonce();
+
+	ereport(LOG,
+			(errmsg("mlcache: server \"%s\" is purged", target->label),
+			 errdetail("%s", reason)));
+	if (is_first)
+	{
+		nonce[MLC_NONCE_LEN - 1] = FIRST_MARK;
+		target->frontier->joined_at = mlc_wal_insert_end();
+	}
+	mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
+	if (!mlc_target_call(target, mlc_call_disarm(target->server->ns, nonce, system_identifier())) ||
+		!mlc_incomplete_all(target))
+		return false;
+	MLC_FAULT("relay-purge");
+	target->emptying.is_first = is_first;
+	return empty_and_begin(target, applied);
+}
+
+/* Why what the server holds cannot be caught up, or NULL if it can. */
+static const char *
+gap(MlcStateAnswer *state, MlcVersion *applied)
+{
+	if (strcmp(state->sysid, system_identifier()) != 0)
+		return state->sysid[0] == '\0' ? "It holds no state of this database." :
+			"It belonged to a database system with another identifier.";
+	if (!mlc_version_parse(state->applied, strlen(state->applied), applied))
+		return "It does not know what was applied.";
+	if (MLC_FAULT_SKIP("relay-gap"))
+		return NULL;
+	if (applied->tli != mlc_intake_position().tli)
+		return "What was applied there belongs to another timeline.";
+	if (applied->lsn < mlc_slot_confirmed())
+		return too_old;
+	if (applied->lsn > GetXLogInsertRecPtr())
+		return "It is ahead of this server.";
+	return NULL;
+}
+
+bool
+mlc_arming_replicates(MlcTarget *target)
+{
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
+	{
+		if (rule->replicate && rule->id != MLC_RULE_FREE)
+			return true;
+	}
+	return target->dialect->has_free_keys(target);
+}
+
+/*
+ * Must nobody read while it is caught up?  A batch may have been delivered in part.
+ * Delivering it again changes nothing, except that what replicates may bring an older
+ * row back where a later change of the same batch has removed the entry already.
+ */
+static bool
+redelivery_shows(MlcTarget *target, MlcStateAnswer *state)
+{
+	return strcmp(state->applied, state->applying) != 0 &&
+		!MLC_FAULT_SKIP("relay-redelivery") && mlc_arming_replicates(target);
+}
+
+/*
+ * Goes on under a new nonce.  It stays armed if it is the very process that was armed, and
+ * cannot have missed a lock.
+ */
+static bool
+adopt(MlcTarget *target, MlcStateAnswer *state, MlcVersion applied, bool *armed)
+{
+	char	   *nonce = mlc_frontier_new_nonce();
+	MlcVersion	applying;
+
+	if (!redelivery_shows(target, state) && !mlc_keeper_copies_to(target->server->serverid) &&
+		mlc_term_may_adopt(target))
+	{
+		MlcReply   *reply = mlc_target_call(target,
+											mlc_call_adopt(target->server->ns, state->nonce, nonce));
+
+		if (reply == NULL)
+			return false;
+		*armed = reply->integer == 1;
+	}
+	if (!*armed)
+		return begin(target, nonce, applied);
+	if (!mlc_version_parse(state->applying, strlen(state->applying), &applying))
+	{
+		mlc_target_fail(target, "Its state does not say what is being applied.");
+		return false;
+	}
+	mlc_frontier_set(target, nonce, applied, applying);
+	return mlc_term_begin(target);
+}
+
+/* Has the stream tell its readers of any gap before the frontier (lua/stream.lua). */
+static bool
+resume_stream(MlcTarget *target)
+{
+	MlcServer  *server = target->server;
+	List	   *rules = NIL;
+
+	foreach_ptr(MlcRelayRule, rule, server->stream > 0 ? mlc_rulebook_all() : NIL)
+	{
+		if (rule->id > MLC_RULE_FREE && (rule->template || rule->tag_glob) && !rule->gone &&
+			mlc_rulebook_names(rule, server->serverid))
+			rules = lappend(rules, psprintf("%d", rule->id));
+	}
+	return mlc_target_call(target, mlc_call_stream(server->ns, server->stream,
+												   target->dialect->holds(target, MLC_STREAM, strlen(MLC_STREAM)),
+												   target->frontier->applied, rules)) != NULL;
+}
+
+/* Its frontier is set, and it is delivered to from now on. */
+static void
+go_live(MlcTarget *target, bool armed)
+{
+	MlcArming  *arming = target->arming;
+
+	mlc_pipeline_reset(target);
+	arming->goal = mlc_wal_insert_end();
+	if (arming->commits)
+		pfree(arming->commits);
+	list_free(arming->prepared);
+	arming->prepared = NIL;
+	if (!armed)
+		mlc_term_disarmed(target);
+	arming->commits = armed ? NULL :
+		mlc_commits_snapshot(target->context, MyDatabaseId);
+	mlc_target_set_state(target, armed ? MLC_TARGET_ARMED : MLC_TARGET_CATCHUP);
+	arming->copies = mlc_keeper_request_copies();
+	arming->requested_at = mlc_clock_ms();
+	arming->copies_overdue = false;
+	if (armed)
+		mlc_incomplete_wake_refiller();
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+
+/* It rises when the floors are known: see mlc_void_join(). */
+	target->stat->applied_lsn = Min(target->stat->applied_lsn, target->frontier->applied.lsn);
+	target->stat->refill_lsn = Min(target->stat->refill_lsn, target->frontier->applied.lsn);
+	target->stat->catch_up_from = target->frontier->applied.lsn;
+	target->stat->catch_up_at = GetCurrentTimestamp();
+	LWLockRelease(mlc_shared->lock);
+}
+
+static bool
+finish_connecting(MlcTarget *target, bool armed)
+{
+	if (!mlc_purge_remember(target) || !mlc_shape_tell_all(target) || !mlc_frontier_read_clock(target) ||
+		!resume_stream(target))
+		return false;
+	go_live(target, armed);
+	target->stat->reconnects++;
+	ereport(LOG,
+			(errmsg("mlcache: server \"%s\" is connected, applied up to %X/%X%s",
+					target->label, LSN_FORMAT_ARGS(target->frontier->applied.lsn),
+					armed ? ", armed" : "")));
+	return true;
+}
+
+bool
+mlc_arming_suspend(MlcTarget *target)
+{
+	MlcReply   *reply;
+
+	if (!target->keeps_refusing || MLC_FAULT_SKIP("relay-suspend"))
+		return false;
+	reply = mlc_call_ask(target->conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), NULL, false));
+	if (reply && reply->type == MLC_REPLY_ERROR)
+		reply = mlc_call_ask(target->conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), NULL, true));
+	return mlc_arming_is_suspended(target, reply);
+}
+
+bool
+mlc_arming_is_suspended(MlcTarget *target, const MlcReply *reply)
+{
+	if (reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer != 1)
+		return false;
+	ereport(LOG,
+			(errmsg("mlcache: server \"%s\" is disarmed", target->label),
+			 errdetail("It has not taken the changes for more than a second.")));
+	return true;
+}
+
+/* Commits whose deletions were still to be repeated do not count as applied (repeat.c). */
+static bool
+discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
+{
+	MlcReply   *reply = mlc_target_call(target, mlc_call_repeat_from(target->server->ns));
+	MlcVersion	from;
+	MlcVersion	applied;
+
+	if (reply == NULL)
+		return false;
+	*pending = mlc_version_parse(reply->str, reply->len, &from);
+	if (!*pending || !mlc_version_parse(state->applied, strlen(state->applied), &applied))
+		return true;
+	if (from.tli == MLC_REPEAT_LOST_KEYS)
+		target->frontier->has_lost_keys = true;
+	applied.lsn = Min(applied.lsn, from.lsn);
+	mlc_version_print(applied, reply->str);
+	state->applied = reply->str;
+	return true;
+}
+
+/*
+ * Keys move between the masters of a cluster, so it must be new, with none of them live.
+ * Names in another encoding take a second scan.
+ */
+static bool
+may_purge_in_slices(const MlcTarget *target, bool is_first)
+{
+	foreach_ptr(MlcTarget, other, mlc_targets)
+	{
+		if (other->server == target->server && mlc_target_is_live(other))
+			return false;
+	}
+	return mlc_target_any_live() && (is_first || target->server->options.nseeds == 0) && !mlc_utf8_converts;
+}
+
+bool
+mlc_arming_is_scanning(const MlcTarget *target)
+{
+	return mlc_target_is_emptying(target) && !target->emptying.keys.done;
+}
+
+bool
+mlc_arming_next_slice(MlcTarget *target)
+{
+	if (target->emptying.applied.lsn < mlc_slot_confirmed())
+	{
+		mlc_target_put_off(target, 0, "The changes since the start of its purge are no longer in WAL.");
+		return false;
+	}
+	target->emptying.pause_at = mlc_clock_ms() + SLICE;
+	return empty_and_begin(target, target->emptying.applied) && finish_connecting(target, false);
+}
+
+bool
+mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
+{
+	MlcReply   *reply;
+	MlcStateAnswer *state;
+	MlcVersion	applied;
+	const char *reason;
+	bool		armed = false;
+	bool		pending;
+	bool		is_first;
+
+	*purged = mlc_target_is_emptying(target);
+	if (*purged)
+		return mlc_arming_next_slice(target);
+	if (!mlc_tenure_claim(target) ||
+		(reply = mlc_target_call(target, mlc_call_state(target->server->ns))) == NULL)
+		return false;
+	state = mlc_call_read_state(reply);
+	if (!discount_pending(target, state, &pending))
+		return false;
+	reason = gap(state, &applied);
+	if (reason == NULL && mlc_shape_is_unconverted(target))
+		reason = "Its entries are not in UTF-8.";
+	if (target->stat->served && state->armed && !mlc_frontier_is_own_nonce(state->nonce))
+	{
+		if (!mlc_tenure_stolen(target))
+			return false;
+		reason = "Another relay has armed it under this namespace.";
+	}
+	*purged = reason != NULL;
+
+	/* A purge stands in for lost commits, and is repeated like them. */
+	if (reason && is_added)
+		reason = "It is a new master, and got keys before the relay knew of it.";
+	else if (reason && (target->arming->was_used || state->sysid[0] != '\0') && !strchr(state->nonce, FIRST_MARK))
+		target->frontier->has_lost_keys = true;
+	target->frontier->was_outdated = reason == too_old && !is_added;
+	target->arming->was_used = true;
+	is_first = !is_added && !target->frontier->has_lost_keys;
+	if (reason && may_purge_in_slices(target, is_first))
+	{
+		target->emptying.applied = mlc_intake_position();
+		target->emptying.pause_at = mlc_clock_ms() + SLICE;
+
+		/* The slot must wait for it, even if it was given up. */
+		mlc_target_set_state(target, MLC_TARGET_DOWN);
+	}
+	if (reason)
+		return start_over(target, mlc_intake_position(), reason, is_first) && finish_connecting(target, false);
+	if (pending)
+		return begin(target, mlc_frontier_new_nonce(), applied) && finish_connecting(target, false);
+	return adopt(target, state, applied, &armed) && finish_connecting(target, armed);
+}
+
+bool
+mlc_arming_continue(MlcTarget *target)
+{
+	return mlc_tenure_claim(target) && finish_connecting(target, false);
+}
+
+/* A master that was purged for the first time has lost none, and nor have the others through it. */
+static bool
+has_lost_keys(const MlcServer *server)
+{
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (target->server == server && target->frontier->has_lost_keys)
+			return true;
+	}
+	return false;
+}
+
+void
+mlc_arming_go_back(MlcTarget *target, MlcVersion applied, const char *reason)
+{
+	if (mlc_pipeline_drain(target) &&
+		(reason ? start_over(target, applied, reason, !has_lost_keys(target->server)) && resume_stream(target) :
+		 begin(target, mlc_frontier_new_nonce(), applied)))
+		go_live(target, false);
+}
+
+/* A program could take there what a session holds, until the server has all locks. */
+static bool
+has_all_locks(MlcTarget *target)
+{
+	MlcArming  *arming = target->arming;
+
+	if (mlc_keeper_has_copied(target->server->serverid, arming->copies))
+		return true;
+	if (!arming->copies_overdue && mlc_clock_ms_since(arming->requested_at) >= COPY_WAIT)
+	{
+		arming->copies_overdue = true;
+		ereport(LOG,
+				(errmsg("mlcache: server \"%s\" waits for the lock keeper", target->label),
+				 errdetail("It serves nobody until it has the locks that sessions hold.")));
+	}
+	return false;
+}
+
+static void
+arm(MlcTarget *target)
+{
+	MLC_FAULT("relay-before-arm");
+	if (!has_all_locks(target))
+		return;
+	if (target->server->term > 0 && !mlc_term_begin(target))
+		return;
+	if (!mlc_frontier_vouch_first(target) ||
+		!mlc_target_call(target, mlc_call_arm(target->server->ns, target->frontier->nonce)))
+		return;
+	target->backoff = 0;
+	mlc_target_set_state(target, MLC_TARGET_ARMED);
+	mlc_incomplete_wake_refiller();
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	target->stat->error[0] = '\0';
+	target->stat->error_kind = MLC_REDIS_NO_ERROR;
+	LWLockRelease(mlc_shared->lock);
+	ereport(LOG, (errmsg("mlcache: server \"%s\" is armed", target->label)));
+}
+
+/* A first arming is worth the wait for a commit, but not for a prepared transaction. */
+static bool
+is_obstructed(MlcTarget *target)
+{
+	MlcCommits *commits = target->arming->commits;
+
+	return commits != NULL &&
+		(mlc_relay->has_prepared || (target->stat->served && !mlc_commits_are_over(commits)));
+}
+
+static List *
+list_prepared(MemoryContext context)
+{
+	const char *sql = "SELECT transaction FROM pg_catalog.pg_prepared_xacts WHERE database = pg_catalog.current_database()";
+	bool		entered = mlc_catalogs_enter();
+	List	   *rows = OidIsValid(mlc_rule_relid()) ? mlc_spi_run(sql) : NIL;
+	MemoryContext old = MemoryContextSwitchTo(context);
+	List	   *xids = NIL;
+	ListCell   *lc;
+
+	foreach(lc, rows)
+		xids = lappend_oid(xids, atooid(((char **) lfirst(lc))[0]));
+	MemoryContextSwitchTo(old);
+	mlc_catalogs_leave(entered);
+	return xids;
+}
+
+/*
+ * Are the prepared transactions over whose marks may be lost?  There may never be a moment
+ * without any, but those that come after the commits under way have their marks here.
+ */
+static bool
+prepared_are_over(MlcTarget *target)
+{
+	MlcArming  *arming = target->arming;
+
+	if (!mlc_segment_is_prepared(mlc_relay))
+		return true;
+
+	/* The sweep has yet to look, and will probably find none. */
+	if (!mlc_relay->has_prepared)
+		return false;
+	if (arming->prepared == NIL)
+		arming->prepared = list_prepared(target->context);
+	while (arming->prepared != NIL && !TransactionIdIsInProgress(llast_oid(arming->prepared)))
+		arming->prepared = list_delete_last(arming->prepared);
+	return arming->prepared == NIL;
+}
+
+void
+mlc_arming_run(MlcTarget *target)
+{
+	MlcArming  *arming = target->arming;
+
+	if (arming->commits &&
+		((mlc_commits_are_over(arming->commits) && prepared_are_over(target)) ||
+		 MLC_FAULT_SKIP("relay-commits-over")))
+	{
+		pfree(arming->commits);
+		arming->commits = NULL;
+		arming->goal = mlc_wal_insert_end();
+	}
+	if (target->refusing_since != 0 && target->state == MLC_TARGET_ARMED &&
+		target->frontier->known.lsn >= target->owed && mlc_pipeline_is_idle(target))
+	{
+		target->refusing_since = 0;
+		target->keeps_refusing = false;
+	}
+	if (target->state == MLC_TARGET_CATCHUP)
+		mlc_target_set_obstructed(target, is_obstructed(target) || arming->copies_overdue);
+	if (target->state == MLC_TARGET_CATCHUP && mlc_pipeline_is_idle(target) &&
+		arming->commits == NULL &&
+		(target->frontier->applied.lsn >= arming->goal || MLC_FAULT_SKIP("relay-arm")))
+		arm(target);
+	else if (target->state == MLC_TARGET_ARMED && mlc_slot_read_up_to() >= arming->goal)
+		target->backoff = 0;
+}
+
+XLogRecPtr
+mlc_arming_goal(MlcTarget *target)
+{
+	return target->arming->goal;
+}

@@ -1,0 +1,513 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/deliver/repeat.c
+ *	  Deletes the keys of an application again, some time after their commit.
+ *
+ * An application that fills with a plain SET may store an old row just after the commit
+ * has deleted its key.  So the action "delete" repeats each deletion after each of
+ * mlcache.delete_delays, and a purge after the last.  The keys of a batch pass through one
+ * queue for each delay.  Deletions of different batches are never merged.
+ *
+ * The queues are in memory.  The state in Redis has a position, "pending", that lies before
+ * every commit with a deletion to come, and the slot does not pass it.  A target that
+ * connects is taken back to it (arming.c), so those commits are delivered again.  The
+ * position moves only when all that was sent has been answered, and it reaches a replica
+ * behind the deletions.  So keys can be passed over while their target is down.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/clock.h"
+#include "base/delays.h"
+#include "base/guc.h"
+#include "base/list.h"
+#include "delivery/deliver/dialect.h"
+#include "delivery/deliver/frontier.h"
+#include "delivery/deliver/purge.h"
+#include "delivery/deliver/repeat.h"
+#include "delivery/deliver/unlink.h"
+#include "delivery/deliver/void.h"
+#include "lib/ilist.h"
+#include "redis/calls_deliver.h"
+#include "utils/memutils.h"
+
+#define STEP_PAUSE 10			/* ms, so that batches share commands */
+#define TELL_PAUSE 200			/* ms between two moves of "pending" */
+#define KEYS_A_STEP (4 * MLC_BATCH_EVENTS)	/* from each queue */
+
+/* The keys of one batch, or the signature of one purge and any parts that it has. */
+typedef struct Repetition
+{
+	dlist_node	node;
+	int64		sent_at;		/* by mlc_clock_ms() */
+	MlcVersion	before;			/* its commits come after this */
+	bool		is_purge;
+	XLogRecPtr	floor;			/* of a purge that is being repeated */
+	int			len;
+	char		names[FLEXIBLE_ARRAY_MEMBER];	/* each ends with a zero */
+} Repetition;
+
+/* What a target has as "pending".  Under another nonce it may have nothing. */
+typedef struct ToldPending
+{
+	char		nonce[MLC_NONCE_LEN + 1];
+	MlcVersion	version;		/* all zero: nothing */
+} ToldPending;
+
+typedef struct MlcRepeats
+{
+	dlist_head	queues[MLC_MAX_DELAYS];
+	dlist_head	purging;		/* purges that have left the last queue */
+	MlcUnlinks	unlinks;
+	Size		bytes;
+	int64		stepped_at;
+	int64		told_at;
+	ToldPending told[MLC_MAX_TARGETS];
+} MlcRepeats;
+
+static const MlcVersion nothing = {0};
+
+/* The result has MLC_REPEAT_LOST_KEYS if either has. */
+static MlcVersion
+earlier(MlcVersion a, MlcVersion b)
+{
+	MlcOwed		both = {.before = a};
+	MlcOwed		other = {.before = b};
+
+	mlc_unlink_owe(&both, other);
+	return both.before;
+}
+
+/* When the head of a queue is due.  The setting may have lost that queue's delay. */
+static int64
+due_at(MlcRepeats *repeats, int queue)
+{
+	int			last = mlc_delete_delays.n - 1;
+	int			delay = last < 0 ? 0 : mlc_delete_delays.ms[Min(queue, last)];
+
+	if (dlist_is_empty(&repeats->queues[queue]))
+		return PG_INT64_MAX;
+	return dlist_head_element(Repetition, node, &repeats->queues[queue])->sent_at + delay;
+}
+
+static int64
+next_due(MlcRepeats *repeats)
+{
+	int64		next = PG_INT64_MAX;
+
+	for (int i = 0; i < MLC_MAX_DELAYS; i++)
+		next = Min(next, due_at(repeats, i));
+	return next;
+}
+
+/* health() compares this with the clock, and so notices a relay that hangs too. */
+static void
+show_deadline(MlcDestination *destination, int64 due)
+{
+	if (due == PG_INT64_MAX)
+		due = 0;
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (target->stat->repeat_due == due)
+			continue;
+		LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+		target->stat->repeat_due = due;
+		LWLockRelease(mlc_shared->lock);
+	}
+}
+
+/* Only answers put it back. */
+static void
+bring_deadline_forward(MlcDestination *destination)
+{
+	foreach_ptr(MlcTarget, target, destination->repeats ? destination->targets : NIL)
+	{
+		int64		due = next_due(destination->repeats);
+
+		if (due < (target->stat->repeat_due != 0 ? target->stat->repeat_due : PG_INT64_MAX))
+			show_deadline(destination, due);
+	}
+}
+
+/* ---- the position in Redis ---- */
+
+static MlcVersion
+oldest_pending(MlcRepeats *repeats)
+{
+	MlcVersion	oldest = nothing;
+	dlist_iter	iter;
+
+	for (int i = 0; i < MLC_MAX_DELAYS; i++)
+	{
+		dlist_foreach(iter, &repeats->queues[i])
+			oldest = earlier(oldest, dlist_container(Repetition, node, iter.cur)->before);
+	}
+	dlist_foreach(iter, &repeats->purging)
+		oldest = earlier(oldest, dlist_container(Repetition, node, iter.cur)->before);
+	return oldest;
+}
+
+static MlcVersion
+told_pending(const MlcRepeats *repeats, const MlcTarget *target)
+{
+	const ToldPending *told = &repeats->told[target->number];
+
+	return strcmp(told->nonce, target->frontier->nonce) == 0 ? told->version : nothing;
+}
+
+static void
+tell(MlcRepeats *repeats, MlcTarget *target, MlcVersion pending)
+{
+	ToldPending *told = &repeats->told[target->number];
+
+	if (!mlc_target_is_live(target))
+		return;
+	if (strcmp(told->nonce, target->frontier->nonce) == 0 &&
+		mlc_version_compare(told->version, pending) == 0)
+		return;
+	strlcpy(told->nonce, target->frontier->nonce, sizeof(told->nonce));
+	told->version = pending;
+	mlc_pipeline_ask(target, mlc_call_set_repeat_from(target->server->ns, told->nonce, pending),
+					 NULL, NULL);
+	(void) mlc_pipeline_push(target);
+}
+
+XLogRecPtr
+mlc_repeat_limit(XLogRecPtr lsn)
+{
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		foreach_ptr(MlcTarget, target, destination->repeats ? destination->targets : NIL)
+		{
+			XLogRecPtr	pending = told_pending(destination->repeats, target).lsn;
+
+			if (mlc_target_is_live(target) && pending != InvalidXLogRecPtr)
+				lsn = Min(lsn, pending);
+		}
+	}
+	return lsn;
+}
+
+bool
+mlc_repeat_has_lost_keys(void)
+{
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		foreach_ptr(MlcTarget, target, destination->repeats ? destination->targets : NIL)
+		{
+			MlcVersion	pending = told_pending(destination->repeats, target);
+
+			if (mlc_target_is_live(target) && pending.lsn != InvalidXLogRecPtr &&
+				pending.tli == MLC_REPEAT_LOST_KEYS)
+				return true;
+		}
+	}
+	return false;
+}
+
+/* ---- taking notes ---- */
+
+static MlcRepeats *
+need_repeats(MlcDestination *destination)
+{
+	if (destination->repeats)
+		return destination->repeats;
+	destination->repeats = MemoryContextAllocZero(destination->context, sizeof(MlcRepeats));
+	for (int i = 0; i < MLC_MAX_DELAYS; i++)
+		dlist_init(&destination->repeats->queues[i]);
+	dlist_init(&destination->repeats->purging);
+	return destination->repeats;
+}
+
+static void
+enqueue(MlcDestination *destination, MlcVersion before, bool is_purge, const char *names, int len)
+{
+	Repetition *repetition = MemoryContextAlloc(destination->context, sizeof(Repetition) + len);
+	MlcRepeats *repeats = need_repeats(destination);
+
+	repetition->sent_at = mlc_clock_ms();
+	repetition->before = before;
+	repetition->is_purge = is_purge;
+	repetition->len = len;
+	memcpy(repetition->names, names, len);
+	dlist_push_tail(&repeats->queues[0], &repetition->node);
+	repeats->bytes += GetMemoryChunkSpace(repetition);
+	foreach_ptr(MlcTarget, target, destination->targets)
+		tell(repeats, target, earlier(told_pending(repeats, target), before));
+	bring_deadline_forward(destination);
+}
+
+static void
+enqueue_purge(MlcDestination *destination, MlcVersion before, const MlcRelayRule *rule,
+			  const StringInfoData *parts)
+{
+	StringInfoData text;
+
+	initStringInfo(&text);
+	appendBinaryStringInfo(&text, rule->signature, (int) strlen(rule->signature) + 1);
+	if (parts)
+		appendBinaryStringInfo(&text, parts->data, parts->len);
+	enqueue(destination, before, true, text.data, text.len);
+	pfree(text.data);
+}
+
+/* Where it is not known which keys to delete again, a purge of each rule stands in. */
+static void
+make_up_for_lost_keys(MlcDestination *destination)
+{
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		MlcVersion	before = {MLC_REPEAT_LOST_KEYS, target->frontier->applied.lsn};
+
+		if (!target->frontier->has_lost_keys || !mlc_target_is_live(target))
+			continue;
+		target->frontier->has_lost_keys = false;
+		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
+		{
+			mlc_purge_log(rule, "Redis has lost track of the deletions that were to be repeated.");
+			enqueue_purge(destination, before, rule, NULL);
+		}
+	}
+}
+
+/* mlcache.invalidate() names such a key under no rule, and its event replaces the rule's. */
+static bool
+deletes_key(const MlcBatchEvent *event, List *deleting)
+{
+	if (event->op != MLC_OP_INVALIDATE && event->op != MLC_OP_DELETE)
+		return false;
+	if (event->rule->id == MLC_RULE_FREE)
+		return mlc_rulebook_any_gives(deleting, event->key);
+	return mlc_rulebook_deletes(event->rule);
+}
+
+/* The template of a detached rule may live on in another, as after a new attach. */
+static bool
+stays_attached(const MlcRelayRule *purged, List *deleting)
+{
+	if (!mlc_rulebook_deletes(purged))
+		return false;
+	foreach_ptr(MlcRelayRule, rule, deleting)
+	{
+		if (strcmp(rule->signature, purged->signature) == 0)
+			return true;
+	}
+	return false;
+}
+
+void
+mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
+{
+	List	   *deleting = mlc_rulebook_deleting(destination->server->serverid);
+	MlcVersion	before = nothing;
+	StringInfoData keys;
+
+	if (deleting == NIL || mlc_delete_delays.n == 0)
+		return;
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (mlc_target_is_reached(target))
+			before = earlier(before, target->frontier->applied);
+	}
+	if (before.lsn == InvalidXLogRecPtr)
+		return;
+
+	initStringInfo(&keys);
+	foreach_ptr(MlcBatchEvent, event, mlc_plan_select(batch, destination->server->serverid, before))
+	{
+		/* The purge with which a rule begins follows no change of its rows. */
+		bool		is_attach = event->parts == NULL && event->version.lsn == event->rule->distrusted.lsn;
+
+		if (deletes_key(event, deleting))
+			appendBinaryStringInfo(&keys, event->key, (int) event->keylen + 1);
+		else if (event->op == MLC_OP_TRUNCATE && !is_attach && stays_attached(event->rule, deleting) &&
+				 !mlc_purge_is_held(event, destination->server->serverid))
+			enqueue_purge(destination, before, event->rule, event->parts);
+	}
+	if (keys.len > 0)
+		enqueue(destination, before, false, keys.data, keys.len);
+	pfree(keys.data);
+}
+
+/* ---- deleting ---- */
+
+static void
+unlink_keys(MlcDestination *destination, List *keys, MlcOwed owed)
+{
+	List	   *replicating = NIL;
+	List	   *own = NIL;
+
+	/* Such a rule may have taken the keys over, and nobody would fill them. */
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
+	{
+		if (rule->replicate && rule->template && !rule->gone)
+			replicating = lappend(replicating, rule);
+	}
+	foreach_ptr(char, key, keys)
+	{
+		if (!mlc_rulebook_any_gives(replicating, key))
+			own = lappend(own, key);
+	}
+	mlc_unlink_keys(&destination->repeats->unlinks, destination, own, owed);
+}
+
+static void
+purge_again(MlcTarget *target, Repetition *purge)
+{
+	const char *signature = purge->names;
+	int			skip = (int) strlen(signature) + 1;
+	StringInfoData parts = {.data = purge->names + skip,.len = purge->len - skip};
+	MlcVersion	now = target->frontier->applied;
+
+	purge->floor = ++now.lsn;
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
+	{
+		if (strcmp(rule->signature, signature) == 0 && !mlc_void_covers(target, signature, now))
+			mlc_void_take_parts(target, signature, now, parts.len > 0 ? &parts : NULL);
+	}
+}
+
+static void
+forget_finished_purges(MlcRepeats *repeats, XLogRecPtr lowest_floor)
+{
+	while (!dlist_is_empty(&repeats->purging))
+	{
+		Repetition *purge = dlist_head_element(Repetition, node, &repeats->purging);
+
+		if (lowest_floor != InvalidXLogRecPtr && lowest_floor <= purge->floor)
+			return;
+		dlist_delete(&purge->node);
+		pfree(purge);
+	}
+}
+
+/* Sends what is due in one queue to the live targets, and passes it to the next queue. */
+static void
+run_queue(MlcDestination *destination, int queue, List *targets)
+{
+	MlcRepeats *repeats = destination->repeats;
+	MlcOwed		owed = {.due = due_at(repeats, queue)};
+	bool		is_last = queue + 1 >= mlc_delete_delays.n;
+	List	   *keys = NIL;
+	List	   *finished = NIL;
+
+	while (due_at(repeats, queue) <= repeats->stepped_at && list_length(keys) < KEYS_A_STEP)
+	{
+		dlist_node *node = dlist_pop_head_node(&repeats->queues[queue]);
+		Repetition *due = dlist_container(Repetition, node, node);
+
+		owed.before = earlier(owed.before, due->before);
+		for (int at = 0; !due->is_purge && at < due->len; at += (int) strlen(due->names + at) + 1)
+			keys = lappend(keys, due->names + at);
+		if (is_last)
+			finished = lappend(finished, due);
+		else
+			dlist_push_tail(&repeats->queues[queue + 1], node);
+	}
+	if (keys != NIL)
+		unlink_keys(destination, keys, owed);
+	foreach_ptr(Repetition, done, finished)
+	{
+		repeats->bytes -= GetMemoryChunkSpace(done);
+		if (done->is_purge && targets != NIL)
+		{
+			purge_again(linitial(targets), done);
+			dlist_push_tail(&repeats->purging, &done->node);
+		}
+		else
+			pfree(done);
+	}
+}
+
+/* All that was sent to the destination has been answered. */
+static void
+step(MlcDestination *destination)
+{
+	MlcRepeats *repeats = destination->repeats;
+	MlcOwed		missed = mlc_unlink_retry(&repeats->unlinks, destination);
+	MlcTarget  *first = linitial(destination->targets);
+	List	   *live = NIL;
+
+	show_deadline(destination, missed.due != 0 ? missed.due : next_due(repeats));
+	forget_finished_purges(repeats, first->frontier->held);
+	repeats->stepped_at = mlc_clock_ms();
+	if (repeats->stepped_at >= repeats->told_at + TELL_PAUSE)
+	{
+		MlcVersion	oldest = earlier(oldest_pending(repeats), missed.before);
+
+		repeats->told_at = repeats->stepped_at;
+		foreach_ptr(MlcTarget, target, destination->targets)
+			tell(repeats, target, oldest);
+	}
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (mlc_target_is_live(target))
+			live = lappend(live, target);
+	}
+	for (int i = 0; i < MLC_MAX_DELAYS; i++)
+		run_queue(destination, i, live);
+	foreach_ptr(MlcTarget, target, live)
+		(void) mlc_pipeline_push(target);
+}
+
+static bool
+may_step(MlcDestination *destination)
+{
+	if (destination->repeats == NULL || mlc_clock_ms() < destination->repeats->stepped_at + STEP_PAUSE)
+		return false;
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (mlc_target_is_live(target) && (target->aside || !mlc_pipeline_is_idle(target)))
+			return false;
+	}
+	return destination->targets != NIL;
+}
+
+void
+mlc_repeat_run(void)
+{
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		MemoryContext context;
+		MemoryContext old;
+
+		make_up_for_lost_keys(destination);
+		if (!may_step(destination))
+		{
+			bring_deadline_forward(destination);
+			continue;
+		}
+		context = AllocSetContextCreate(CurrentMemoryContext, "mlcache repetitions",
+										ALLOCSET_DEFAULT_SIZES);
+		old = MemoryContextSwitchTo(context);
+		step(destination);
+		MemoryContextSwitchTo(old);
+		MemoryContextDelete(context);
+	}
+}
+
+long
+mlc_repeat_timeout(long limit)
+{
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		int64		left = destination->repeats ? next_due(destination->repeats) - mlc_clock_ms() : limit;
+
+		limit = Min(limit, Max(left, STEP_PAUSE));
+	}
+	return limit;
+}
+
+bool
+mlc_repeat_is_full(void)
+{
+	Size		bytes = 0;
+
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		if (destination->repeats)
+			bytes += destination->repeats->bytes;
+	}
+	return bytes > (Size) mlc_relay_work_mem * 1024;
+}

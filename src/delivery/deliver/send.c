@@ -1,0 +1,171 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/deliver/send.c
+ *	  Sends the events of a batch to one target.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/list.h"
+#include "delivery/deliver/dialect.h"
+#include "delivery/deliver/frontier.h"
+#include "delivery/deliver/incomplete.h"
+#include "delivery/deliver/pipeline.h"
+#include "delivery/deliver/send.h"
+#include "redis/index.h"
+#include "redis/size.h"
+#include "utils/memutils.h"
+
+List *
+mlc_send_select(MlcTarget *target, const MlcBatch *batch)
+{
+	return mlc_plan_select(batch, target->server->serverid, target->frontier->applied);
+}
+
+/* A time to live runs from the commit, however late or often that is delivered. */
+static bool
+has_expired(const MlcBatchEvent *event, int64 ttl)
+{
+	return event->op != MLC_OP_TOUCH && mlc_batch_time_left(event, ttl) == MLC_BATCH_OVER;
+}
+
+/*
+ * Returns the event, or a removal in its place if its value has expired or is too large for
+ * the target.  The stream has no use for the ttl of a rule.
+ */
+static MlcBatchEvent *
+fit(MlcTarget *target, MlcBatchEvent *event, bool oom, bool streamed)
+{
+	MlcBody		body = {.ttl = streamed ? 0 : event->rule->ttl,.value = event->payload,.valuelen = event->payloadlen};
+	MlcBatchEvent *removal;
+
+	if (event->payload == NULL ||
+		(mlc_event_has_body(event->op) &&
+		 !mlc_event_body_open(&body, event->payload, event->payloadlen)))
+		return event;
+	if (!has_expired(event, body.ttl) &&
+		mlc_size_fits(target->conn, event->key, event->keylen, body.value, body.valuelen))
+	{
+		if (!oom)
+			mlc_size_sent(target->conn, event->key, event->keylen, body.valuelen);
+		return event;
+	}
+	removal = palloc(sizeof(MlcBatchEvent));
+	*removal = *event;
+	removal->op = event->op == MLC_OP_SET ? MLC_OP_DELETE : MLC_OP_INVALIDATE;
+	removal->too_large = true;
+	removal->payload = NULL;
+	removal->payloadlen = 0;
+	return removal;
+}
+
+static List *
+fit_all(MlcTarget *target, List *events, bool oom, bool streamed)
+{
+	ListCell   *lc;
+
+	foreach(lc, events)
+		lfirst(lc) = fit(target, lfirst(lc), oom, streamed);
+	return events;
+}
+
+bool
+mlc_send_queue(MlcTarget *target, List *events, List *streamed)
+{
+	bool		oom = mlc_pipeline_met_oom(target) && !MLC_FAULT_SKIP("relay-oom");
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache command",
+												  ALLOCSET_DEFAULT_SIZES);
+	MemoryContext old;
+	MlcPlan		plan;
+
+	mlc_incomplete_queue(target, events);
+	streamed = target->server->stream > 0 ? fit_all(target, streamed, oom, true) : NIL;
+	plan = mlc_plan_make(fit_all(target, events, oom, false), streamed, target->dialect->limits, oom);
+	old = MemoryContextSwitchTo(context);
+	foreach_ptr(MlcParcel, parcel, plan.parcels)
+	{
+		target->dialect->queue(target, parcel);
+		MemoryContextReset(context);
+	}
+	MemoryContextSwitchTo(old);
+	MemoryContextDelete(context);
+	return !plan.incomplete;
+}
+
+void
+mlc_send_flush(MlcTarget *target, bool complete)
+{
+	MLC_FAULT("relay-before-send");
+	if (!mlc_pipeline_push(target))
+		return;
+	MLC_FAULT("relay-after-send");
+
+	/* The removals still count.  After them the whole batch must come again. */
+	if (!complete && (target->aside || mlc_pipeline_drain(target)))
+		mlc_target_fail(target, "Redis is out of memory; replicated values and the stream are held back.");
+}
+
+void
+mlc_send_stream(MlcTarget *target, const MlcBatch *batch)
+{
+	mlc_send_flush(target, mlc_send_queue(target, NIL, mlc_send_select(target, batch)));
+}
+
+MlcAddress
+mlc_send_address(MlcTarget *target)
+{
+	MlcAddress	to = {target->server->ns, target->frontier->nonce, target->server->stream,
+	MLC_NO_HASH_SLOT};
+
+	return to;
+}
+
+/*
+ * Redis removes an entry if it cannot tell whether a fill has seen the change.  It
+ * does not say which key that was.
+ */
+static void
+suspect_rows(MlcParcel *parcel)
+{
+	for (int i = 0; i < parcel->nevents; i++)
+		parcel->events[i]->suspect = parcel->events[i]->op == MLC_OP_REPLICATE;
+}
+
+bool
+mlc_send_read(MlcTarget *target, MlcReply *reply, void *parcel)
+{
+	if (reply->type == MLC_REPLY_ARRAY) /* of the shape MLC_CALL_COUNTS */
+	{
+		/*
+		 * The parcel of a target that is set aside may have gone with its
+		 * batch.
+		 */
+		if (parcel && !target->aside && reply->elements[2]->integer > 0)
+			suspect_rows(parcel);
+		target->stat->updated += reply->elements[0]->integer;
+		target->stat->skipped += reply->elements[1]->integer;
+		target->stat->invalidated += reply->elements[2]->integer;
+	}
+	return reply->type != MLC_REPLY_ERROR;
+}
+
+bool
+mlc_send_read_free_key(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	if (reply->error != MLC_REDIS_NOPERM)
+		return mlc_send_read(target, reply, NULL);
+
+	/*
+	 * Nothing can be there, and whoever may set keys must not be able to stop
+	 * the relay.
+	 */
+	ereport(WARNING,
+			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+			 errmsg("mlcache: server \"%s\" refuses a key that was set or removed",
+					target->server->name),
+			 errdetail("Redis answered: %s", reply->str),
+			 errhint("Give its user the keys that mlcache.set() is used for.")));
+	return true;
+}

@@ -1,0 +1,39 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/deliver/send.h
+ *	  Sends the events of a batch to one target.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DELIVER_SEND_H
+#define MLC_DELIVER_SEND_H
+
+#include "postgres.h"
+
+#include "delivery/deliver/layout.h"
+#include "delivery/deliver/target.h"
+
+/* The purges and events of the batch that the target has not applied. */
+extern List *mlc_send_select(MlcTarget *target, const MlcBatch *batch);
+
+/*
+ * Queues the commands for the events, and for the stream if the server has one.  The
+ * purges among them have been carried out.  The current context must be the batch's.
+ * False: Redis is out of memory, and something that must arrive was left out.
+ */
+extern bool mlc_send_queue(MlcTarget *target, List *events, List *streamed);
+
+/* Lets the commands go.  complete is what mlc_send_queue() has returned. */
+extern void mlc_send_flush(MlcTarget *target, bool complete);
+
+/* Does both for the stream alone, once the batch has been applied. */
+extern void mlc_send_stream(MlcTarget *target, const MlcBatch *batch);
+
+/* For dialects: a target's address, and the reader for the reply to a parcel, which may be NULL. */
+extern MlcAddress mlc_send_address(MlcTarget *target);
+extern bool mlc_send_read(MlcTarget *target, MlcReply *reply, void *parcel);
+
+/* The same for a free key, which the Redis user may have no right to. */
+extern bool mlc_send_read_free_key(MlcTarget *target, MlcReply *reply, void *arg);
+
+#endif							/* MLC_DELIVER_SEND_H */

@@ -1,0 +1,42 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/deliver/sibling.h
+ *	  Two servers of one database that have one namespace in one Redis.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DELIVER_SIBLING_H
+#define MLC_DELIVER_SIBLING_H
+
+#include "postgres.h"
+
+#include "delivery/decode/rulebook.h"
+#include "delivery/deliver/target.h"
+#include "shm/trouble.h"
+
+/* The server that has the namespace, as the other one knows it. */
+typedef struct MlcSibling
+{
+	Oid			serverid;
+	char	   *detail;			/* for health() */
+	char	   *advice;
+} MlcSibling;
+
+extern const MlcTroubleKind mlc_sibling_trouble;
+
+/*
+ * As mlc_server_find(), but under its private namespace if it has one.  Then *sibling is
+ * set, and otherwise NULL.
+ */
+extern MlcServer *mlc_sibling_find_server(Oid serverid, MlcSibling **sibling);
+
+/* Gives the server a private namespace, from the relay's next turn on.  False: it cannot. */
+extern bool mlc_sibling_yield(const MlcServer *server, Oid sibling);
+
+/* Has any server left its namespace to this one?  If a rule is given, one that it goes to. */
+extern bool mlc_sibling_any_yields_to(const MlcServer *server, const MlcRelayRule *rule);
+
+/* Keeps telling health() of a private namespace. */
+extern void mlc_sibling_report(const MlcTarget *target);
+
+#endif							/* MLC_DELIVER_SIBLING_H */

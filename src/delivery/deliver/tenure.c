@@ -1,0 +1,428 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/deliver/tenure.c
+ *	  The relay claims each Redis before it uses it, and notes those it has left.
+ *
+ * A visit is recorded on disk before the claim is made, so whatever may be armed
+ * has a record.  A target that is refused stays down and holds no WAL: it will be
+ * purged anyway if its turn comes.
+ *
+ * A new url may lead to the same Redis as the old one.  So a server that has moved
+ * is only disarmed at first.  It is emptied once the new url has been claimed, by
+ * when Redis can tell whether the old visit is still the last.
+ *
+ * Locks: none.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "base/clock.h"
+#include "base/list.h"
+#include "commands/dbcommands.h"
+#include "common/hashfn.h"
+#include "common/pg_prng.h"
+#include "delivery/decode/batch.h"
+#include "delivery/decode/rulebook.h"
+#include "delivery/deliver/sibling.h"
+#include "delivery/deliver/tenure.h"
+#include "miscadmin.h"
+#include "postmaster/postmaster.h"
+#include "redis/calls_state.h"
+#include "redis/visit.h"
+#include "rule/watched.h"
+#include "shm/trouble.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+
+#define LOOK_AGAIN 100			/* ms, while a holder may or may not live */
+#define ASK_AGAIN 1000			/* ms, after a refusal */
+#define ATTEMPTS 10				/* in a row, while others claim, too */
+#define THEFT_MEMORY 60000		/* ms within which two thefts are a pattern */
+
+static const MlcTroubleKind taken = {
+	.name = "Redis used by another database",
+	.critical = true,
+	.lifetime = 60
+};
+
+const MlcTroubleKind mlc_tenure_uncleared = {.name = "old Redis not cleared",.lifetime = 60};
+
+/* Of MlcRelayRule.  The rulebook also has rules that are gone. */
+static List *present = NIL;
+static uint64 loads = 0;
+static char label[NAMEDATALEN + 128];
+
+void
+mlc_tenure_loaded(List *rules)
+{
+	char		host[64] = "";
+	MemoryContext old;
+	ListCell   *lc;
+
+	(void) gethostname(host, sizeof(host) - 1);
+	snprintf(label, sizeof(label), "database \"%s\" on %s:%d",
+			 get_database_name(MyDatabaseId), host, PostPortNumber);
+	mlc_tenure_review();
+
+	/* the last rule's keys stay ours until they have been removed */
+	if (rules == NIL && !mlc_watched_any())
+		return;
+	list_free(present);
+	present = NIL;
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	foreach(lc, rules)
+		present = lappend(present, mlc_rulebook_enter(lfirst(lc)));
+	MemoryContextSwitchTo(old);
+	loads++;
+}
+
+/* ---- claims ---- */
+
+static List *
+templates_of(MlcTarget *target, uint64 *hash)
+{
+	List	   *templates = NIL;
+	ListCell   *lc;
+
+	*hash = 0;
+	foreach(lc, present)
+	{
+		MlcRelayRule *rule = lfirst(lc);
+
+		if (rule->template == NULL || !mlc_rulebook_names(rule, target->server->serverid))
+			continue;
+		templates = lappend(templates, mlc_claim_template(rule->key, rule->template, rule->origin));
+		*hash += hash_bytes_extended(llast(templates), (int) strlen(llast(templates)), 0);
+	}
+	return templates;
+}
+
+MlcCall *
+mlc_tenure_leave_call(MlcTarget *target, const char *step)
+{
+	return mlc_call_leave(target->server->ns, mlc_claim_visit(target->tenure->visit), step);
+}
+
+/* An eviction of ourselves must stay in Redis, for our sessions to see. */
+static bool
+is_evicted(MlcClaimVerdict *verdict)
+{
+	return verdict->rivals != NIL &&
+		strcmp(((MlcClaim *) linitial(verdict->rivals))->holder, mlc_claim_holder()) == 0;
+}
+
+static void
+refuse(MlcTarget *target, const MlcClaimVerdict *verdict)
+{
+	const char *name = target->server->name;
+	bool		by_sibling = OidIsValid(verdict->sibling);
+
+	if (mlc_trouble_report(MyDatabaseId, by_sibling ? &mlc_sibling_trouble : &taken, name, verdict->detail,
+						   verdict->advice))
+		ereport(WARNING,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 by_sibling ?
+				 errmsg("mlcache: server \"%s\" shares its namespace with another server", name) :
+				 errmsg("mlcache: server \"%s\" is used by another database", name),
+				 errdetail("%s", verdict->detail),
+				 errhint("%s", verdict->advice)));
+	target->tenure->refused = true;
+	target->tenure->is_copy = verdict->is_copy;
+	mlc_target_put_off(target, ASK_AGAIN, verdict->detail);
+}
+
+/* Takes back what refuse() has reported of a server, or with NULL of all. */
+static void
+clear_findings(const char *server)
+{
+	mlc_trouble_clear(MyDatabaseId, &taken, server);
+	mlc_trouble_clear(MyDatabaseId, &mlc_sibling_trouble, server);
+}
+
+/* Does the sibling that has its namespace deliver all of the target's changes anyway? */
+static bool
+is_fed_by_sibling(const MlcTarget *target, const MlcClaimVerdict *verdict)
+{
+	foreach_ptr(MlcRelayRule, rule, present)
+	{
+		if (mlc_rulebook_names(rule, target->server->serverid) && !mlc_rulebook_names(rule, verdict->sibling))
+			return false;
+	}
+	return verdict->same_keyspace;
+}
+
+/* What we held there is given up, since a new rule would read a rival's entries. */
+static void
+stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
+{
+	MlcVisit   *refusal;
+
+	if (verdict->rivals != NIL && !is_evicted(verdict) &&
+		!mlc_target_call(target, mlc_tenure_leave_call(target, "resign")))
+		return;
+	if (OidIsValid(verdict->sibling) && !is_fed_by_sibling(target, verdict) &&
+		mlc_sibling_yield(target->server, verdict->sibling))
+	{
+		target->tenure->refused = target->tenure->is_copy = false;
+		verdict->outcome = MLC_CLAIM_WAIT;
+	}
+	if (verdict->outcome != MLC_CLAIM_TAKEN)
+	{
+		mlc_target_put_off(target, LOOK_AGAIN, NULL);
+		return;
+	}
+
+	/* Whoever was refused as a copy never takes over by waiting. */
+	refusal = mlc_visit_find(target->server, MLC_VISIT_REFUSED);
+	verdict->is_copy |= refusal && refusal->id == GetWALInsertionTimeLine();
+	if (verdict->is_copy)
+		mlc_visit_record(target->server, MLC_VISIT_REFUSED, GetWALInsertionTimeLine());
+	refuse(target, verdict);
+}
+
+static MlcCall *
+claim(MlcTarget *target, int64 serial, MlcClaimVerdict *verdict, List *templates)
+{
+	StringInfo	losers = makeStringInfo();
+	ListCell   *lc;
+
+	foreach(lc, verdict->rivals)
+	{
+		MlcClaim   *rival = lfirst(lc);
+
+		if (strcmp(rival->ns, target->server->ns) != 0)
+			appendStringInfo(losers, "%s ", rival->ns);
+	}
+	return mlc_call_claim(target->server->ns, target->options.database, serial, mlc_claim_holder(),
+						  label, GetWALInsertionTimeLine(), mlc_claim_visit(target->tenure->visit),
+						  verdict->forget || target->tenure->refused, losers->data,
+						  mlc_claim_publish(templates));
+}
+
+static void
+end_refusal(MlcTarget *target)
+{
+	MlcVisit   *refusal = mlc_visit_find(target->server, MLC_VISIT_REFUSED);
+
+	if (refusal)
+		mlc_visit_remove(refusal);
+	clear_findings(target->server->name);
+	target->tenure->refused = target->tenure->is_copy = false;
+	mlc_sibling_report(target);
+}
+
+/* An old url of the Redis just claimed leaves nothing to clear, and may be dead. */
+static bool
+forget_old_urls(MlcTarget *target)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_visit_list(MyDatabaseId))
+	{
+		MlcVisit   *visit = lfirst(lc);
+		MlcReply   *reply;
+
+		if (!mlc_visit_is_over(visit))
+			continue;
+		reply = mlc_target_call(target, mlc_call_visited(target->server->ns, target->options.database,
+														 mlc_claim_visit(visit->id)));
+		if (reply == NULL)
+			return false;
+		if (reply->integer == 1)
+			mlc_tenure_settle(visit, target->server->name);
+	}
+	return true;
+}
+
+bool
+mlc_tenure_claim(MlcTarget *target)
+{
+	MlcTenure  *tenure = target->tenure;
+	MlcVisit   *visit = mlc_visit_find(target->server, MLC_VISIT_USED);
+	List	   *templates = templates_of(target, &tenure->templates);
+
+	tenure->loads = loads;
+	tenure->visit = visit ? visit->id : pg_prng_uint64(&pg_global_prng_state);
+	for (int attempt = 0; attempt < ATTEMPTS; attempt++)
+	{
+		char	   *error;
+		MlcClaims  *claims = mlc_claim_list(target->conn, target->server, &error);
+		MlcClaimVerdict verdict;
+		MlcReply   *reply;
+
+		if (claims == NULL)
+		{
+			mlc_target_fail(target, error);
+			return false;
+		}
+		verdict = mlc_claim_judge(claims, target->server, templates, &tenure->watch);
+		if (verdict.outcome != MLC_CLAIM_VACANT)
+		{
+			stand_back(target, &verdict);
+			return false;
+		}
+		mlc_visit_record(target->server, MLC_VISIT_USED, tenure->visit);
+		reply = mlc_target_call(target, claim(target, claims->serial, &verdict, templates));
+		if (reply == NULL)
+			return false;
+		if (reply->integer != 1)
+			continue;
+		end_refusal(target);
+		if (!forget_old_urls(target))
+			return false;
+
+		/* a live target that has taken over keys must begin anew */
+		if (verdict.rivals == NIL || !mlc_target_is_live(target))
+			return true;
+		break;
+	}
+	mlc_target_put_off(target, LOOK_AGAIN, NULL);
+	return false;
+}
+
+List *
+mlc_tenure_unclaimed(MlcTarget *target, List *purges)
+{
+	List	   *templates = NIL;
+
+	foreach_ptr(MlcBatchEvent, purge, purges)
+	{
+		MlcRelayRule *rule = purge->rule;
+
+		if (rule->id > 0 && rule->template && !list_member_ptr(present, rule) &&
+			mlc_rulebook_names(rule, target->server->serverid))
+			templates = lappend(templates, mlc_claim_template(rule->key, rule->template, rule->origin));
+	}
+	return templates;
+}
+
+void
+mlc_tenure_yield(MlcTarget *target, List *templates)
+{
+	char	   *error;
+	MlcClaims  *claims = mlc_claim_list(target->conn, target->server, &error);
+
+	if (claims == NULL)
+		mlc_target_fail(target, error);
+	else if (mlc_claim_stranger(claims, target->server, templates) &&
+			 mlc_target_call(target, mlc_tenure_leave_call(target, "resign")))
+		mlc_target_put_off(target, LOOK_AGAIN, NULL);
+}
+
+bool
+mlc_tenure_is_outdated(MlcTarget *target)
+{
+	uint64		hash;
+
+	if (!mlc_target_is_reached(target))
+		return false;
+	if (target->tenure->loads == loads)
+		return false;
+	(void) templates_of(target, &hash);
+	if (hash != target->tenure->templates || mlc_sibling_any_yields_to(target->server, NULL))
+		return true;
+	target->tenure->loads = loads;
+	return false;
+}
+
+bool
+mlc_tenure_stolen(MlcTarget *target)
+{
+	int64		before = target->tenure->stolen_at;
+
+	target->tenure->stolen_at = mlc_clock_ms();
+	if (before == 0 || target->tenure->stolen_at - before > THEFT_MEMORY)
+		return true;
+	if (mlc_target_call(target, mlc_call_evict(target->server->ns, target->options.database,
+											   "nobody")))
+		mlc_target_put_off(target, 0, NULL);
+	return false;
+}
+
+/* ---- servers that are left ---- */
+
+void
+mlc_tenure_close(MlcTarget *target)
+{
+	clear_findings(target->server->name);
+	if (!mlc_target_is_live(target))
+		return;
+
+	/* launch/farewell does it again, and looks at the answer */
+	mlc_call_append(target->conn, mlc_tenure_leave_call(target, "close"));
+	(void) mlc_conn_push(target->conn);
+}
+
+/* Compares a record with these targets. */
+static void
+review(MlcVisit *visit, List *targets)
+{
+	bool		in_use = false;
+	bool		settled = true;
+	MlcVisitState state;
+
+	foreach_ptr(MlcTarget, target, targets)
+	{
+		if (target->server->serverid != visit->serverid)
+			continue;
+		in_use |= target->server->place == visit->place;
+		settled &= mlc_target_is_live(target);
+	}
+	if (visit->state == MLC_VISIT_REFUSED)
+	{
+		if (!in_use || visit->id != GetWALInsertionTimeLine())
+			mlc_visit_remove(visit);
+		return;
+	}
+	state = settled ? MLC_VISIT_LEFT : MLC_VISIT_MOVED;
+	if (visit->state >= state || (visit->state == MLC_VISIT_USED && in_use))
+		return;
+	mlc_visit_set_state(visit, state);
+	mlc_segment_wake_launcher();
+}
+
+void
+mlc_tenure_review(void)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_visit_list(MyDatabaseId))
+		review(lfirst(lc), mlc_targets);
+}
+
+void
+mlc_tenure_retire(void)
+{
+	ListCell   *lc;
+
+	clear_findings(NULL);
+	foreach(lc, mlc_visit_list(MyDatabaseId))
+	{
+		MlcVisit   *visit = lfirst(lc);
+		bool		known = false;
+		bool		emptied = true;
+
+		foreach_ptr(MlcTarget, target, mlc_targets)
+		{
+			if (target->server->serverid != visit->serverid)
+				continue;
+			known = true;
+			emptied &= target->tenure->emptied;
+		}
+		if (visit->state == MLC_VISIT_USED && known && emptied)
+			mlc_visit_remove(visit);
+		else
+			review(visit, NIL);
+	}
+}
+
+void
+mlc_tenure_settle(const MlcVisit *visit, const char *name)
+{
+	mlc_visit_remove(visit);
+	mlc_trouble_clear(visit->dbid, &mlc_tenure_uncleared, name);
+}

@@ -1,0 +1,57 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/remote/tables.h
+ *	  What the primary's catalogs say about the tables of rules.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_REMOTE_TABLES_H
+#define MLC_REMOTE_TABLES_H
+
+#include "postgres.h"
+
+#include "model/rule.h"
+#include "delivery/remote/login.h"
+#include "delivery/remote/upstream.h"
+
+/* The names by which wal2json knows a table, padded with zeros. */
+typedef struct MlcLeafName
+{
+	NameData	schema;
+	NameData	table;
+} MlcLeafName;
+
+/* A rule, and its table on the primary at one moment. */
+typedef struct MlcFollowed
+{
+	const MlcRule *rule;
+	MlcLeafName name;
+	const char *columns[MLC_KEY_MAX_COLUMNS];	/* of the key, as they are
+												 * called there */
+	bool		is_numeric[MLC_KEY_MAX_COLUMNS];
+	List	   *leaves;			/* MlcLeafName of the tables with its rows
+								 * that can be decoded */
+	List	   *oids;			/* of these, as strings */
+	uint64		fingerprint;	/* changes with whatever changes rows without
+								 * a message */
+	const char *problem;		/* a sentence, or NULL */
+	const char *fix;
+
+	/* For the reader. */
+	char		unreadable[64]; /* why a change gave no keys, or "" */
+	MlcPurgePace pace;			/* of the purges for that */
+	bool		is_held;		/* a purge waits for the rule to be confirmed */
+	List	   *writers;		/* xids whose changes the stream may lack */
+} MlcFollowed;
+
+/* Takes the names from the rule's foreign table, which must be locked, or from an earlier look. */
+extern MlcFollowed *mlc_followed_make(const MlcRule *rule);
+extern MlcFollowed *mlc_followed_renew(const MlcRule *rule, const MlcFollowed *before);
+
+/* Fills in the rest of each. */
+extern void mlc_followed_look(WalReceiverConn *conn, List *followed);
+
+/* Adds to the writers of each the open transactions that have written its table.  It asks once for all. */
+extern void mlc_followed_find_writers(WalReceiverConn *conn, List *followed);
+
+#endif							/* MLC_REMOTE_TABLES_H */

@@ -1,0 +1,115 @@
+/*-------------------------------------------------------------------------
+ *
+ * writeback/merge/rights.c
+ *	  Whether the current role may queue a change, and whether the owner can write it.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/table.h"
+#include "base/catalog.h"
+#include "base/compat.h"
+#include "commands/trigger.h"
+#include "executor/executor.h"
+#include "writeback/merge/owner.h"
+#include "writeback/merge/rights.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/rls.h"
+
+static bool
+may(const MlcMergeTable *table, const MlcMergeColumn *column, AclMode on_table, AclMode mode)
+{
+	return (on_table & mode) ||
+		pg_attribute_aclcheck(table->rule->relid, column->attnum, GetUserId(), mode) == ACLCHECK_OK;
+}
+
+bool
+mlc_rights_check(const MlcMergeTable *table, MlcMergeRow *row)
+{
+	Oid			relid = table->rule->relid;
+	Oid			schema = get_rel_namespace(relid);
+	AclMode		held = pg_class_aclmask(relid, GetUserId(), ACL_SELECT | ACL_UPDATE | ACL_INSERT, ACLMASK_ALL);
+	bool		allowed = true;
+
+	if (mlc_schema_aclcheck(schema, GetUserId(), ACL_USAGE) != ACLCHECK_OK)
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_SCHEMA, get_namespace_name(schema));
+	for (int i = 0; i < table->nkeys; i++)
+	{
+		allowed &= may(table, &table->keys[i], held, ACL_SELECT);
+		row->change->may_insert &= may(table, &table->keys[i], held, ACL_INSERT);
+	}
+	for (int i = -1; (i = bms_next_member(row->columns, i)) >= 0;)
+	{
+		const MlcMergeColumn *column = &table->columns[i];
+
+		allowed &= may(table, column, held, ACL_UPDATE) &&
+			(column->how == MLC_MERGE_LAST || may(table, column, held, ACL_SELECT));
+		row->change->may_insert &= may(table, column, held, ACL_INSERT);
+	}
+	if (!allowed)
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_TABLE, get_rel_name(relid));
+
+	/*
+	 * attach() and ALTER TABLE refuse row security, unless event triggers are
+	 * off.
+	 */
+	return check_enable_rls(relid, InvalidOid, false) != RLS_ENABLED;
+}
+
+static void
+refuse_owner(const MlcMergeTable *table, Oid owner, const char *grant)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+			 errmsg("the owner of table %s may not update it", mlc_merge_table_name(table)),
+			 errdetail("Merged changes are written as the owner."),
+			 errhint("GRANT %s TO %s;", grant, quote_identifier(GetUserNameFromId(owner, false)))));
+}
+
+void
+mlc_rights_require_owner(MlcMergeTable *table)
+{
+	Oid			relid = table->rule->relid;
+	Oid			owner = mlc_catalog_owner(relid);
+	Relation	relation;
+
+	/* mlc_rights_check() has just asked this for the current role. */
+	if ((owner != GetUserId() || !table->writable) &&
+		mlc_schema_aclcheck(get_rel_namespace(relid), owner, ACL_USAGE) != ACLCHECK_OK)
+		refuse_owner(table, owner, psprintf("USAGE ON SCHEMA %s", quote_identifier(get_namespace_name(get_rel_namespace(relid)))));
+	if (table->writable)
+		return;
+	if (pg_class_aclcheck(relid, owner, ACL_SELECT) != ACLCHECK_OK ||
+		(pg_class_aclcheck(relid, owner, ACL_UPDATE) != ACLCHECK_OK &&
+		 pg_attribute_aclcheck_all(relid, owner, ACL_UPDATE, ACLMASK_ANY) != ACLCHECK_OK))
+		refuse_owner(table, owner, psprintf("SELECT, UPDATE ON %s", mlc_merge_table_name(table)));
+	relation = table_open(relid, NoLock);
+	CheckCmdReplicaIdentity(relation, CMD_UPDATE);
+	table_close(relation, NoLock);
+	table->writable = true;
+}
+
+/* A trigger may replace a null, in a partition too.  A domain is checked before any trigger. */
+void
+mlc_rights_require_value(const MlcMergeTable *table, const MlcMergeColumn *column, const MlcMergeValue *value)
+{
+	Relation	relation;
+	Form_pg_attribute form;
+
+	if (column->how != MLC_MERGE_LAST || (!column->domain && !value->isnull))
+		return;
+	relation = table_open(table->rule->relid, NoLock);
+	form = TupleDescAttr(RelationGetDescr(relation), column->attnum - 1);
+	if (column->domain)
+		domain_check(value->datum, value->isnull, form->atttypid, NULL, NULL);
+	if (value->isnull && form->attnotnull && relation->rd_rel->relkind == RELKIND_RELATION &&
+		!(relation->trigdesc && relation->trigdesc->trig_update_before_row))
+		ereport(ERROR,
+				(errcode(ERRCODE_NOT_NULL_VIOLATION),
+				 errmsg("column \"%s\" of table %s cannot be null", column->name, mlc_merge_table_name(table))));
+	table_close(relation, NoLock);
+}

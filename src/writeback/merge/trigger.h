@@ -1,0 +1,20 @@
+/*-------------------------------------------------------------------------
+ *
+ * writeback/merge/trigger.h
+ *	  The trigger that stamps what plain SQL does to a table with merge rules.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_MERGE_TRIGGER_H
+#define MLC_MERGE_TRIGGER_H
+
+#include "postgres.h"
+
+#include "commands/trigger.h"
+
+/* Makes, changes or drops the trigger, as the locked table's merge rules need. */
+extern void mlc_merge_trigger_fit(Oid relid);
+
+extern void mlc_merge_trigger_fire(TriggerData *data);
+
+#endif							/* MLC_MERGE_TRIGGER_H */

@@ -1,0 +1,362 @@
+/*-------------------------------------------------------------------------
+ *
+ * writeback/site/apply.c
+ *	  Applies the batches of other sites.
+ *
+ * A write of ours counts as having seen what was applied when it was sealed.  For that to
+ * be true, no write to a row may lie unsealed when another site's change reaches the
+ * row.  So the rows are locked first, then the outbox is sealed, and then the changes
+ * are merged.  A missing row cannot be locked: if somebody has inserted it meanwhile,
+ * the outbox shows that afterwards, and everything is done again.
+ *
+ * Many batches are merged in memory, and each row is written once.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/list.h"
+#include "writeback/site/apply.h"
+#include "writeback/site/bytes.h"
+#include "writeback/site/contention.h"
+#include "writeback/site/inbox.h"
+#include "writeback/site/loss.h"
+#include "writeback/site/outbox.h"
+#include "writeback/site/pages.h"
+#include "writeback/site/restate.h"
+#include "writeback/site/seal.h"
+#include "writeback/site/store.h"
+#include "utils/memutils.h"
+
+/* The passes over a batch of several parts. */
+typedef enum ApplyPass
+{
+	APPLY_LOCKS,
+	APPLY_DELETES,				/* which free unique values for any other part */
+	APPLY_REST
+} ApplyPass;
+
+typedef struct Arrival
+{
+	MlcSiteChange *change;
+	MlcSiteSource *source;		/* NULL: the row only gets what waited for it */
+	MlcSiteRow *row;
+	int			order;			/* causal */
+} Arrival;
+
+typedef struct Applying
+{
+	MlcSiteSelf *self;
+	List	   *batches;
+	List	   *arrivals;		/* of the present part, sorted by row */
+	List	   *rows;			/* their rows, sorted */
+	bool		more;
+	bool		wrote;
+} Applying;
+
+static int
+compare_arrivals(const ListCell *a, const ListCell *b)
+{
+	Arrival    *x = lfirst(a);
+	Arrival    *y = lfirst(b);
+	MlcSiteRow	other = {.table = y->change->table,.key = y->change->key};
+	int			order = mlc_site_row_order(x->change->table->relid, x->change->key, &other);
+
+	return order ? order : x->order - y->order;
+}
+
+static void
+arrive(Applying *work, MlcSiteChange *change, MlcSiteSource *source)
+{
+	Arrival    *arrival = palloc0(sizeof(Arrival));
+
+	arrival->change = change;
+	arrival->source = source;
+	arrival->order = list_length(work->arrivals);
+	work->arrivals = lappend(work->arrivals, arrival);
+}
+
+/* Adds rows with pending values, where the table or the row has changed since. */
+static void
+add_waiting_rows(Applying *work)
+{
+	SPITupleTable *found = mlc_site_query("SELECT relation, key FROM mlcache.site_stamp WHERE number = 0 LIMIT 2000", "");
+
+	for (uint64 i = 0; i < found->numvals; i++)
+	{
+		MlcSiteChange *change = palloc0(sizeof(MlcSiteChange));
+
+		change->table = mlc_site_table_open(DatumGetObjectId(mlc_site_field(found, i, 0)));
+		change->key = mlc_bytes_of(mlc_site_field(found, i, 1));
+		if (change->table)
+			arrive(work, change, NULL);
+		work->more |= change->table != NULL;
+	}
+}
+
+static void
+list_strays(const MlcSiteBatch *batch)
+{
+	foreach_ptr(MlcSiteChange, change, batch->wire.strays)
+		mlc_loss_record_stray(change, batch->source.origin);
+}
+
+static bool
+is_removal(const MlcSiteChange *change)
+{
+	return change->kind == MLC_SITE_DELETE || change->kind == MLC_SITE_ABSENT;
+}
+
+/* Gives the arrivals their rows, and locks these. */
+static void
+lock_arrivals(Applying *work)
+{
+	MlcSiteRow *row = NULL;
+	ListCell   *lc;
+
+	work->rows = NIL;
+	list_sort(work->arrivals, compare_arrivals);
+	foreach(lc, work->arrivals)
+	{
+		Arrival    *arrival = lfirst(lc);
+
+		if (row == NULL || row->table != arrival->change->table || !mlc_bytes_equal(row->key, arrival->change->key))
+		{
+			row = mlc_site_row_make(arrival->change->table, arrival->change->key);
+			row->origin = work->self->id;
+			work->rows = lappend(work->rows, row);
+		}
+		arrival->row = row;
+	}
+	mlc_site_store_lock(work->rows);
+}
+
+bool
+mlc_site_apply_finds_unsealed(const List *rows)
+{
+	SPITupleTable *unsealed = mlc_site_query("SELECT relation, key FROM " MLC_OUTBOX_IN_USE " WHERE event <> 'r'",
+											 "t", mlc_pages_in_use());
+	bool		found = false;
+
+	for (uint64 i = 0; i < unsealed->numvals && !found; i++)
+		found = mlc_site_row_find(rows, DatumGetObjectId(mlc_site_field(unsealed, i, 0)),
+								  mlc_bytes_of(mlc_site_field(unsealed, i, 1))) != NULL;
+	SPI_freetuptable(unsealed);
+	return found;
+}
+
+void
+mlc_site_apply_require_sealed(const List *rows)
+{
+	if (rows != NIL && mlc_site_apply_finds_unsealed(rows))
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("a row was inserted here while a change of another site was applied to it")));
+}
+
+void
+mlc_site_apply_finish(const MlcSiteSelf *self, MlcSiteRow *row)
+{
+	List	   *unsure = mlc_judge_finish(row, self->id);
+
+	for (int i = 0; i < list_length(unsure); i++)
+		mlc_outbox_restate(row->table, row->key, ((MlcSiteCell *) list_nth(unsure, i))->name);
+}
+
+static void
+close_row(Applying *work, MlcSiteRow *row)
+{
+	if (row->error == NULL)
+		mlc_site_row_written(row);
+	else if (row->rejection)
+		mlc_site_store_salvage(row);
+	mlc_loss_record(row);
+	mlc_loss_record_refusal(row);
+	mlc_site_row_remember(row, work->self->next);
+}
+
+static MlcRestating *
+restating_of(Applying *work, List **known, const MlcSiteSource *source)
+{
+	MlcRestating *restating;
+
+	for (int i = 0; i < list_length(*known); i++)
+		if (((MlcRestating *) list_nth(*known, i))->source == source)
+			return list_nth(*known, i);
+	restating = palloc(sizeof(MlcRestating));
+	*restating = (MlcRestating)
+	{
+		.self = work->self->id,.source = source,.batches = work->batches,.rows = work->rows
+	};
+	*known = lappend(*known, restating);
+	return restating;
+}
+
+static void
+merge_arrivals(Applying *work)
+{
+	List	   *restatings = NIL;
+	ListCell   *lc;
+
+	mlc_site_fault("site-before-write");
+	work->wrote = true;
+	foreach(lc, work->rows)
+		mlc_site_row_recall(lfirst(lc));
+	foreach(lc, work->arrivals)
+	{
+		Arrival    *arrival = lfirst(lc);
+
+		if (arrival->change->kind > MLC_SITE_DELETE)
+			mlc_restate_take(restating_of(work, &restatings, arrival->source), arrival->row, arrival->change);
+		else if (arrival->source)
+			mlc_judge_remote(arrival->row, arrival->source, arrival->change);
+	}
+	foreach(lc, work->rows)
+		mlc_site_apply_finish(work->self, lfirst(lc));
+}
+
+/* Merges and writes the rows of the part.  Returns those that collide, which leave no trace. */
+static List *
+write_part(Applying *work)
+{
+	List	   *colliding;
+	int			skipped = 0;
+	ListCell   *lc;
+
+	merge_arrivals(work);
+	colliding = mlc_site_store_write(work->rows);
+	mlc_site_apply_require_sealed(work->rows);
+	foreach(lc, work->rows)
+	{
+		if (skipped < list_length(colliding) && list_nth(colliding, skipped) == lfirst(lc))
+			skipped++;
+		else
+			close_row(work, lfirst(lc));
+	}
+	return colliding;
+}
+
+static void
+untangle(Applying *work, List *rows)
+{
+	ListCell   *lc;
+
+	list_sort(rows, mlc_site_row_compare);
+	mlc_site_store_untangle(rows);
+	mlc_site_apply_require_sealed(rows);
+	foreach(lc, rows)
+		close_row(work, lfirst(lc));
+}
+
+/* Returns the part's changes for this pass.  Of a write, it returns only those that collide. */
+static List *
+pass_over_part(Applying *work, MlcSiteBatch *batch, int part, ApplyPass pass)
+{
+	List	   *changes = mlc_inbox_read(batch, part);
+	List	   *colliding;
+
+	work->arrivals = NIL;
+	foreach_ptr(MlcSiteChange, change, changes)
+	{
+		if (pass == APPLY_LOCKS || is_removal(change) == (pass == APPLY_DELETES))
+			arrive(work, change, &batch->source);
+	}
+	lock_arrivals(work);
+	if (pass == APPLY_LOCKS)
+		return changes;
+	if (pass == APPLY_REST)
+		list_strays(batch);
+	colliding = write_part(work);
+	changes = NIL;
+	foreach_ptr(Arrival, arrival, work->arrivals)
+	{
+		if (mlc_site_row_find(colliding, arrival->row->table->relid, arrival->row->key))
+			changes = lappend(changes, arrival->change);
+	}
+	return changes;
+}
+
+/* Only the changes that collide stay in memory.  They are merged again, and written together. */
+static void
+apply_in_parts(Applying *work, MlcSiteBatch *batch)
+{
+	MemoryContext outer = CurrentMemoryContext;
+	MemoryContext context = AllocSetContextCreate(outer, "mlcache site part", ALLOCSET_DEFAULT_SIZES);
+	Bitmapset  *deleting = NULL;
+	List	   *postponed = NIL;
+
+	for (ApplyPass pass = APPLY_LOCKS; pass <= APPLY_REST; pass++)
+	{
+		for (int part = 0; part < batch->parts; part++)
+		{
+			List	   *changes;
+
+			if (pass == APPLY_DELETES && !bms_is_member(part, deleting))
+				continue;
+			MemoryContextSwitchTo(context);
+			changes = pass_over_part(work, batch, part, pass);
+			MemoryContextSwitchTo(outer);
+			foreach_ptr(MlcSiteChange, change, changes)
+			{
+				if (pass != APPLY_LOCKS)
+					postponed = lappend(postponed, mlc_site_change_copy(change));
+				else if (is_removal(change))
+					deleting = bms_add_member(deleting, part);
+			}
+			MemoryContextReset(context);
+		}
+		if (pass == APPLY_LOCKS)
+			(void) mlc_seal(work->self);
+	}
+	work->arrivals = NIL;
+	foreach_ptr(MlcSiteChange, change, postponed)
+		arrive(work, change, &batch->source);
+	lock_arrivals(work);
+	merge_arrivals(work);
+	untangle(work, work->rows);
+}
+
+static void
+apply(void *argument)
+{
+	Applying   *work = argument;
+	int			parts = work->batches ? ((MlcSiteBatch *) linitial(work->batches))->parts : 1;
+
+	if (parts > 1)
+	{
+		apply_in_parts(work, linitial(work->batches));
+		return;
+	}
+	foreach_ptr(MlcSiteBatch, batch, work->batches)
+	{
+		foreach_ptr(MlcSiteChange, change, mlc_inbox_read(batch, 0))
+			arrive(work, change, &batch->source);
+		list_strays(batch);
+	}
+	add_waiting_rows(work);
+	lock_arrivals(work);
+	if (mlc_seal(work->self) > 0)
+		mlc_site_store_lock(work->rows);
+	if (work->rows)
+		untangle(work, write_part(work));
+}
+
+bool
+mlc_site_apply(MlcSiteSelf *self)
+{
+	Applying	work = {.self = self};
+	ListCell   *lc;
+
+	mlc_contention_resume(mlc_site_store_lock);
+	work.batches = mlc_inbox_choose(&work.more);
+	mlc_outbox_bypass(apply, &work);
+	foreach(lc, work.batches)
+	{
+		MlcSiteBatch *batch = lfirst(lc);
+
+		(void) mlc_site_query("SELECT mlcache.site_advance($1, $2)", "ti", batch->source.origin, batch->source.number);
+	}
+	if (work.wrote)
+		mlc_site_fault("site-applied");
+	return work.more;
+}

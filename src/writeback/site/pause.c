@@ -1,0 +1,151 @@
+/*-------------------------------------------------------------------------
+ *
+ * writeback/site/pause.c
+ *	  Holds back new writers of some tables for a moment, so that a batch gets its rows.
+ *
+ * A lock on the tables would have to wait for autovacuum, and for every long transaction that
+ * has written any row.  A pause waits for nobody.  Transactions that may hold rows already run
+ * on, so the rows come free.  The others sleep outside the lock manager, so a pause is part of
+ * no deadlock and raises no error.
+ *
+ * Locks: none.  Only progress depends on a pause, so a session may see one late or in part.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/area.h"
+#include "base/atomic.h"
+#include "base/list.h"
+#include "common/hashfn.h"
+#include "writeback/merge/table.h"
+#include "miscadmin.h"
+#include "nodes/parsenodes.h"
+#include "pgstat.h"
+#include "shm/segment.h"
+#include "writeback/site/pause.h"
+#include "storage/latch.h"
+#include "storage/proc.h"
+#include "utils/timestamp.h"
+
+#define POLL_INTERVAL 2			/* ms */
+
+/* Written by the flusher of its database. */
+typedef struct WriterPause
+{
+	pg_atomic_uint64 tables;
+	pg_atomic_uint64 from;		/* both are TimestampTz */
+	pg_atomic_uint64 until;
+} WriterPause;
+
+typedef struct PauseArea
+{
+	pg_atomic_uint64 until;		/* raised by any flusher; no pause lasts
+								 * longer */
+	WriterPause databases[MLC_MAX_RELAYS];
+} PauseArea;
+
+static PauseArea *area = NULL;
+
+static void
+attach(void *memory, bool found, LWLockPadded *locks)
+{
+	area = memory;
+}
+
+void
+mlc_pause_init(void)
+{
+	static const MlcArea wanted = {.name = "mlcache pauses",.on_demand = sizeof(PauseArea),.attach = attach};
+
+	mlc_area_want(&wanted);
+}
+
+/* NULL: this database has no workers. */
+static WriterPause *
+pause_here(void)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+
+	return relay ? &area->databases[relay - mlc_shared->relays] : NULL;
+}
+
+uint64
+mlc_pause_bit(Oid relid)
+{
+	return UINT64CONST(1) << (murmurhash32(relid) % 64);
+}
+
+void
+mlc_pause_begin(uint64 tables, int ms)
+{
+	WriterPause *here = pause_here();
+	TimestampTz now = GetCurrentTimestamp();
+
+	if (here == NULL)
+		return;
+	pg_atomic_write_u64(&here->tables, tables);
+	pg_atomic_write_u64(&here->from, now);
+	pg_atomic_write_u64(&here->until, TimestampTzPlusMilliseconds(now, ms));
+	mlc_atomic_raise(&area->until, TimestampTzPlusMilliseconds(now, ms));
+}
+
+void
+mlc_pause_end(void)
+{
+	mlc_pause_begin(0, 0);
+}
+
+static bool
+locks_rows_of(const PlannedStmt *statement, uint64 tables)
+{
+	foreach_ptr(RangeTblEntry, entry, statement->rtable)
+	{
+		const MlcMergeTable *table;
+
+		if (entry->rtekind != RTE_RELATION || entry->rellockmode == AccessShareLock)
+			continue;
+		table = mlc_merge_table_of_relation(entry->relid);
+		if (table && (tables & mlc_pause_bit(table->rule->relid)))
+			return true;
+	}
+	return false;
+}
+
+static bool
+lasts(WriterPause *here, TimestampTz from)
+{
+	TimestampTz now = GetCurrentTimestamp();
+
+	/* Leave the statement half of the time that it may take. */
+	if (StatementTimeout > 0 && TimestampDifferenceExceeds(GetCurrentStatementStartTimestamp(), now, StatementTimeout / 2))
+		return false;
+	return from == (TimestampTz) pg_atomic_read_u64(&here->from) &&
+		from <= now && now < (TimestampTz) pg_atomic_read_u64(&here->until);
+}
+
+void
+mlc_pause_observe(const PlannedStmt *statement)
+{
+	WriterPause *here;
+	TimestampTz from;
+
+	if (likely(area == NULL || (TimestampTz) pg_atomic_read_u64(&area->until) <= GetCurrentStatementStartTimestamp()))
+		return;
+	if (MyBackendType != B_BACKEND || (here = pause_here()) == NULL)
+		return;
+	from = (TimestampTz) pg_atomic_read_u64(&here->from);
+
+	/* The flusher may be waiting for a row of this transaction. */
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) && GetCurrentTransactionStartTimestamp() <= from)
+		return;
+	if (!lasts(here, from) || !locks_rows_of(statement, pg_atomic_read_u64(&here->tables)))
+		return;
+	do
+	{
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, POLL_INTERVAL, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+	} while (lasts(here, from));
+}

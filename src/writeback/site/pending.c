@@ -1,0 +1,293 @@
+/*-------------------------------------------------------------------------
+ *
+ * writeback/site/pending.c
+ *	  Writes what the stamps hold for a table, from a user's session.
+ *
+ * The flusher writes what is pending whenever another change of the row comes.  A user asks
+ * for it with retry(), when the cause of a refusal is gone.  And a transaction that adds a
+ * column must see the values that waited for it, or its own would be counted on top.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/list.h"
+#include "writeback/site/apply.h"
+#include "writeback/site/bytes.h"
+#include "writeback/site/convert.h"
+#include "writeback/site/judge.h"
+#include "writeback/site/loss.h"
+#include "writeback/site/outbox.h"
+#include "writeback/site/pending.h"
+#include "writeback/site/seal.h"
+#include "writeback/site/store.h"
+#include "storage/lmgr.h"
+#include "utils/memutils.h"
+
+/* A retry writes at most so many other rows along, which may hold its unique values. */
+#define MOST_COMPANIONS 10000
+
+#define FILL_ROWS 2000
+
+typedef struct PendingRetry
+{
+	MlcSiteRow *row;
+	void		(*adopt) (MlcSiteRow *, void *);
+	void	   *argument;
+	MlcSiteSelf self;
+} PendingRetry;
+
+typedef struct PendingFill
+{
+	List	   *rows;
+	const Bitmapset *attnums;
+} PendingFill;
+
+static List *
+rows_of(MlcSiteTable *table, SPITupleTable *keys)
+{
+	List	   *rows = NIL;
+
+	for (uint64 i = 0; i < keys->numvals; i++)
+		rows = lappend(rows, mlc_site_row_make(table, mlc_bytes_of(mlc_site_field(keys, i, 0))));
+	SPI_freetuptable(keys);
+	return rows;
+}
+
+/* Reads the stamps of locked rows, when all our writes to them are in there. */
+static void
+recall_sealed(MlcSiteSelf *self, List *rows)
+{
+	if (self->takes_part && mlc_site_apply_finds_unsealed(rows))
+	{
+		/* An old snapshot would seal again what the flusher has sealed. */
+		if (IsolationUsesXactSnapshot())
+			ereport(ERROR,
+					(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+					 errmsg("could not serialize access due to a change that is not sealed yet")));
+		(void) mlc_seal(self);
+		mlc_site_store_lock(rows);
+	}
+	for (int i = 0; i < list_length(rows); i++)
+		mlc_site_row_recall(list_nth(rows, i));
+}
+
+/*
+ * Writes a row that collides together with the table's other refused rows.  Their entries
+ * stay in mlcache.rejected, since the caller's statement may be about to retry them.
+ */
+static void
+write_with_others(MlcSiteSelf *self, MlcSiteRow *row)
+{
+	List	   *others = rows_of(row->table, mlc_site_query("SELECT key FROM mlcache.site_stamp WHERE number <= 0"
+															" AND relation = $1::oid AND key <> $2 LIMIT $3", "ibi",
+															(int64) row->table->relid, row->key, (int64) MOST_COMPANIONS));
+	List	   *refused = NIL;
+	ListCell   *lc;
+
+	list_sort(others, mlc_site_row_compare);
+	mlc_site_store_lock(others);
+	recall_sealed(self, others);
+	foreach(lc, others)
+	{
+		MlcSiteRow *other = lfirst(lc);
+
+		if (other->rejection == 0)
+			continue;
+		mlc_site_apply_finish(self, other);
+		refused = lappend(refused, other);
+	}
+	mlc_site_store_untangle(lappend(mlc_site_store_write(refused), row));
+	if (self->takes_part)
+		mlc_site_apply_require_sealed(refused);
+	foreach(lc, refused)
+	{
+		MlcSiteRow *other = lfirst(lc);
+
+		if (other->error)
+			continue;
+		mlc_site_row_written(other);
+		mlc_loss_record(other);
+		mlc_site_row_remember(other, self->next);
+	}
+}
+
+static void
+retry(void *argument)
+{
+	PendingRetry *work = argument;
+	MlcSiteRow *row = work->row;
+	List	   *rows = list_make1(row);
+
+	/* The row comes first, so that waiting for it does not hold up the site. */
+	mlc_site_store_lock(rows);
+	mlc_site_lock();
+	if (!mlc_site_self(&work->self) || work->self.is_copy)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the change has come from another site, and this database is not a site"),
+				 errhint("Name a restored site with mlcache.site(), or delete the change from mlcache.rejected.")));
+	mlc_site_store_lock(rows);
+	recall_sealed(&work->self, rows);
+	if (work->adopt)
+		work->adopt(row, work->argument);
+	mlc_site_apply_finish(&work->self, row);
+	if (mlc_site_store_write(rows) != NIL)
+		write_with_others(&work->self, row);
+	if (row->error)
+		ereport(ERROR, (errcode(row->sqlstate), errmsg("%s", row->error),
+						errhint("If the value is from before a migration: " MLC_SITE_REPAIR_ADVICE ".")));
+	if (work->self.takes_part)
+		mlc_site_apply_require_sealed(rows);
+	mlc_site_row_written(row);
+	mlc_loss_record(row);
+
+	/*
+	 * The caller removes the entry that it was asked for, and may go on to
+	 * the others.
+	 */
+	if (work->adopt == NULL)
+		row->rejection = 0;
+	mlc_site_row_remember(row, work->self.next);
+}
+
+void
+mlc_pending_retry(MlcSiteRow *row, void (*adopt) (MlcSiteRow *, void *), void *argument)
+{
+	PendingRetry work = {.row = row,.adopt = adopt,.argument = argument};
+
+	mlc_outbox_bypass(retry, &work);
+}
+
+/* Writes only the new columns, and leaves the rest to the flusher. */
+static void
+fill_rows(void *argument)
+{
+	PendingFill *work = argument;
+	List	   *rows = NIL;
+	List	   *parts = NIL;
+	ListCell   *lc;
+
+	mlc_site_store_lock(work->rows);
+	foreach(lc, work->rows)
+	{
+		MlcSiteRow *row = lfirst(lc);
+		MlcSiteRow *part = mlc_site_row_make(row->table, row->key);
+
+		mlc_site_row_recall(row);
+		if (row->stored == NULL || row->fresh)
+			continue;
+		(void) mlc_judge_finish(row, "");
+		for (int i = 0; i < list_length(row->cells); i++)
+		{
+			MlcSiteCell *cell = list_nth(row->cells, i);
+
+			if (cell->column && bms_is_member(cell->column->merge.attnum, work->attnums))
+				part->cells = lappend(part->cells, cell);
+		}
+		part->stored = row->stored;
+		part->exists = true;
+		rows = lappend(rows, row);
+		parts = lappend(parts, part);
+	}
+	(void) mlc_site_store_write(parts);
+	for (int i = 0; i < list_length(rows); i++)
+	{
+		MlcSiteRow *row = list_nth(rows, i);
+		MlcSiteRow *part = list_nth(parts, i);
+
+		if (part->error)
+			continue;
+		mlc_site_row_written(part);
+		mlc_loss_record(row);
+
+		/*
+		 * It takes the site's lock to know the number under which stamps are
+		 * kept.
+		 */
+		row->due = true;
+		mlc_site_row_remember(row, 0);
+	}
+}
+
+/* None of these values has the new type, since a batch with that type has waited. */
+static void
+convert_rows(void *argument)
+{
+	PendingFill *work = argument;
+
+	foreach_ptr(MlcSiteRow, row, work->rows)
+	{
+		mlc_site_row_recall(row);
+		foreach_ptr(MlcSiteCell, cell, row->cells)
+		{
+			int			version;
+
+			if (cell->column == NULL || !bms_is_member(cell->column->merge.attnum, work->attnums))
+				continue;
+			version = list_length(cell->column->types) - 2;
+			if (cell->assigned)
+				cell->value = mlc_convert_value(row->table, cell->column, version, cell->value);
+			cell->added = mlc_convert_amount(row->table, cell->column, version, cell->added);
+		}
+		row->due = true;
+		mlc_site_row_remember(row, 0);
+	}
+	mlc_site_table_become(NULL);
+}
+
+/*
+ * The site is not locked, since a migration may be long.  The table's lock keeps the flusher
+ * from applying or sealing, and the locks on the stamps keep it from renumbering them.
+ */
+static void
+visit_pending(Oid relid, const Bitmapset *attnums, void (*visit) (void *))
+{
+	const char *query = psprintf("SELECT key FROM mlcache.site_stamp WHERE (number IS NULL OR number <= 0)"
+								 " AND relation = %u::oid FOR UPDATE", relid);
+	MemoryContext outer = CurrentMemoryContext;
+	MemoryContext context = AllocSetContextCreate(outer, "mlcache site fill", ALLOCSET_DEFAULT_SIZES);
+	Portal		cursor = SPI_cursor_open_with_args(NULL, query, 0, NULL, NULL, NULL, false, CURSOR_OPT_NO_SCROLL);
+	MlcSiteTable *table = NULL;
+	PendingFill work = {.attnums = attnums};
+
+	for (;;)
+	{
+		SPITupleTable *keys;
+
+		SPI_cursor_fetch(cursor, true, FILL_ROWS);
+		keys = SPI_tuptable;
+		if (SPI_processed == 0)
+			break;
+		if (table == NULL)
+		{
+			LockRelationOid(relid, AccessExclusiveLock);
+			mlc_site_table_close_all();
+			if ((table = mlc_site_table_open(relid)) == NULL)
+				break;
+		}
+		MemoryContextSwitchTo(context);
+		work.rows = rows_of(table, keys);
+		mlc_outbox_bypass(visit, &work);
+		MemoryContextSwitchTo(outer);
+		MemoryContextReset(context);
+	}
+	SPI_cursor_close(cursor);
+	MemoryContextSwitchTo(outer);
+	MemoryContextDelete(context);
+	if (table)
+		mlc_site_table_close_all();
+}
+
+void
+mlc_pending_fill(Oid relid, const Bitmapset *attnums)
+{
+	visit_pending(relid, attnums, fill_rows);
+}
+
+void
+mlc_pending_convert(Oid relid, const Bitmapset *attnums)
+{
+	visit_pending(relid, attnums, convert_rows);
+}

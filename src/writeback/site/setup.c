@@ -1,0 +1,147 @@
+/*-------------------------------------------------------------------------
+ *
+ * writeback/site/setup.c
+ *	  Keeps shared tables fit for sharing, and says what stands in the way.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "catalog/dependency.h"
+#include "catalog/pg_trigger.h"
+#include "commands/trigger.h"
+#include "rule/disguise.h"
+#include "writeback/site/definition.h"
+#include "writeback/site/migration.h"
+#include "writeback/site/pending.h"
+#include "writeback/site/setup.h"
+#include "writeback/site/state.h"
+#include "writeback/site/table.h"
+#include "utils/tuplestore.h"
+
+/* SQL could not do this while attach() has the table open. */
+static void
+make_trigger(Oid relid, char *name)
+{
+	CreateTrigStmt *stmt = makeNode(CreateTrigStmt);
+
+	stmt->trigname = name;
+	stmt->funcname = list_make2(makeString("mlcache"), makeString("site_capture"));
+	stmt->row = strcmp(name, "mlcache_site") == 0;
+	stmt->timing = stmt->row ? TRIGGER_TYPE_AFTER : TRIGGER_TYPE_BEFORE;
+	stmt->events = stmt->row ? TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE : TRIGGER_TYPE_TRUNCATE;
+	(void) CreateTriggerFiringOn(stmt, NULL, relid, InvalidOid, InvalidOid, InvalidOid, InvalidOid,
+								 InvalidOid, NULL, false, false, TRIGGER_FIRES_ALWAYS);
+	CommandCounterIncrement();
+}
+
+static void fit_triggers(void);
+
+void
+mlc_site_after_ddl(Node *statement)
+{
+	MlcDisguise disguise;
+	SPITupleTable *added;
+	Bitmapset  *attnums = NULL;
+
+	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
+	SPI_connect();
+	added = mlc_site_query("SELECT relation, attnum FROM mlcache.site_table, LATERAL (SELECT 0::smallint UNION ALL"
+						   " SELECT attnum FROM pg_attribute WHERE attrelid = relation AND attnum > 0 AND NOT attisdropped) a (attnum)"
+						   " WHERE EXISTS (SELECT FROM mlcache.site_self WHERE state = 'member' AND place = mlcache.site_place())"
+						   " EXCEPT SELECT relation, attnum FROM mlcache.site_name ORDER BY 1", "");
+	fit_triggers();
+	mlc_disguise_take_off(&disguise);
+	mlc_definition_note(statement);
+	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
+	for (uint64 i = 0; i < added->numvals; i++)
+	{
+		Oid			relid = DatumGetObjectId(mlc_site_field(added, i, 0));
+		AttrNumber	attnum = DatumGetInt16(mlc_site_field(added, i, 1));
+
+		mlc_migration_note(relid, attnum);
+		attnums = bms_add_member(attnums, attnum);
+		if (i + 1 < added->numvals && DatumGetObjectId(mlc_site_field(added, i + 1, 0)) == relid)
+			continue;
+		mlc_pending_fill(relid, attnums);
+		attnums = NULL;
+	}
+	SPI_finish();
+	mlc_disguise_take_off(&disguise);
+}
+
+/* Also notes the names. */
+static void
+fit_triggers(void)
+{
+	MlcDisguise disguise;
+	SPITupleTable *misfits;
+
+	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
+	SPI_connect();
+	misfits = mlc_site_query("SELECT * FROM mlcache.site_misfits()", "");
+	for (uint64 i = 0; i < misfits->numvals; i++)
+	{
+		ObjectAddress old = {TriggerRelationId, DatumGetObjectId(mlc_site_field(misfits, i, 1)), 0};
+		char	   *name = mlc_site_text(misfits, i, 2);
+
+		/*
+		 * A migration may fill its columns before it attaches the table
+		 * again.
+		 */
+		if (name == NULL && mlc_migration_rules(DatumGetObjectId(mlc_site_field(misfits, i, 0))) && mlc_site_exists())
+			continue;
+		if (OidIsValid(old.objectId))
+			performDeletion(&old, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
+		if (name)
+			make_trigger(DatumGetObjectId(mlc_site_field(misfits, i, 0)), name);
+	}
+	SPI_finish();
+	mlc_disguise_take_off(&disguise);
+}
+
+void
+mlc_site_refit(void)
+{
+	fit_triggers();
+	mlc_definition_note(NULL);
+}
+
+static void
+add_rows(ReturnSetInfo *result, SPITupleTable *rows)
+{
+	for (uint64 i = 0; i < rows->numvals; i++)
+		tuplestore_puttuple(result->setResult, rows->vals[i]);
+}
+
+void
+mlc_site_check(ReturnSetInfo *result)
+{
+	MlcDisguise disguise;
+	ListCell   *lc;
+
+	if (!mlc_site_exists())
+		return;
+	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
+	SPI_connect();
+	add_rows(result, mlc_site_query("SELECT item, ok, detail, CASE WHEN NOT ok THEN fix END"
+									" FROM mlcache.site_prerequisites()", ""));
+	if (mlc_site_is_current())
+		add_rows(result, mlc_site_query("SELECT 'site subscription ' || name, false, detail, fix"
+										" FROM mlcache.site_broken_link ORDER BY 1", ""));
+	foreach(lc, mlc_merge_tables())
+	{
+		MlcMergeTable *table = lfirst(lc);
+		StringInfo	keys = makeStringInfo();
+
+		for (int i = 0; i < table->nkeys; i++)
+			appendStringInfo(keys, "%s%d", i ? "," : "", table->keys[i].attnum);
+		add_rows(result, mlc_site_query("SELECT 'shared table ' || $1::oid::regclass, detail IS NULL,"
+										" coalesce(detail, 'All of its changes can be merged.'), fix"
+										" FROM (SELECT) one LEFT JOIN mlcache.site_obstacles($1::oid, $2::smallint[]) ON true",
+										"it", (int64) table->rule->relid, psprintf("{%s}", keys->data)));
+	}
+	SPI_finish();
+	mlc_disguise_take_off(&disguise);
+}
