@@ -13,7 +13,7 @@
 
 MODULE_big = mlcache
 EXTENSION = mlcache
-DATA = $(sort mlcache--1.0.sql $(notdir $(wildcard $(mlc_top)/mlcache--*--*.sql))) \
+DATA = $(sort $(call mlc_path,interface/*/mlcache--*.sql)) \
 	contrib/prometheus/mlcache_queries.yaml contrib/http/mlcache.vcl contrib/http/mlcache_nginx.lua \
 	contrib/rails/mlcache_store.rb contrib/laravel/MlcacheRepository.php contrib/sidecar/mlcache_sidecar.sql
 SCRIPTS = contrib/sidecar/mlcache-sidecar
@@ -101,7 +101,7 @@ $(DATA_built): mlc-always
 
 # An earlier release has left its script for a fresh install, which PostgreSQL would
 # prefer to the update scripts.  That of 1.0 is where those begin.
-mlc_outdated = $(filter-out $(DATA),$(shell echo $(DATA) | tr ' ' '\n' | sed -n 's/^\(mlcache--.*\)--.*/\1.sql/p'))
+mlc_outdated = $(filter-out $(notdir $(DATA)),$(shell echo $(notdir $(DATA)) | tr ' ' '\n' | sed -n 's/^\(mlcache--.*\)--.*/\1.sql/p'))
 .PHONY: remove-outdated
 install uninstall: remove-outdated
 remove-outdated:
