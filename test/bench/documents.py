@@ -109,7 +109,7 @@ def held_up(db: Database) -> None:
 
 def run(db: Database) -> None:
     subprocess.run([f'{BINDIR}/psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-v', f'films={FILMS}',
-                    '-f', f'{HERE}/../documents/films.sql', '-c', 'VACUUM ANALYZE'], check=True)
+                    '-f', f'{HERE}/../t/documents/films.sql', '-c', 'VACUUM ANALYZE'], check=True)
     db.run('CREATE FUNCTION load_page(int) RETURNS json LANGUAGE plpgsql AS '
            f"'BEGIN RETURN (SELECT json_agg(p) FROM ({PAGE}) p); END'")
     db.run('SELECT count(load_page(n)) FROM generate_series(1, 10) n')

@@ -2,7 +2,7 @@
 # test/lib/jobs.sh
 #	  The jobs of test/check: which tier each is in, and what must be made for it.
 #
-# A job is STEP or STEP:PART, and test/step runs it.  "long:" before a job asks for
+# A job is STEP or STEP:PART, and test/lib/step runs it.  "long:" before a job asks for
 # its heavier loads and longer random runs, "sanitize:" for a server with assertions
 # and sanitizers, and "plain:" for the library that users build, with default settings.
 # Jobs start in the order of these lists, so the longest stand first.
@@ -111,7 +111,7 @@ mlc_check_job()					# JOB
 {
 	local part=${1#*:} file
 
-	grep -q "^step_${1%%:*}()" "$MLC_TOP/test/step" || mlc_die "no job $1; \"test/check -l all\" lists them"
+	grep -q "^step_${1%%:*}()" "$MLC_TOP/test/lib/step" || mlc_die "no job $1; \"test/check -l all\" lists them"
 	case $1 in
 		tap:*) file="test/t/${part}_*.pl" ;;
 		regress:*) file=sql/$part.sql ;;
@@ -179,7 +179,7 @@ mlc_jobs_with_needs()			# JOB...
 	} | mlc_lines
 }
 
-# Prints what test/queue reads: each job with its stage, and the seconds
+# Prints what test/lib/queue reads: each job with its stage, and the seconds
 # after which it counts as hung.
 mlc_jobs_staged()				# JOB...
 {

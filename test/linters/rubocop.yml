@@ -4,7 +4,7 @@ AllCops:
   SuggestExtensions: false
   # Older than the linter.
   Exclude:
-    - test/drivers/ruby_pg.rb
+    - test/t/drivers/ruby_pg.rb
 
 # No language here has limits on the size of a function.
 Metrics:

@@ -16,7 +16,7 @@ use Time::HiRes qw(usleep);
 my $top = "$FindBin::RealBin/../..";
 my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
 
-command_ok([ $python, "$top/test/history/check.py", '--self-test' ], 'the checker knows good from bad');
+command_ok([ $python, "$top/test/t/history/check.py", '--self-test' ], 'the checker knows good from bad');
 
 my $port = MlcRedis::free_port();
 my $t = MlcTest->new('histories', server => "timeout '1000'", no_tables => 1,
@@ -116,7 +116,7 @@ sub begin_readers
 
 	$reader->{run} = IPC::Run::start(
 		[
-			$program, "$top/test/history/$script", $t->node->connstr('postgres'), $t->redis->socket, $t->ns,
+			$program, "$top/test/t/history/$script", $t->node->connstr('postgres'), $t->redis->socket, $t->ns,
 			$history->table, 8, 5, $first, $reader->{file}
 		],
 		'<', \$reader->{in}, '>', \$reader->{out}, '2>', \$reader->{err});

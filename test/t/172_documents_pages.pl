@@ -33,7 +33,7 @@ my $read = "SELECT mlcache.get('film:' || :a), mlcache.get('release:' || md5((:a
 
 append_to_file("$dir/load", "BEGIN;\n$change${change}COMMIT;\n" . "$random$read" x 4);
 
-$t->sql("\\set films 40\n" . join('', map { slurp_file("$FindBin::RealBin/../documents/$_.sql") } qw(films music)));
+$t->sql("\\set films 40\n" . join('', map { slurp_file("$FindBin::RealBin/documents/$_.sql") } qw(films music)));
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
 ANALYZE;

@@ -1,4 +1,4 @@
-# A history of the result cache (test/history/results.py) on a primary, a standby and
+# A history of the result cache (test/t/history/results.py) on a primary, a standby and
 # a cascading standby, which are killed and promoted.  Every cached read lies between
 # the plain reads before and after it.  Without a safeguard, some read does not.
 # Under mlcache.result_verify = 1 no read is wrong, and only a missing safeguard raises an alarm.
@@ -13,7 +13,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $history = "$FindBin::RealBin/../history";
+my $history = "$FindBin::RealBin/history";
 my $seed = $ENV{MLC_HISTORY_SEED} // 1;
 my $hits = MlcTest::LONG ? 1000 : 50;
 my $primary = MlcTest->new_node('primary', <<'CONF');

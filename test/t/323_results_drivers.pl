@@ -1,5 +1,5 @@
 # Real drivers get from the result cache what they get without it.  Each program in
-# test/drivers runs the statements that it is given with the parameters 1, 2 and 0, four
+# test/t/drivers runs the statements that it is given with the parameters 1, 2 and 0, four
 # times over, and prints the results.  At the end a logical subscriber is the writer.
 use strict;
 use warnings;
@@ -10,7 +10,7 @@ use MlcBouncer;
 use MlcTest;
 use Test::More;
 
-my $drivers = "$FindBin::RealBin/../drivers";
+my $drivers = "$FindBin::RealBin/drivers";
 my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
 my $t = MlcTest->new('results_drivers', bare => 1, conf => <<'CONF');
 listen_addresses = '127.0.0.1'

@@ -1,4 +1,4 @@
-# Random slow reads beside writers (test/history/rechecks.py), with a ring that is far too small.
+# Random slow reads beside writers (test/t/history/rechecks.py), with a ring that is far too small.
 # Every cached read is one that a plain read could have given.  Without a safeguard, some read is not.
 #
 # MLC_HISTORY_SEED chooses other changes and reads.

@@ -1,4 +1,4 @@
-# Random aggregates and lists beside writers (test/history/rechecks.py), with a ring that is far too
+# Random aggregates and lists beside writers (test/t/history/rechecks.py), with a ring that is far too
 # small.  Every maintained read is one that a plain read could have given.  Without a rule, some is not.
 #
 # MLC_HISTORY_SEED chooses other changes and reads.

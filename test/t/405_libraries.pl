@@ -1,5 +1,5 @@
 # The cache libraries of Rails, Django, Laravel, Keyv and Symfony under the action "delete", and
-# the two stores of contrib/.  Their programs are in test/libraries.
+# the two stores of contrib/.  Their programs are in test/t/libraries.
 use strict;
 use warnings;
 use FindBin;
@@ -24,7 +24,7 @@ sub run
 	my ($interpreter, $file, @arguments) = @_;
 	my ($out, $err);
 
-	IPC::Run::run([ $interpreter, "$FindBin::RealBin/../libraries/$file", @arguments ], '>', \$out, '2>', \$err)
+	IPC::Run::run([ $interpreter, "$FindBin::RealBin/libraries/$file", @arguments ], '>', \$out, '2>', \$err)
 	  or die "$file: $out $err";
 	return ($out, $err);
 }

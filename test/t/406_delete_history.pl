@@ -21,7 +21,7 @@ my $replica = $t->new_standby('replica', "recovery_min_apply_delay = '300ms'");
 sub history
 {
 	my ($key) = @_;
-	my ($out, @command) = ('', $ENV{MLC_PYTHON} // '/usr/bin/python3', "$FindBin::RealBin/../history/aside.py");
+	my ($out, @command) = ('', $ENV{MLC_PYTHON} // '/usr/bin/python3', "$FindBin::RealBin/history/aside.py");
 
 	IPC::Run::run([ @command, $t->node->connstr('postgres'), $replica->connstr('postgres'), $t->redis->socket,
 			MlcTest::LONG ? 1000 : 100, $key ], '>', \$out) or die 'aside.py has failed';

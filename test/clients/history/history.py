@@ -1,6 +1,6 @@
 """Records the reads of near caches and strong commits under faults: history.py ROUNDS.
 
-The record must be linearizable by test/history/check.py.  Then rules are taken out of the
+The record must be linearizable by test/t/history/check.py.  Then rules are taken out of the
 caches and of the server, and the same check must find a stale read for each.
 """
 import collections

@@ -1,5 +1,5 @@
 # MlcBusyDay.pm
-#	  A database with every kind of cache (test/busy), a standby and nginx, whose writer never
+#	  A database with every kind of cache (test/t/busy), a standby and nginx, whose writer never
 #	  pauses.  run() takes it through the recipes of MlcRecipes, and judges it after each.
 package MlcBusyDay;
 
@@ -111,7 +111,7 @@ sub ask
 	if (!$self->{application})
 	{
 		push @children, $self->{application} = IPC::Run::start(
-			[ $ENV{MLC_PYTHON} // '/usr/bin/python3', "$ENV{MLC_TOP}/test/busy/application.py" ],
+			[ $ENV{MLC_PYTHON} // '/usr/bin/python3', "$ENV{MLC_TOP}/test/t/busy/application.py" ],
 			'<', \$self->{in}, '>', \$self->{out});
 	}
 	$self->{application}->pump while $self->{out} !~ /\n/;

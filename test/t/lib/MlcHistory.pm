@@ -1,7 +1,7 @@
 # MlcHistory.pm
 #	  Histories: many sessions inside and outside PostgreSQL read and write a few
-#	  keys (test/history/driver.c), and what they saw is judged afterwards
-#	  (test/history/check.py).
+#	  keys (test/t/history/driver.c), and what they saw is judged afterwards
+#	  (test/t/history/check.py).
 #
 #	  my $h = MlcHistory->new($t);					compiles the driver
 #	  $h->begin('strong', 30, rule => "consistency => 'strong'");
@@ -28,7 +28,7 @@ sub new
 	my @flags = split ' ', `pkg-config --cflags --libs libpq hiredis`;
 
 	command_ok(
-		[ $ENV{CC} // 'cc', '-O0', '-pthread', '-o', "$dir/driver", "$top/test/history/driver.c", @flags ],
+		[ $ENV{CC} // 'cc', '-O0', '-pthread', '-o', "$dir/driver", "$top/test/t/history/driver.c", @flags ],
 		'the driver compiles');
 	return bless { t => $t, dir => $dir, tables => 0 }, $class;
 }
@@ -115,7 +115,7 @@ sub finish
 	$more{late}->() if $more{late};
 	append_to_file($log,
 		$self->{t}->sql("SELECT op || ' ' || id || ' ' || ver || ' ' || gone FROM $self->{table}_log WHERE op > 0") . "\n");
-	IPC::Run::run([ $python, "$top/test/history/check.py", $self->{model}, $self->{file}, $log,
+	IPC::Run::run([ $python, "$top/test/t/history/check.py", $self->{model}, $self->{file}, $log,
 			$more{async} ? '--async' : () ],
 		'>', \$out, '2>', \$err) or die "check.py failed: $err";
 	note($out, $self->{out});

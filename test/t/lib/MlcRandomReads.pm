@@ -1,5 +1,5 @@
 # MlcRandomReads.pm
-#	  Runs test/history/rechecks.py on a server whose ring is far too small.
+#	  Runs test/t/history/rechecks.py on a server whose ring is far too small.
 package MlcRandomReads;
 
 use strict;
@@ -10,7 +10,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $history = "$FindBin::RealBin/../history";
+my $history = "$FindBin::RealBin/history";
 my ($node, $reader);
 
 sub sql { my ($text) = @_; return $node->safe_psql('postgres', $text) }

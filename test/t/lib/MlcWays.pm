@@ -16,7 +16,7 @@ use JSON::PP;
 
 use MlcScenes;
 
-my $drivers = dirname(__FILE__) . '/../../drivers';
+my $drivers = dirname(__FILE__) . '/../drivers';
 my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
 my $node;
 my $sessions = 0;
@@ -37,7 +37,7 @@ sub start
 	($node, my $url) = @_;
 	local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'redis');
 	delete local $ENV{PGAPPNAME};
-	local $ENV{PYTHONPATH} = join ':', "$drivers/../../clients/python", $ENV{PYTHONPATH} // ();
+	local $ENV{PYTHONPATH} = join ':', "$drivers/../../../clients/python", $ENV{PYTHONPATH} // ();
 
 	for my $way (grep { $_->{program} } @ALL)
 	{

@@ -2,7 +2,7 @@
 
 // laravel_store.php NAME...: puts the cache of contrib/ through its cases, and prints a line for each.
 $store = require __DIR__ . '/laravel_setup.php';
-require __DIR__ . '/../../contrib/laravel/MlcacheRepository.php';
+require __DIR__ . '/../../../contrib/laravel/MlcacheRepository.php';
 
 $show = function (string $case, mixed ...$values): void {
     echo "$case: ", implode(' ', array_map(fn ($value) => trim(json_encode($value), '"'), $values)), "\n";

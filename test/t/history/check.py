@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Judges what test/history/driver recorded.
+"""Judges what test/t/history/driver recorded.
 
     check.py MODEL HISTORY COMMITTED     prints a report as JSON
     check.py ... --async                 a crash may have undone visible commits

@@ -7,8 +7,8 @@ const { spawn } = require('node:child_process');
 const { writeFileSync } = require('node:fs');
 const { createInterface } = require('node:readline');
 const { setTimeout: sleep } = require('node:timers/promises');
-const { MlcacheClient } = require('../clients/mlcache_client.js');
-const { connect } = require('../clients/resp.js');
+const { MlcacheClient } = require('../../clients/mlcache_client.js');
+const { connect } = require('../../clients/resp.js');
 
 const [conninfo, socket, namespace, table, keys, sessions, first, file] = process.argv.slice(2);
 const records = [];

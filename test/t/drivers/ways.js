@@ -5,7 +5,7 @@
 const { createInterface } = require('node:readline');
 const { Redis } = require('ioredis');
 const { DatabaseError, Pool } = require('pg');
-const { Cache } = require('../../clients/node');
+const { Cache } = require('../../../clients/node');
 
 const redis = new Redis(process.argv[2].replace('unix://', ''));
 /** @type {Map<string, any>} by user */

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * test/history/driver.c
+ * test/t/history/driver.c
  *	  Records what many sessions did to a few keys, and when: writers and
  *	  readers inside PostgreSQL, readers outside.  check.py judges.
  *

@@ -3,7 +3,7 @@
 # rails_store.rb NAME...: puts the store of contrib/ through its cases, and prints a line for each.
 require 'active_record'
 require 'active_support/all'
-require_relative '../../contrib/rails/mlcache_store'
+require_relative '../../../contrib/rails/mlcache_store'
 
 ActiveRecord::Base.legacy_connection_handling = false if ActiveRecord::VERSION::MAJOR < 7
 databases = {
