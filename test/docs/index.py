@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Iterator
 
 TOP = Path(__file__).resolve().parents[2]
+REFERENCE = TOP / "docs/reference.md"
 
 
 def prose(page: Path) -> str:
@@ -31,9 +32,10 @@ def faults() -> Iterator[str]:
             target = page.parent / path if path else page
             if not target.exists() or (anchor and anchor not in anchors(target)):
                 yield f"{page.relative_to(TOP)}: the link to {path}#{anchor} leads nowhere"
-    for page in TOP.glob("docs/*.md"):
-        if page.name != "README.md" and f"({page.name})" not in prose(TOP / "docs/README.md"):
-            yield f"docs/README.md does not name {page.name}"
+    for page in TOP.glob("docs/**/*.md"):
+        name = page.relative_to(TOP / "docs").as_posix()
+        if name != "README.md" and f"({name})" not in prose(TOP / "docs/README.md"):
+            yield f"docs/README.md does not name {name}"
     settings = prose(TOP / "docs/settings.md")
     for source in TOP.glob("src/**/*.c"):
         for name in re.findall(r'DefineCustom\w+\("([\w.]+)"', source.read_text("utf-8")):
