@@ -476,6 +476,28 @@ class Keys(Case):
         self.settles(lambda: [self.page(async_to_sync(view)) for current.product in "ab"],
                      ["a", "b"])
 
+    def test_the_dispatch_of_an_async_class(self):
+        def hiding(view):
+            return lambda request: view(request)
+
+        class Later(View):
+            view_is_async = True    # Django finds that out from 4.1 on
+
+            async def get(self, request):
+                return HttpResponse(await sync_to_async(names)())
+
+        def page(*decorators):
+            async def view(request):
+                return await kind.as_view()(request)
+
+            kind = method_decorator(decorators, "dispatch")(type("Later", (Later,), {}))
+            return lambda: self.page(async_to_sync(view))
+
+        self.settles(page(cache_view(vary=())), "shoe")
+        with self.assertLogs("mlcache") as logs:
+            self.assertEqual(page(cache_view(vary=()), hiding)(), "shoe")
+        self.assertIn("event loop", logs.output[0])
+
     def test_uncached_covers_the_template(self):
         names()
         self.not_cached(lambda: uncached()(template(""))(RequestFactory().get("/")).render())

@@ -14,7 +14,9 @@ ARGUMENTS = ("view_initkwargs", "initkwargs")   # where they keep those of as_vi
 
 
 def is_async(view: object) -> bool:
-    """An async view of a class is a plain function that bears a mark."""
+    """Of an async class, dispatch() is a plain method, and as_view() gives a marked function."""
+    if getattr(instance_of(view), "view_is_async", False):
+        return True
     return inspect.iscoroutinefunction(view) or getattr(
         view, "_is_coroutine", None) is getattr(asyncio.coroutines, "_is_coroutine", ...)
 
