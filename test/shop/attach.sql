@@ -1,9 +1,6 @@
 -- One Redis, and what is cached in it.
-\set ECHO queries
 CREATE EXTENSION mlcache;
-\set ECHO none
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url :'redis_url', stream '10000');
-\set ECHO queries
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url :'redis_url', stream '10000', :timeouts);
 -- updated in place from WAL, where somebody has read it
 SELECT mlcache.attach('pgbench_accounts', key => 'account:{aid}', action => 'update', ttl => '1 hour') AS rule \gset
 -- always there once changed, read or not

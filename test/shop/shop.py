@@ -1,8 +1,8 @@
-"""The readers, the progress lines and the comparison of test/quickstart.
+"""The readers, the progress lines and the comparison of test/shop/run.
 
-quickstart.py run SECONDS	two processes read through Redis, and fill it on a
+shop.py run SECONDS			two processes read through Redis, and fill it on a
 							miss; a line every few seconds says how it goes
-quickstart.py compare		compares every cached copy with its row, now that
+shop.py compare				compares every cached copy with its row, now that
 							nobody writes; exit status 1 for any difference
 
 PGHOST and its like name the server, MLC_REDIS_SOCKET the Redis, MLC_WORK a
