@@ -3,8 +3,8 @@
 Blocks marked sql go to one psql session, which begins anew after a restart of
 the server; blocks marked sh go to bash.  A block marked text directly after one
 of them holds lines that its output must contain, blanks and the rules of tables
-apart; an error is expected if it shows one.  A block is left out when the line
-before it is "<!-- not run: reason -->".
+apart, where "…" stands for any text; an error is expected if it shows one.  A
+block is left out when the line before it is "<!-- not run: reason -->".
 """
 import argparse
 import re
@@ -60,8 +60,8 @@ def run_shell(code: str) -> tuple[bool, str]:
 
 def missing_lines(shown: str, output: str) -> list[str]:
     squeezed = " ".join(output.split())
-    return [line for line in shown.splitlines()
-            if line.strip("-+ ") and " ".join(line.split()) not in squeezed]
+    return [line for line in shown.splitlines() if line.strip("-+ ")
+            and not re.search(".*".join(re.escape(" ".join(part.split())) for part in line.split("…")), squeezed)]
 
 
 def main() -> None:
