@@ -33,11 +33,15 @@ jobs:
     with:
       command: test/check second
 
-  all:
+  third:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     needs: quick
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [models, platforms, releases, sanitizers, sanitizers-results, long-faults, long-days, long-reads, long-results, pg-15-16, pg-17-18, pg-19]
     uses: ./.github/workflows/debian.yml
     with:
-      command: test/check all
+      command: test/check third-${{ matrix.part }}
       # The matrix and the fresh Debians mount file systems in a chroot.
       options: --init --privileged

@@ -18,7 +18,8 @@ permissions:
 jobs:
   run:
     runs-on: ubuntu-latest
-    timeout-minutes: 240
+    # An hour for the command, and the rest for installing.
+    timeout-minutes: 75
     container:
       image: debian:12
       options: ${{ inputs.options }} --shm-size=1g

@@ -32,7 +32,7 @@ mlc_tier_first()
 {
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,rubocop,phpcs,actionlint}
 	echo queue model-rechecks format unit tree layering build-switches
-	echo regress docs isolation lua http tap:{040,090,103,030,050,070,001}
+	echo regress docs story isolation lua http tap:{040,090,103,030,050,070,001}
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,vary}
 	echo django:{querysets,pages,sessions}
 	echo tap:{401,028,071,211,034,061,190,011,202,321,012,150,160,222,272,310}
@@ -50,43 +50,89 @@ mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; s/^/plain:/'
-	echo sidecar:{scenes,start} tap:080 history plain:installcheck clients:examples tap:{410,276,260,010,323,362,345}
+	echo sidecar:{scenes,start} tap:080 history shop plain:installcheck clients:examples tap:{410,276,260,010,323,362,345}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,spans}
 	echo django:{commands,sharing,tasks,many_to_many}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
 	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
 }
 
+# The third tier comes in parts, each with a budget of an hour on two CPUs.  The part NAME is
+# the tier third-NAME, and .github/workflows/check.yml has a job for it.
+MLC_PARTS=(models platforms releases sanitizers sanitizers-results long-faults long-days long-reads long-results
+	pg-15-16 pg-17-18 pg-19)
+
 mlc_tier_third()
 {
-	echo model model-stamps fuzz-mutants fuzz long:lint:{clang-tidy,shellcheck,flake8,eslint,perlcritic} long:build-clang
-	echo fresh:{quickstart,check,readme,docker} package:{trixie,forky}
-	echo django:{suite,crawl,migrators} lua-mutants pgsuite patroni pg_upgrade:{trixie,forky} clients:{prisma,jest,debian-pg}
-	echo clients:cluster "${MLC_LATE_TAP[@]}"
+	local part
+
+	for part in "${MLC_PARTS[@]}"; do
+		"mlc_tier_third-$part"
+	done
+}
+
+mlc_tier_third-models()
+{
+	echo model model-stamps fuzz-mutants fuzz lua-mutants
+	echo long:lint:{clang-tidy,shellcheck,flake8,eslint,perlcritic} long:build-clang
+}
+
+mlc_tier_third-platforms()
+{
+	echo fresh:{quickstart,check,readme,docker} package:{trixie,forky} pgsuite patroni pg_upgrade:{trixie,forky}
+}
+
+mlc_tier_third-releases()
+{
+	local release
+
+	echo django:{suite,crawl,migrators} clients:{prisma,jest,debian-pg,cluster}
 	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"
 
-	# The clients' tests of earlier releases.
-	echo clients:{1.4,1.5}:{blocking,asyncio,ioredis,node-redis,cluster,holds,many,merges,replies,python_only,guests,imports}
-	echo clients:{1.4,1.5}:{node,memoize,callers,vary,alchemy,spans,sessions,pgpool,prisma,jest,examples}
-	echo django:{1.4,1.5}:{querysets,pages,sessions,commands} {clients,django}:1.5:sharing
+	# The clients' tests of the last two releases.
+	for release in "${MLC_RELEASES[@]: -2}"; do
+		echo clients:"$release":{blocking,asyncio,ioredis,node-redis,cluster,holds,many,merges,replies,python_only,guests,imports}
+		echo clients:"$release":{node,memoize,callers,vary,alchemy,spans,sessions,pgpool,prisma,jest,examples,sharing}
+		echo django:"$release":{querysets,pages,sessions,commands,sharing}
+	done
+}
 
-	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
-	echo sanitize:{regress,cached:regress,maintained:regress,pgsuite,cached:isolation,isolation,planted}
-	echo sanitize:tap:{277,213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
+# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
+mlc_tier_third-sanitizers()
+{
+	echo sanitize:{regress,pgsuite,isolation,planted}
+	echo sanitize:tap:{213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
 	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,401,403,422,450,451,452,500}
+}
+
+mlc_tier_third-sanitizers-results()
+{
+	echo sanitize:{cached:regress,maintained:regress,cached:isolation}
 	# 352 starts no server.
 	mlc_result_cache_jobs | mlc_lines | sed -n '/:352/d; s/^tap:/sanitize:&/p'
+}
 
-	# These have a long form.
-	echo long:{plain:installcheck,history,storefront,clients:{files,sessions,node,tenants},django:{commands,sharing}} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
-	echo long:tap:{410,345,362,395,398,277,322,080,001,002,003,004,005,006,007,008,009,010,011,015,018,019,130}
+mlc_tier_third-long-faults()
+{
+	echo "${MLC_ONLY_LONG_TAP[@]/#/long:}" "${MLC_LATE_TAP[@]}"
+	echo long:tap:{080,001,002,003,004,005,006,007,008,009,010,011,015,018,019,130}
+	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
+}
+
+mlc_tier_third-long-days()
+{
+	echo long:{plain:installcheck,history,storefront,shop,clients:{files,sessions,node,tenants},django:{commands,sharing}}
 	echo long:plain:tap:{520,521,522,523}
 	echo long:plain:{tap:{543,511},sidecar:history} long:sidecar:scenes
-	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
-
-	# 15.1 is the oldest release that conda-forge can install.
-	echo conda:{15.1,16} matrix:{trixie,forky,experimental}
 }
+
+mlc_tier_third-long-reads() { echo long:tap:{277,410,345}; }
+mlc_tier_third-long-results() { echo long:tap:{362,395,398,322}; }
+
+# 15.1 is the oldest release that conda-forge can install.
+mlc_tier_third-pg-15-16() { echo conda:{15.1,16}; }
+mlc_tier_third-pg-17-18() { echo matrix:{trixie,forky}; }
+mlc_tier_third-pg-19() { echo matrix:experimental; }
 
 # The tests of the result cache, with its generators of queries.  323 is about drivers.
 mlc_result_cache_jobs()
@@ -95,12 +141,20 @@ mlc_result_cache_jobs()
 	mlc_tap_jobs '3[3-9]'
 }
 
-# What runs with each other PostgreSQL.
-mlc_matrix_jobs()
+# What runs with each other PostgreSQL, which is named as in the jobs conda:* and matrix:*.
+mlc_matrix_jobs()				# [VERSION|SUITE]
 {
-	echo long:build-clang regress isolation sidecar:{scenes,start}
+	# clang builds for the two ends of the range.
+	[[ ${1:-} =~ ^(16|trixie|forky)$ ]] || echo long:build-clang
+	echo regress isolation sidecar:{scenes,start}
 	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,440,450,451,452}
-	mlc_result_cache_jobs
+
+	# The second tier runs the others on PostgreSQL 18.
+	if [ "${1:-}" = forky ]; then
+		echo tap:{322,362}
+	else
+		mlc_result_cache_jobs
+	fi
 }
 
 mlc_tier_all() { mlc_tier_first && mlc_tier_second && mlc_tier_third; }
