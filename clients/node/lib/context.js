@@ -17,9 +17,6 @@ class OwnStorage extends AsyncLocalStorage {}
 /** @type {AsyncLocalStorage<Context>} */
 const storage = new OwnStorage();
 
-/** The promises of the client's own work. @type {WeakSet<object>} */
-const ownPromises = new WeakSet();
-
 /** @returns {Context} */
 const context = () => storage.getStore() ?? {};
 
@@ -29,9 +26,12 @@ const within = (changes, work) => storage.run({ ...context(), ...changes }, work
 /** Runs the client's own work, which is no part of any load. @template T @param {() => T} work */
 function outside(work) {
   const result = storage.run({}, work);
-  if (result instanceof Promise) ownPromises.add(result);
+  outside.onResult?.(result);
   return result;
 }
+
+/** @type {((result: unknown) => void) | undefined} */
+outside.onResult = undefined;
 
 /**
  * Makes a callback run in the present context. The driver would call it in that of a socket.
@@ -49,4 +49,4 @@ function spoil(reason) {
   for (const load of openLoads()) load.refuse(reason);
 }
 
-module.exports = { OwnStorage, bind, context, openLoads, outside, ownPromises, spoil, within };
+module.exports = { OwnStorage, bind, context, openLoads, outside, spoil, within };

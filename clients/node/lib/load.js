@@ -5,7 +5,7 @@
 // is recorded for all of them, so they may nest, and run statements side by side.
 const { createHash } = require('node:crypto');
 const { unescape } = require('node:querystring');
-const { openLoads, outside, within } = require('./context');
+const { openLoads, within } = require('./context');
 
 /** @import { Server } from './gateway' */
 /** @import { Lending } from './lendings' */
@@ -44,8 +44,6 @@ class Load {
   expires = 0;
   /** For a copy in the process. @type {import('./copies').Line | null} */
   ticket = null;
-  /** Is told of each storage that it reads. @type {((storage: import('./inferred/ambient').Storage) => void) | undefined} */
-  onStorage;
   /** The items of vary that its key holds. @type {string[]} */
   vary = [];
   /** The functions that have given its vary and scope. @type {unknown[]} */
@@ -83,12 +81,8 @@ class Load {
     this.skip(reason);
   }
 
-  /**
-   * Runs the work with this load open.
-   * @template T @param {() => T | PromiseLike<T>} work @param {(load: Load) => () => Promise<boolean>} [watchPromises]
-   */
-  async run(work, watchPromises) {
-    const hasTakenData = watchPromises?.(this);
+  /** Runs the work with this load open. @template T @param {() => T | PromiseLike<T>} work */
+  async run(work) {
     const loads = [...openLoads(), this];
     this.isOpen = true;
     try {
@@ -97,7 +91,6 @@ class Load {
     } finally {
       this.isOpen = false;
       if (this.running.size > 0) this.refuse('It did not wait for one of its statements.');
-      if (hasTakenData && await outside(hasTakenData)) this.refuse('It awaits data that was loaded outside it, as by a shared DataLoader.');
     }
   }
 

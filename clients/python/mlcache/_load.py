@@ -3,7 +3,7 @@ import contextlib
 import math
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, Callable, Protocol, Sequence, TypeVar, cast
+from typing import Any, Callable, ContextManager, Protocol, Sequence, TypeVar, cast
 
 from ._stable import stable
 
@@ -16,6 +16,22 @@ class Serializer(Protocol):
     def dumps(self, value: Any, /) -> str | bytes: ...
 
     def loads(self, data: bytes, /) -> Any: ...
+
+
+class Hook(Protocol):
+    """Follows a load, and may spoil it.  Only _inferred/ makes one."""
+
+    def found(self) -> None:
+        """There is a hit or a lease."""
+
+    def around(self, load: "Load") -> ContextManager[None]:
+        """Is entered in each thread that runs a part of the load."""
+
+    def before_statement(self, load: "Load") -> None: ...
+
+    def before_orm_query(self, load: "Load", session: Any) -> None: ...
+
+    def before_storing(self, load: "Load") -> None: ...
 
 
 @dataclass(slots=True)
@@ -32,8 +48,7 @@ class Request:
     page: bool = False
     serializer: Serializer | None = None
     statement: bool = False
-    watch: Any = None
-    """The Watch of _inferred/ambient.py, if it has neither a vary nor a scope."""
+    hook: Hook | None = None
     vary: tuple[str, ...] = ()
     """The items of vary that its name holds."""
     vary_values: Sequence[object] = ()
@@ -44,8 +59,6 @@ class Request:
     """The functions that have given its vary and scope."""
     private: str = ""
     """Stands for the objects whose identity its name holds."""
-    advice: str = ""
-    """What the programmer is told once it is cached."""
     spelled_scope: str = ""
 
     def __post_init__(self) -> None:
@@ -104,14 +117,13 @@ class Load:
     def __enter__(self) -> "Load":
         if self.token:
             self._before = _open.set((*open_loads(), self))
-            self._trace = self.request.watch and traced([self])
+            self._hooked = hooked([self])
         return self
 
     def __exit__(self, *_: object) -> None:
         if self.token:
             self.over = True
-            if self._trace:
-                self._trace.close()
+            self._hooked.close()
             _open.reset(self._before)
 
 
@@ -132,10 +144,12 @@ def open_loads() -> tuple[Load, ...]:
     return loads
 
 
-def traced(loads: Sequence[Load]) -> contextlib.ExitStack:
+def hooked(loads: Sequence[Load]) -> contextlib.ExitStack:
+    """Enters the hooks of these loads in this thread."""
     stack = contextlib.ExitStack()
-    if watched := [each for each in loads if (watch := each.request.watch) and not watch.is_blind]:
-        stack.enter_context(watched[0].request.watch.tracing(watched))
+    for load in loads:
+        if load.request.hook:
+            stack.enter_context(load.request.hook.around(load))
     return stack
 
 
@@ -148,7 +162,7 @@ def run_within(loads: tuple[Load, ...], function: Callable[..., Any], /,
                *args: Any, **kwargs: Any) -> Any:
     before = _open.set(loads)
     try:
-        with traced(loads):
+        with hooked(loads):
             return function(*args, **kwargs)
     finally:
         _open.reset(before)

@@ -11,7 +11,6 @@ from . import _clock as time
 from . import _drivers as drivers
 from . import _postgres as postgres
 from ._admission import Admission
-from ._advice import advise
 from ._database import IDLE
 from ._drivers.django import run_hooks
 from ._entries import FORMAT, Entries, Waiting, encode
@@ -37,8 +36,6 @@ OTHER_SCOPE = "It calls a memoized function whose scope it does not have."
 OTHER_VARY = "It calls a memoized function whose vary gives something that its own does not."
 MADE_ANEW = ("holds ever new objects that cannot be compared, so only calls that repeat with the"
              " same object are cached.  Give their class a method __cache_key__()")
-UNTRACED = "It was not traced, since its last loads could not be cached."
-IN_VAIN = 10        # loads in a row that are not cached, after which the next is not traced
 SEVERAL_IDENTITIES = "The caller's connections differ in their roles or settings."
 
 
@@ -227,8 +224,6 @@ class Recorder:
         for outer in outers:
             if not request.inner_vary.issubset(outer.request.vary):
                 outer.spoil(OTHER_VARY)
-        if request.watch:
-            request.watch.is_blind = self.refusals.is_failing(request.label, IN_VAIN)
         if not self.gateway.options.enabled:
             load.outcome = "off"
         elif request.scope is None and self.refusals.strays(request.label):
@@ -244,8 +239,8 @@ class Recorder:
                 await self._find(load, STANDBY in report.flags, bool(outers), wait and free)
                 if is_doubted and load.outcome == "redis":
                     load.hit, load.outcome, load.verifies, load.token = False, "", True, "verify"
-        if request.advice and (load.hit or load.token):
-            advise(request.advice)
+        if request.hook and (load.hit or load.token):
+            request.hook.found()
         if load.token and not request.statement:
             drivers.watch_imported()
         if not load.hit and request.ttl:
@@ -329,11 +324,9 @@ class Recorder:
             let_through(error)
             load.spoil(f"{UNSTORABLE}{error}.")
             return ""
-        if payload and load.request.watch and load.request.watch.is_blind:
-            self.refusals.succeeded(load.request.label)
-            load.spoil(UNTRACED, passing=True)
-            return ""
-        return payload
+        if payload and load.request.hook:
+            load.request.hook.before_storing(load)
+        return "" if load.reason else payload
 
     def _held(self, given: Sequence[Session]) -> list[Session]:
         held = [*given, *callers_sessions()]

@@ -31,8 +31,8 @@ async def observe(session: Session, query: Any, execute: Callable[[Any], Awaitab
         await session.prepare()
         if loads := open_loads():
             for load in loads:
-                if load.request.watch:
-                    load.request.watch.check(load)
+                if load.request.hook:
+                    load.request.hook.before_statement(load)
             if hasattr(query, "as_string"):
                 query = query.as_string(session.connection)
             if not isinstance(query, (str, bytes)):

@@ -8,6 +8,7 @@ const { OwnStorage, context } = require('../context');
 const { callerOf } = require('../source');
 const values = require('../values');
 
+/** @import { Load } from '../load' */
 /** @typedef {AsyncLocalStorage<unknown>} Storage */
 
 // Their stores change no result.
@@ -15,6 +16,8 @@ const OBSERVERS = /[\\/]node_modules[\\/](?:@opentelemetry|@sentry|dd-trace|newr
 
 /** Empty for those of observers. @type {WeakMap<Storage, string>} */
 const names = new WeakMap();
+/** What each load does on a read. @type {WeakMap<Load, (storage: Storage) => void>} */
+const listeners = new WeakMap();
 let isHooked = false;
 
 /** @param {Storage} storage @param {Function} hook */
@@ -24,7 +27,7 @@ function noteRead(storage, hook) {
     if (file.startsWith('node:')) return; // as from run()
     names.set(storage, OBSERVERS.test(file) ? '' : `${file}:${place}`);
   }
-  if (names.get(storage)) for (const load of context().loads ?? []) load.onStorage?.(storage);
+  if (names.get(storage)) for (const load of context().loads ?? []) listeners.get(load)?.(storage);
 }
 
 function hookStorages() {
@@ -45,18 +48,17 @@ class Ambient {
     if (!isHooked) hookStorages();
   }
 
-  /** Returns a call's part of its key, and what its load must do on a read. Throws TypeError if a store has no text. */
+  /** Returns a call's part of its key, and what watches its load. Throws TypeError if a store has no text. */
   look() {
     const known = [...this.#read];
-    /** @param {import('../load').Load} load @param {Storage} storage */
-    const onRead = (load, storage) => {
+    const watch = (/** @type {Load} */ load) => listeners.set(load, (storage) => {
       if (known.includes(storage)) return;
       this.#read.add(storage);
       load.skip('It reads an AsyncLocalStorage, whose store its key has from now on.');
-    };
+    });
     const spelled = known.map((storage) => values.stringify([names.get(storage), storage.getStore()]));
     if (new Set(known.map((storage) => names.get(storage))).size < known.length) throw new TypeError('two of them cannot be told apart');
-    return { spelled: spelled.sort(), onRead };
+    return { spelled: spelled.sort(), watch };
   }
 }
 

@@ -2,11 +2,13 @@
 // Notices data that a load gets through a promise of other work, as from a DataLoader of its
 // request. No recording has seen how that data was read. The hooks are on only during loads.
 const { promiseHooks } = require('node:v8');
-const { context, ownPromises } = require('../context');
+const { context, outside } = require('../context');
 const { walk } = require('../values');
 
 /** @import { Load } from '../load' */
 
+/** The promises of the client's own work. @type {WeakSet<object>} */
+const ownPromises = new WeakSet();
 /** The loads in whose context each promise was made. @type {WeakMap<object, Load[]>} */
 const makers = new WeakMap();
 /** For each open load, the promises that other work has made or settled. @type {Map<Load, Set<Promise<unknown>>>} */
@@ -15,6 +17,10 @@ const shared = new Map();
 let isInHandler = false;
 /** @type {Function} */
 let stop;
+
+outside.onResult = (result) => {
+  if (result instanceof Promise) ownPromises.add(result);
+};
 
 /** @type {import('node:v8').HookCallbacks} */
 const HOOKS = {
@@ -50,20 +56,23 @@ function isData(value) {
   return hasContent && !hasCode;
 }
 
-/** Returns the function that ends the watch, and tells whether the load has taken such data. @param {Load} load */
-function watchPromises(load) {
+/** Runs a load, and keeps it from being cached if it takes such data. @template T @param {Load} load @param {() => Promise<T>} run */
+async function watchPromises(load, run) {
   const promises = new Set();
   if (shared.size === 0) stop = promiseHooks.createHook(HOOKS);
   shared.set(load, promises);
-  return async () => {
+  try {
+    return await run();
+  } finally {
     shared.delete(load);
     if (shared.size === 0) {
       stop();
       isInHandler = false;
     }
-    const checks = [...promises].map((promise) => Promise.race([promise, undefined]).then(isData).catch(() => true));
-    return (await Promise.all(checks)).includes(true);
-  };
+    const check = (/** @type {Promise<unknown>} */ promise) => Promise.race([promise, undefined]).then(isData).catch(() => true);
+    const found = await outside(() => Promise.all([...promises].map(check)));
+    if (found.includes(true)) load.refuse('It awaits data that was loaded outside it, as by a shared DataLoader.');
+  }
 }
 
 module.exports = { watchPromises };

@@ -70,8 +70,8 @@ def _before_query(state: Any) -> None:
     _watch_objects(state.session)
     for load in open_loads():
         _old_objects(load, state.session.identity_map)
-        if state.session.info and load.request.watch and not load.request.watch.has_sources:
-            load.spoil("It uses a Session that has info, and neither names it nor has a scope.")
+        if load.request.hook:
+            load.request.hook.before_orm_query(load, state.session)
 
 
 def _watch_objects(session: Any, *_: object) -> None:

@@ -10,7 +10,7 @@ import functools
 import sys
 import threading
 from types import CodeType, FrameType, ModuleType
-from typing import Any, Iterator, Mapping, NamedTuple, Sequence
+from typing import Any, Iterator, Mapping, NamedTuple
 
 from .._drivers.hooks import ONLY_OBSERVE
 from .._interrupts import let_through, tolerated
@@ -150,10 +150,14 @@ def _called(frame: FrameType, event: str, _: object) -> None:
         spoil(f"A look at {code.co_name}() has raised {type(error).__name__}.")
 
 
+def _watch_of(load: Load) -> "Watch | None":
+    return getattr(load.request.hook, "watch", None)
+
+
 def note_run(code: CodeType, space: Mapping[str, Any]) -> None:
     """Makes the open loads depend on the globals of code that their keys do not cover."""
     for load in open_loads():
-        if (watch := load.request.watch) and id(code) not in watch.codes:
+        if (watch := _watch_of(load)) and id(code) not in watch.codes:
             watch.codes.add(id(code))
             for variable in _reads_of(code, space)[1]:
                 callbacks.look_up(variable)
@@ -162,7 +166,7 @@ def note_run(code: CodeType, space: Mapping[str, Any]) -> None:
 def note_read(found: int, names: Names) -> None:
     """Tells the open loads that these attributes of a variable may have been read."""
     for load in open_loads():
-        watch = load.request.watch
+        watch = _watch_of(load)
         if watch and found in watch.keyed and not names <= watch.keyed[found]:
             watch.learn(found, names)
             load.spoil(f"It reads {_variables[found].name}, which its key has from now on.",
@@ -176,8 +180,6 @@ def learned_by(label: object) -> list[tuple[Variable, Names]]:
 
 class Watch:
     """What the key of one call holds of the variables that are set."""
-
-    is_blind = False    # is its load not to be traced?
 
     def __init__(self, label: object, in_key: Mapping[int, object], names: Names,
                  codes: set[int], has_sources: bool) -> None:
@@ -197,12 +199,12 @@ class Watch:
 
     def check(self, load: Load) -> None:
         """The load's context may have reached a thread by a way that has no hook."""
-        if self.keyed and not self.is_blind and not _is_traced([]):
+        if self.keyed and not _is_traced([]):
             load.spoil(LOST_SIGHT)
 
     @staticmethod
     @contextlib.contextmanager
-    def tracing(loads: Sequence[Load]) -> Iterator[None]:
+    def tracing(load: Load) -> Iterator[None]:
         """A debugger or a tool for coverage may have the trace, and a profiler the other hook.
 
         They may also take it meanwhile, and Python drops a trace that raises an exception.
@@ -216,7 +218,7 @@ class Watch:
         try:
             yield
         finally:
-            for load in () if _is_traced([]) else loads:
+            if not _is_traced([]):
                 load.spoil(LOST_SIGHT, passing=True)
             _tracing[thread] -= 1
             if not _tracing[thread]:

@@ -13,14 +13,16 @@ from typing import Any, Mapping
 from .. import _drivers as drivers
 from .._interrupts import let_through
 from .._load import open_loads
+from .._recorder import Recorder
 from .._sources import configuration
 from .._stable import (BY_REPR, Opaque, digest, form_of, is_named, items_of, name_of, refuse,
                        slots_of, stable, state_of, token)
-from . import UNTOLD
+from . import threads
 from .ambient import Watch, learned_by, note_read, note_run
 from .callbacks import of_this_thread
 from .code import (CACHED, LOCALS, PROXY, Codes, Names, Reach, defaults_of, functions_in,
                    is_own_class, read)
+from .hook import Inference
 
 NEUTRAL, UNFOLLOWED, SQL, LOCAL, DATA, CODE, APP = (
     "neutral unfollowed sql local data code app".split())
@@ -63,9 +65,12 @@ class Fingerprint:
     """One call's look at its function.  Methods raise Opaque if the call must not be cached."""
 
     vary, vary_values, inner_vary = (), (), frozenset[str]()
-    advice, private = UNTOLD, ""
+    private = ""
 
-    def __init__(self, label: str, has_scope: bool) -> None:
+    def __init__(self, recorder: Recorder, label: str, has_scope: bool) -> None:
+        if recorder.gateway.options.enabled:
+            threads.follow()
+        self.refusals = recorder.refusals
         self.label, self.budget = label, 0 if label in _too_wide else BUDGET
         self.package = label.partition(".")[0]
         self.has_scope = has_scope      # which then stands for thread-local and context variables
@@ -82,6 +87,12 @@ class Fingerprint:
         """Spells the thread-local and context variables that were met.  Call it last."""
         named = [] if self.has_scope else self._ambient()
         return self.enclosed([named, *map(self._local, list(self.locals.values()))])
+
+    def hook(self) -> Inference:
+        return Inference(self.refusals, self.label, self.watch)
+
+    def used_sources(self) -> list[Any]:
+        return self.sources or self.global_sources
 
     def _ambient(self) -> list[object]:
         function = self.label, hash(frozenset(self.codes))      # lambdas share their label

@@ -5,14 +5,15 @@ from typing import Any
 from django.http import HttpRequest
 from django.views import View
 
+from .._recorder import Recorder
 from .._stable import Opaque, name_of, state_of
 from ..django._views import is_usual
 from .fingerprint import Fingerprint
 
 
 class ViewFingerprint(Fingerprint):
-    def __init__(self, label: str, has_scope: bool, request: Any) -> None:
-        super().__init__(label, has_scope)
+    def __init__(self, recorder: Recorder, label: str, has_scope: bool, request: Any) -> None:
+        super().__init__(recorder, label, has_scope)
         self.request = request
         self.is_personal = False    # has it got state that the URL does not show?
         self.attribute = ""         # of that state, while it is spelled
