@@ -7,7 +7,8 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my %manual = slurp_file("$FindBin::RealBin/../../docs/managed.md") =~ /^<!-- ([a-z ]+) -->\n.*\n```sql\n((?s:.*?))```/mg;
+my %manual = map { slurp_file("$FindBin::RealBin/../../docs/$_") =~ /^<!-- ([a-z ]+) -->\n.*\n```sql\n((?s:.*?))```/mg }
+  qw(managed.md reference/managed.md);
 my $t = MlcTest->new('subscriber', no_tables => 1, conf => "wal_retrieve_retry_interval = '100ms'\nmax_worker_processes = 16");
 my $primary = $t->new_node('primary', "shared_preload_libraries = ''");
 my $tables = 'CREATE TABLE product (id int PRIMARY KEY, price int); CREATE TABLE tagging (n int); CREATE TABLE note (id int PRIMARY KEY);'

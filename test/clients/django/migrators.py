@@ -34,7 +34,7 @@ class Migrators(unittest.TestCase):
         top = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         (top / "depot").mkdir()
         (top / "depot/__init__.py").touch()
-        (top / "settings.py").write_text(code("managed.md", "python") + SETTINGS)
+        (top / "settings.py").write_text(code("reference/managed.md", "python") + SETTINGS)
 
         def manage(*command: str) -> None:
             subprocess.run([sys.executable, "-m", "django", *command, "-v0"], cwd=top, check=True)
@@ -47,7 +47,7 @@ class Migrators(unittest.TestCase):
         migrate_publisher(MODEL)
         publisher("CREATE PUBLICATION cached FOR TABLE depot_crate")
         publisher("SELECT pg_create_logical_replication_slot('cached', 'pgoutput')")
-        subprocess.check_output(["sh", "-ec", code("managed.md", "sh")], env={
+        subprocess.check_output(["sh", "-ec", code("reference/managed.md", "sh")], env={
             **os.environ, "PRIMARY": "publisher", "SUBSCRIBER": "subscriber"})
         subscriber("CREATE SUBSCRIPTION cached CONNECTION 'host={PGHOST} port={PGPORT} "
                    "user={PGUSER} dbname=publisher' PUBLICATION cached "

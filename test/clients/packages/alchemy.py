@@ -427,9 +427,9 @@ class Asyncpg(Awaiting, Case):
 
 
 class Manual(Case):
-    def follow(self, page, ending):
-        """Runs the page's SQL, and then its Python up to the part for Node."""
-        content = (HERE.parents[2] / "docs" / page).read_text("utf-8").split("\n## Node")[0]
+    def follow(self, pages, ending):
+        """Runs the pages' SQL, and then their Python."""
+        content = "".join((HERE.parents[2] / "docs" / page).read_text("utf-8") for page in pages)
         content = content.replace("redis://127.0.0.1:6379", URL).replace("///shop", "///")
         applied("".join(re.findall("```sql\n(.*?)```", content, re.S)))
         program = "".join(re.findall("```python\n(.*?)```", content, re.S)) + ending
@@ -437,13 +437,13 @@ class Manual(Case):
                                        cwd=os.environ["MLC_WORK"])
 
     def test_memoize(self):
-        self.assertEqual(self.follow("memoize.md", """
+        self.assertEqual(self.follow(["memoize.md", "reference/memoize.md"], """
 print(repr(total(7)), purchases(1) == purchases(1), cache.stats()["reasons"])
-pool.close()"""), "20.50\nDecimal('20.50') True {'miss': 2, 'redis': 2}\n")
+pool.close()"""), "20.50\n{'miss': 1, 'redis': 1}\nDecimal('20.50') True {'miss': 2, 'redis': 3}\n")
 
     def test_sqlalchemy(self):
         self.addCleanup(applied, "SELECT mlcache.unwatch('unwatched')")
-        self.assertEqual(self.follow("sqlalchemy.md", """
+        self.assertEqual(self.follow(["sqlalchemy.md"], """
 with engine.connect() as connection:
     print(connection.scalar(count), connection.scalar(count), cache.stats()["hits"])"""), "0 0 1\n")
 
