@@ -23,8 +23,9 @@ async function follow(page, last) {
 
 test('node-postgres.md', async () => {
   const [output, last] = await follow('node-postgres.md', "(await pool.query('SELECT name FROM author WHERE id = $1', [7])).rows");
+  assert.match(output, /^1$/m);
   assert.match(output, /'SELECT random\(\)': \{\s+'It calls/);
-  assert.deepEqual(last, [[{ name: 'Ada' }], { not_stored: 4, off: 3, uncacheable: 1, miss: 1 }]);
+  assert.deepEqual(last, [[{ name: 'Ada' }], { not_stored: 4, off: 3, uncacheable: 1, miss: 1, redis: 2 }]);
 });
 
 test('memoize.md', async () => {

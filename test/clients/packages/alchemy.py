@@ -445,7 +445,7 @@ pool.close()"""), "20.50\n{'miss': 1, 'redis': 1}\nDecimal('20.50') True {'miss'
         self.addCleanup(applied, "SELECT mlcache.unwatch('unwatched')")
         self.assertEqual(self.follow(["sqlalchemy.md"], """
 with engine.connect() as connection:
-    print(connection.scalar(count), connection.scalar(count), cache.stats()["hits"])"""), "0 0 1\n")
+    print(connection.scalar(count), cache.stats()["hits"])"""), "1\n0 2\n")
 
 
 main()

@@ -1,4 +1,4 @@
-"""Runs the code that docs/clients.md and the clients' READMEs show, in the current directory."""
+"""Runs the code that the manual and the READMEs show for the clients, in the current directory."""
 import http.client
 import json
 import os
@@ -13,6 +13,7 @@ from rig import HERE, REDIS, Wire, applied, sql
 
 TOP = HERE.parents[2]
 WIRE = Wire()
+REFERENCE = "docs/reference/clients.md"
 
 # What surrounds the manual's lines.  Each server prints the port that it was given.
 DJANGO = """
@@ -45,9 +46,9 @@ end
 """
 
 
-def code(heading, page="docs/clients.md"):
+def code(heading, page="docs/clients.md", language=r"\w+"):
     """The first block of code under a heading, with our Redis in place of the usual one."""
-    language, text = re.search(f"# {heading}\n.*?```(\\w+)\n(.*?)```",
+    language, text = re.search(f"# {heading}\n.*?```({language})\n(.*?)```",
                                (TOP / page).read_text("utf-8"), re.S).groups()
     return text.replace("redis://127.0.0.1:6379",
                         WIRE.path if language == "js" else "unix://" + WIRE.path)
@@ -62,7 +63,7 @@ class Examples(unittest.TestCase):
     def setUpClass(cls):
         sql("CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache "
             f"OPTIONS (url '{os.environ['MLC_REDIS_URL']}', {TIMEOUTS})")
-        for statement in code("Install").splitlines():
+        for statement in (code("Install") + code("Merging", REFERENCE)).splitlines():
             sql(statement)
 
     def setUp(self):
@@ -92,7 +93,7 @@ class Examples(unittest.TestCase):
 
     def test_django(self):
         output(sys.executable, "-m", "django", "startproject", "shop", ".")
-        pathlib.Path("shop/urls.py").write_text(code("Django"))
+        pathlib.Path("shop/urls.py").write_text(code("In Django", REFERENCE))
         with open("shop/settings.py", "a") as settings:
             print("DATABASES =", {"default": {"ENGINE": "django.db.backends.postgresql",
                                               "NAME": "shop", "ATOMIC_REQUESTS": True}},
@@ -121,12 +122,13 @@ class Examples(unittest.TestCase):
             self.assertEqual(output(*command, program), '{"id":42,"name":"shoe"}\n1\n')
 
     def test_the_calls(self):
-        output(sys.executable, "-c", "\n".join([
-            "import mlcache, psycopg",
-            "connection = psycopg.connect(autocommit=True)",
-            f"cache = mlcache.Cache('unix://{WIRE.path}', connection, mlcache.Options(timeout=60))",
-            *map(code, ["Reading your own writes", "The near cache", "Locks", "Merging",
-                        "Holding strong keys"])]))
+        patient = ", connection, mlcache.Options(timeout=60))"
+        printed = output(sys.executable, "-c", "\n".join([
+            code("Read a row").replace(", connection)", patient),
+            *map(code, ["Check that it works", "Reading your own writes", "The near cache"]),
+            *(code(heading, REFERENCE, "python") for heading in ("Locks", "Merging")),
+            code("Holding strong keys", "docs/reference/near-caches.md", "python")]))
+        self.assertEqual(printed, """{"id":42,"name":"shoe"}\n1\n{'miss': 2, 'redis': 1}\n""")
         self.assertEqual(sql("SELECT name FROM product"), "sandal")
 
     def test_the_manifests_agree(self):
