@@ -131,6 +131,22 @@ store('own:1');
 apply($change);
 is(holders('own:1'), '1 0', 'which gets no more');
 
+# What each server answers to a program that asks for a lease.
+sub leases
+{
+	my ($key) = @_;
+
+	return join ' ', map { $_->command('FCALL', 'mlc_get', 1, $key, 'program', 1, $t->ns)->[0] } $t->redis, $other;
+}
+
+apply("SELECT mlcache.attach('item', 'row:{id}')");
+is(leases('row:1'), 'lease lease', 'both servers of a rule take fills');
+apply("SELECT mlcache.set_servers('row:{id}', '{redis}')");
+is(leases('row:1'), 'lease quarantined', 'a server that the rule has left takes none');
+apply("SELECT mlcache.set_servers('row:{id}', '{redis2}')");
+is(leases('row:1'), 'quarantined lease', '...until the rule returns');
+apply("SELECT mlcache.detach('item', 'row:{id}')");
+
 $t->sql(<<'SQL');
 CREATE ROLE stranger;
 SELECT mlcache.attach('item', tag => 'shared', servers => '{redis}');

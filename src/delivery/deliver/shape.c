@@ -15,8 +15,8 @@
 #include "base/utf8.h"
 #include "catalog/pg_type.h"
 #include "delivery/decode/catalogs.h"
+#include "delivery/decode/rulebook.h"
 #include "delivery/deliver/shape.h"
-#include "delivery/deliver/sibling.h"
 #include "redis/calls_state.h"
 #include "rule/rule.h"
 #include "utils/lsyscache.h"
@@ -114,14 +114,11 @@ recorded_documents(void)
 	return ids;
 }
 
-/* The keys of a sibling may lie in this keyspace, where this arming cannot vouch for them. */
+/* Nothing would remove an entry of a rule whose changes go elsewhere. */
 static bool
 takes_no_fills(const MlcTarget *target, const MlcRule *rule)
 {
-	MlcRelayRule *copy = mlc_rulebook_enter(rule);
-
-	return !mlc_rulebook_names(copy, target->server->serverid) &&
-		mlc_sibling_any_yields_to(target->server, copy);
+	return !mlc_rulebook_names(mlc_rulebook_enter(rule), target->server->serverid);
 }
 
 /* Queues the call for one rule; NULL: it is gone. */
