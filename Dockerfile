@@ -1,4 +1,4 @@
-# The official PostgreSQL image with mlcache.  See docs/operations.md.
+# The official PostgreSQL image with mlcache.  See docs/run/install.md.
 ARG POSTGRES=18
 FROM postgres:${POSTGRES}
 

@@ -1,4 +1,4 @@
-# PostgreSQL with mlcache, and a Redis for it.  See docs/operations.md.
+# PostgreSQL with mlcache, and a Redis for it.  See docs/run/install.md.
 services:
   postgres:
     build: .

@@ -92,7 +92,7 @@ ORDER BY object COLLATE "C";
 
 -- A function is named in the manual or marked as internal, and not both.
 \getenv abs_srcdir PG_ABS_SRCDIR
-\set manual `cat :'abs_srcdir'/docs/*.md`
+\set manual `cat :'abs_srcdir'/docs/*.md :'abs_srcdir'/docs/*/*.md`
 CREATE VIEW mlctest.misfiled AS
 SELECT proname FROM pg_proc
 WHERE pronamespace = to_regnamespace('mlcache')

@@ -1,7 +1,7 @@
 <?php
 
 // A Redis cache for Laravel whose remember() fills under a lease of mlcache, so that no slow
-// load leaves an old value.  It needs phpredis.  See docs/your-cache.md.
+// load leaves an old value.  It needs phpredis.  See docs/reference/your-cache.md.
 //
 //   Cache::extend('mlcache', fn () => new MlcacheRepository(
 //       Cache::store('redis')->getStore(), DB::connection(), 'shop', ['/^product\.(\d+)$/D']));

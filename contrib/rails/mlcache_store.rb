@@ -6,7 +6,7 @@ require 'active_support/notifications'
 require 'securerandom'
 
 # A Redis store for Rails whose fetch fills under a lease of mlcache, so that no slow load
-# leaves an old value.  See docs/your-cache.md.
+# leaves an old value.  See docs/reference/your-cache.md.
 #
 #   config.cache_store = MlcacheStore.new(url: ..., mlcache_namespace: 'shop', keys: [%r{\Aproduct/(\d+)\z}])
 #

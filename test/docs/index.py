@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Iterator
 
 TOP = Path(__file__).resolve().parents[2]
-REFERENCE = TOP / "docs/reference.md"
+REFERENCE = TOP / "docs/reference/functions.md"
 
 
 def prose(page: Path) -> str:
@@ -36,11 +36,11 @@ def faults() -> Iterator[str]:
         name = page.relative_to(TOP / "docs").as_posix()
         if name != "README.md" and f"({name})" not in prose(TOP / "docs/README.md"):
             yield f"docs/README.md does not name {name}"
-    settings = prose(TOP / "docs/settings.md")
+    settings = prose(TOP / "docs/reference/settings.md")
     for source in TOP.glob("src/**/*.c"):
         for name in re.findall(r'DefineCustom\w+\("([\w.]+)"', source.read_text("utf-8")):
             if f"`{name}`" not in settings:
-                yield f"docs/settings.md does not name {name}"
+                yield f"docs/reference/settings.md does not name {name}"
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Prints docs/reference.md, from the comments of the extension in the database of PG*.
+"""Prints docs/reference/functions.md, from the extension's comments in the database of PG*.
 
 It fails if a view has a column that the manual does not explain (see columns.py).
 """
@@ -10,10 +10,10 @@ import psycopg2
 from columns import link_to_columns
 from index import TOP
 
-HEAD = """# Reference
+HEAD = """# Functions and views
 
 Look up the arguments of a function, the columns of a view or the options of a server here. \
-[Settings](settings.md) have their own page, and the [glossary](README.md#glossary) \
+[Settings](settings.md) have their own page, and the [glossary](glossary.md) \
 explains the terms.
 
 All functions and views are in the schema `mlcache`. \
@@ -26,20 +26,20 @@ A column without a type is a `bigint`.
 """
 # For the files of interface/, in the order of the page: a heading, and the page that says more.
 TOPICS = {
-    "results": ("The result cache", "result-cache.md"),
-    "reads": ("Reading", "reading.md"),
-    "read_sets": ("Read sets", "read-sets.md"),
-    "rules": ("Rules", "rules.md"),
-    "documents": ("Documents", "documents.md"),
-    "writes": ("Writing to the cache", "reading.md"),
-    "locks": ("Locks", "locks.md"),
-    "write_back": ("Write-back", "write-back.md"),
-    "sites": ("Sites", "sites.md"),
-    "site_audit": ("Comparing sites", "sites.md"),
+    "results": ("The result cache", "../result-cache.md"),
+    "reads": ("Reading", "keys.md"),
+    "read_sets": ("Read sets", "../read-sets.md"),
+    "rules": ("Rules", "../rules.md"),
+    "documents": ("Documents", "../documents.md"),
+    "writes": ("Writing to the cache", "keys.md"),
+    "locks": ("Locks", "../locks.md"),
+    "write_back": ("Write-back", "../write-back.md"),
+    "sites": ("Sites", "../sites.md"),
+    "site_audit": ("Comparing sites", "../sites.md"),
     "near_caches": ("Near caches", "near-caches.md"),
-    "servers": ("Servers", "redis.md"),
-    "health": ("Health and audits", "monitoring.md"),
-    "statistics": ("Statistics", "monitoring.md"),
+    "servers": ("Servers", "../run/redis.md"),
+    "health": ("Health and audits", "../run/monitoring.md"),
+    "statistics": ("Statistics", "views.md"),
 }
 TABLES = ("site_audits", "detached")  # those that users read
 OBJECTS = f"""
@@ -56,7 +56,7 @@ SELECT * FROM (
 WHERE comment NOT LIKE 'internal: %' ORDER BY oid"""
 OPTIONS = {
     "A [Redis server](redis.md#options)": ("pg_foreign_server", []),
-    "An [HTTP cache](http.md)": ("pg_foreign_server", ["kind=varnish"]),
+    "An [HTTP cache](../http.md)": ("pg_foreign_server", ["kind=varnish"]),
     "A user mapping for either": ("pg_user_mapping", []),
 }
 SHORTER = {"timestamp with time zone": "timestamptz", "double precision": "float8"}
@@ -108,7 +108,7 @@ def objects(cursor: Any) -> Iterator[str]:
         entries[topics[name].pop(0)].append(
             f"{heading}```\n{signature(name, arguments, result)}\n```\n\n{sentence}\n")
     for topic, (heading, page) in TOPICS.items():
-        yield f"## {heading}\n\nSee [{page}]({page}).\n"
+        yield f"## {heading}\n\nSee [{page.removeprefix('../')}]({page}).\n"
         yield from entries[topic]
 
 

@@ -171,7 +171,7 @@ is($latin->sql('SELECT ascii(w), n, ascii(said) FROM word ORDER BY n; SELECT key
 # ---------- a second server, with the least rights of the manual ----------
 
 my $second = MlcRedis->new('second')->start;
-my @acl = PostgreSQL::Test::Utils::slurp_file("$FindBin::RealBin/../../docs/redis.md") =~ /^(ACL SETUSER .*)$/mg;
+my @acl = PostgreSQL::Test::Utils::slurp_file("$FindBin::RealBin/../../docs/reference/redis.md") =~ /^(ACL SETUSER .*)$/mg;
 
 $second->command(split ' ') for grep { /SETUSER mlcache|app on|mlc_merge/ } @acl;
 $second->command(qw(ACL SETUSER mlcache ~a:*));

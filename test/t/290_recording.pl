@@ -125,7 +125,7 @@ $standby->stop;
 
 # ---------- the least rights in Redis ----------
 
-my $manual = slurp_file("$top/docs/redis.md");
+my $manual = slurp_file("$top/docs/reference/redis.md");
 my ($own) = $manual =~ /^ACL SETUSER mlcache (on .*)/m;
 my ($recording) = $manual =~ /^ACL SETUSER app (.*#r:.*)/m;
 my ($reading) = $manual =~ /^ACL SETUSER app (on .*)/m;

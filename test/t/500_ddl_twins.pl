@@ -1,7 +1,7 @@
 # Ordinary DDL and maintenance, on tables with every kind of rule and on twins without.
 #
 # Each statement is cancelled and terminated midway.  Then it runs on both, and may take no
-# further lock that docs/rules.md does not list.  Some locks are released at once, or taken
+# further lock that docs/reference/migrations.md does not list.  Some locks are released at once, or taken
 # by the commit.  To find those, another session blocks all locks but the expected ones.
 use strict;
 use warnings;
@@ -137,7 +137,7 @@ my (%bit, %conflicts);
 @bit{@modes} = map { 1 << $_ } 0 .. $#modes;
 @conflicts{@modes} = (0x80, 0xc0, 0xf0, 0xf8, 0xec, 0xfc, 0xfe, 0xff);
 
-my ($manual) = slurp_file("$FindBin::RealBin/../../docs/rules.md") =~ /^### Locks during a migration$(.*?)^#/ms;
+my ($manual) = slurp_file("$FindBin::RealBin/../../docs/reference/migrations.md") =~ /^## Locks during a migration$(.*?)^#/ms;
 my @listed = grep { $conflicts{ $_->[1] } } map { [ split / \| /, tr/`//dr ] } $manual =~ /^\| (.*) \|$/mg;
 my %meant_by = ('The views' => qr/^(?:item|sale)_document/, 'The other tables' => qr/^(?:item|sale|ranking|listed|summary)$/,
 	'The other partitions' => qr/^sale_/, 'The root' => qr/^sale$/);

@@ -60,7 +60,7 @@ class Scenario:
 
     def allow(self, lines=None):
         """Gives the user "app" the first so many of the manual's ACL lines."""
-        manual = (HERE.parents[2] / "docs/redis.md").read_text("utf-8")
+        manual = (HERE.parents[2] / "docs/reference/redis.md").read_text("utf-8")
         REDIS.acl_deluser("app")
         for line in re.findall("^ACL SETUSER app .*", manual, re.M)[:lines]:
             REDIS.execute_command(*line.replace("product", self.table).split())
