@@ -102,6 +102,7 @@ class Load:
         self.request = request
         self.used: set[str] = set()     # keys of inner hits that PostgreSQL has yet to be told
         self.borrowed: dict[str, str] = {}  # digests of what it took from other caches, by name
+        self.written: set[str] = set()      # the names among those that it has written to
         self.untracked: set[Any] = set()    # connections that were not tracked when it used them
 
     @property

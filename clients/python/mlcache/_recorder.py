@@ -319,6 +319,10 @@ class Recorder:
         if not load.hi:
             load.spoil(NO_QUERY)
         try:
+            if load.written and not load.reason:
+                self.refusals.note_writes(load, any(
+                    self.entries.look_elsewhere(name) != load.borrowed[name]
+                    for name in list(load.written)))
             payload = "" if load.reason else encode(load, value)
         except Exception as error:      # a serializer may raise anything
             let_through(error)

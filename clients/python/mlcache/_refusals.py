@@ -13,10 +13,12 @@ UNTRACKED = "It uses a connection that is not tracked. Pass that or its pool to 
 UNSTORABLE = "Its value cannot be stored: "
 UNREGISTERED = "The hits that it has used could not be registered: "
 STRAYS = "It chooses a role or a search_path, and has no scope that names it."
+WRITES = "It changes a value in another cache, as a throttle does, and a hit would not."
 RAISED = "It has raised an exception."
 
 MOST_LABELS = 2000
 MOST_REASONS = 10       # of a label
+MOST_FILLS = 2          # loads of one key in a row that may change another cache to fill it
 FIRST_PAUSE, LONGEST_PAUSE = 0.25, 30.0     # seconds
 
 
@@ -33,6 +35,7 @@ class Refusals:
         self.libraries: frozenset[str] = frozenset()    # their settings, which any load may read
         self.records: dict[str, Record] = {}
         self.told: set[str] = set()
+        self.writers: dict[str, int] = {}   # by key: its loads in a row that changed another cache
 
     def counts(self) -> dict[str, dict[str, int]]:
         return {label: dict(record.reasons) for label, record in items_of(self.records)}
@@ -69,6 +72,15 @@ class Refusals:
         if reason in record.reasons or len(record.reasons) < MOST_REASONS:
             record.reasons[reason] += 1
         return record
+
+    def note_writes(self, load: Load, has_changed: bool) -> None:
+        """A load that only fills another cache soon finds the value there, and is then stored."""
+        times = self.writers.pop(load.key, 0) + 1
+        if has_changed:
+            if len(self.writers) >= MOST_LABELS:
+                self.writers.clear()
+            self.writers[load.key] = times
+            load.spoil(WRITES, passing=times <= MOST_FILLS)
 
     def note(self, load: Load) -> bool:
         """Returns whether its reason is likely to hold for the next load too."""

@@ -1,6 +1,7 @@
 """cache_view, through Django's test client and all the usual middleware."""
 import asyncio
 import copy
+import functools
 import gzip
 import itertools
 import json
@@ -386,6 +387,36 @@ class Keys(Case):
         view = cache_view()(showing(lambda _: cache.incr("number")))
         with self.assertLogs("mlcache"):
             self.assertEqual([self.page(view), self.page(view)], ["1", "2"])
+
+    def test_a_page_or_function_that_changes_another_cache_runs_each_time(self):
+        def throttle(*_):
+            cache.set("history", history := [*cache.get("history", []), names()])
+            return len(history)
+
+        for call in (memoize(vary=())(throttle),
+                     functools.partial(self.page, cache_view(vary=())(showing(throttle)))):
+            cache.clear()
+            with self.assertLogs("mlcache") as logs:
+                self.assertEqual([int(call()) for _ in range(5)], [1, 2, 3, 4, 5])
+            self.assertRegex(*logs.output, "not cached: It changes a value in another cache")
+
+    def test_each_way_to_change_another_cache_is_seen(self):
+        for before, change in (
+                (None, lambda _: cache.add(key="seen", value=1, version=2)),
+                (0, lambda _: cache.set("seen", 1, 99, 2)),
+                (0, lambda _: cache.set_many({"seen": 1}, 99, 2)),
+                (0, lambda _: cache.delete("seen", 2)), (0, lambda _: cache.clear()),
+                (0, lambda _: cache.delete_many(iter(["seen"]), version=2))):
+            view = cache_view(vary=())(showing(change))
+            for _ in range(2):
+                cache.delete("seen", 2) if before is None else cache.set("seen", before, version=2)
+                self.page(view)
+                self.assertNotEqual(cache.get("seen", version=2), before)
+
+    def test_a_page_that_leaves_another_cache_as_it_was_is_cached(self):
+        view = cache_view(vary=())(showing(
+            lambda _: [cache.add("lock", 1), cache.set("same", 1), cache.delete("lock")][0]))
+        self.settles(lambda: self.page(view), "True")
 
     def test_vary_of_the_settings_and_of_a_view(self):
         def tenant(request, name):

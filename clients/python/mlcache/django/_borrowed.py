@@ -1,13 +1,13 @@
-"""What a function or page takes from Django's own caches.
+"""What a function or page takes from Django's own caches, and what it writes to them.
 
 It is stored with a digest of each such value.  A hit looks the values up again, and counts only
-if they are the same.
+if they are the same.  A load that leaves a value changed is not stored.
 """
 import functools
 import importlib
 import json
 import pickle
-from typing import Any, Callable
+from typing import Any, Callable, Mapping
 
 from django.apps import apps
 from django.core.cache import CacheHandler, caches
@@ -17,6 +17,7 @@ from .._load import open_loads, run_within, spoil
 from .._stable import digest, items_of, stable
 
 ABSENT = object()
+FIRST_ARGUMENTS = ("key", "keys", "data")
 Method = Callable[..., Any]
 _to_json = json.JSONEncoder(default=str).encode
 
@@ -85,33 +86,37 @@ def _watch(backend: Any, alias: str) -> Any:
         look_up(_name(alias, key, version))
         return plain(key, version=version, **more)
 
-    def filled(keys: Any, rest: tuple[Any, ...], more: dict[str, Any]) -> None:
-        """A load that fills in what it has missed lasts as long as that value."""
+    def will_write(keys: Any, version: object) -> None:
         for key in keys:
-            name = _name(alias, key, more.get("version", rest[1] if rest[1:] else None))
-            for load in open_loads():
-                if load.borrowed.get(name) == "":
-                    del load.borrowed[name]
-            if _is_new(name):
+            if _is_new(name := _name(alias, key, version)):
                 look_up(name)
+            for load in open_loads():
+                load.written.add(name)
 
-    def set_one(plain: Method, key: object, value: object, *rest: Any, **more: Any) -> object:
-        result = plain(key, value, *rest, **more)
-        filled([key], rest, more)
-        return result
+    def writing(has_many: bool, version_at: int) -> Method:
+        """version_at is the place of that argument after the first."""
+        def write(plain: Method, *args: Any, **more: Any) -> object:
+            first, *rest = args or [more.pop(next(filter(more.__contains__, FIRST_ARGUMENTS)))]
+            if has_many and not isinstance(first, Mapping):
+                first = list(first)
+            version = rest[version_at] if rest[version_at:] else more.get("version")
+            will_write(first if has_many else [first], version)
+            return plain(first, *rest, **more)
 
-    def set_many(plain: Method, data: Any, *rest: Any, **more: Any) -> object:
-        result = plain(data, *rest, **more)
-        filled(data, rest, more)
-        return result
+        return write
 
     def count(plain: Method, *args: Any, **more: Any) -> object:
         spoil("It counts in one of Django's caches.")
         return plain(*args, **more)
 
+    def clear(plain: Method, *args: Any, **more: Any) -> object:
+        spoil("It clears one of Django's caches.")
+        return plain(*args, **more)
+
     hooks: dict[str, Method] = {
-        "get": get, "get_many": get_many, "has_key": has_key, "set": set_one, "add": set_one,
-        "set_many": set_many, "incr": count, "decr": count}
+        "get": get, "get_many": get_many, "has_key": has_key, "incr": count, "decr": count,
+        "set": writing(False, 2), "add": writing(False, 2), "set_many": writing(True, 1),
+        "delete": writing(False, 0), "delete_many": writing(True, 0), "clear": clear}
     for name, hook in hooks.items():
         setattr(backend, name, _within_loads(getattr(backend, name), hook))
     return backend
