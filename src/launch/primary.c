@@ -31,7 +31,7 @@
 
 /*
  * The tables of extensions are filled on each server.  The third column marks those that cannot
- * be published, or must not be according to docs/managed.md.
+ * be published, or must not be according to docs/reference/managed.md.
  */
 #define TABLES \
 	"SELECT nspname::text, relname::text, (relpersistence = 'u' OR relname = 'django_migrations')::text" \
