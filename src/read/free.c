@@ -5,7 +5,8 @@
  *	  holds under them.
  *
  * There is no row behind such a key: what Redis does not hold, or does not
- * vouch for, is not there.  Nobody takes a lease for it.  L1 has copies of what
+ * vouch for, is not there, except to the holder of a lock, who may write back what it
+ * has read and so needs an answer.  Nobody takes a lease for it.  L1 has copies of what
  * Redis held, never that it held nothing: anybody outside may fill it.  A key's
  * tags are known with what is found there, since the guard tells them
  * (lua/tag.lua); where it does not, the copy in L1 is void when any tag is
@@ -15,14 +16,18 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/guc.h"
+#include "base/process.h"
 #include "l1/l1.h"
 #include "lock/barrier.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "model/key.h"
 #include "read/free.h"
+#include "read/read.h"
 #include "redis/calls.h"
 #include "redis/cluster.h"
 #include "session/link.h"
@@ -33,6 +38,7 @@
 #include "utils/memutils.h"
 
 #define READER_ROLE "mlcache_reader"
+#define ASK_AGAIN 20			/* ms between a holder's questions */
 
 bool		(*mlc_free_pending) (const char *key, uint32 keylen, text * *value) = NULL;
 bool		(*mlc_free_is_writing) (void) = NULL;
@@ -195,11 +201,49 @@ peek_anywhere(MlcLink *link, const char *key, uint32 keylen, int64 *pttl)
 		link = mlc_free_follow(link, key, keylen);
 		reply = link ? peek(link, key, keylen, pttl, false) : NULL;
 	}
-	if (reply && reply->type == MLC_REPLY_ERROR &&
+	if (reply && reply->error == MLC_REDIS_ASK &&
 		!MLC_FAULT_SKIP("free-follow"))
 	{
 		link = mlc_link_ask(link, reply);
 		reply = link ? peek(link, key, keylen, pttl, true) : NULL;
+	}
+	return reply;
+}
+
+/* Does the reply of peek() say whether the key is there? */
+static bool
+is_answer(const MlcReply *reply)
+{
+	return says(reply, "hit") || says(reply, "miss");
+}
+
+static void
+report_no_answer(const MlcReply *reply)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("cannot read a free key under a lock while Redis does not serve"),
+			 reply == NULL ? errdetail("Redis is out of reach, or another database uses its namespace.") :
+			 reply->type == MLC_REPLY_ERROR ? errdetail("Redis answered: %s", reply->str) :
+			 errdetail("Redis was not armed within mlcache.synchronous_apply_timeout."),
+			 errhint("Try again, or SELECT * FROM mlcache.health();")));
+}
+
+/* Repeats peek_anywhere(), whose last reply is given, until Redis answers. */
+static MlcReply *
+await_answer(MlcReply *reply, const char *key, uint32 keylen, int64 *pttl)
+{
+	int64		start = mlc_clock_us();
+
+	while (!is_answer(reply))
+	{
+		MlcLink    *link;
+
+		if (mlc_clock_ms_since(start) >= mlc_synchronous_apply_timeout)
+			report_no_answer(reply);
+		mlc_process_nap(ASK_AGAIN);
+		link = mlc_free_link(key, keylen);
+		reply = link ? peek_anywhere(link, key, keylen, pttl) : NULL;
 	}
 	return reply;
 }
@@ -279,6 +323,9 @@ mlc_free_get(const char *key, uint32 keylen, bool l1, MlcVersion *version, bool 
 	MLC_FAULT("free-before-ask");
 	if (link)
 		reply = peek_anywhere(link, key, keylen, &pttl);
+	if (settled == NULL && !is_answer(reply) && OidIsValid(mlc_link_default_server()) &&
+		mlc_read_is_for_holder(key, keylen))
+		reply = await_answer(reply, key, keylen, &pttl);
 	if (reply)
 		answer = mlc_call_read_key(reply);
 	value = take(&answer, version);

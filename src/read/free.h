@@ -56,7 +56,8 @@ extern bool mlc_free_from_l1(void);
  * What Redis holds under a free key, in the current context; NULL: nothing,
  * or Redis is not to be asked.  With l1 a copy goes there.  *version: it is no
  * older.  *settled, unless NULL: Redis has answered, and no tag is about to remove what
- * it has.  Never throws for trouble with Redis.
+ * it has.  Without settled, the holder of a lock waits for an answer, and gets ERROR 55000
+ * if none comes.  Nobody else gets an error for trouble with Redis.
  */
 extern text * mlc_free_get(const char *key, uint32 keylen, bool l1,
 						   MlcVersion *version, bool *settled);

@@ -142,9 +142,16 @@ read_free(MlcRead *read, bool l1, MlcBound *bound)
 		mlc_recording_refuse(MLC_WHY_FREE_KEY);
 	if (mlc_free_pending(read->key, read->keylen, &read->value))
 		return;
-	if (!mlc_read_young_enough(bound, mlc_link_default_server()) || mlc_disabled_rule(MLC_RULE_FREE))
+	if (mlc_disabled_rule(MLC_RULE_FREE))
 		return;
 	owed = mlc_read_owed(bound);
+	if (!mlc_read_young_enough(bound, mlc_link_default_server()))
+	{
+		/* A holder would take NULL for the value, so it waits for the relay. */
+		if (!mlc_read_is_for_holder(read->key, read->keylen))
+			return;
+		owed = mlc_barrier_undelivered(PG_UINT64_MAX);
+	}
 	if (owed != InvalidXLogRecPtr && mlc_barrier_key_is_delivered(read->key, read->keylen))
 		read->value = mlc_free_get(read->key, read->keylen, false, &read->lo, &current);
 	if (!current)

@@ -65,8 +65,8 @@ mlc_read_owed(MlcBound *bound)
 }
 
 /* Clients say so by a setting that is not ours to define, which every release accepts from every role. */
-static bool
-is_for_holder(const char *key, uint32 keylen)
+bool
+mlc_read_is_for_holder(const char *key, uint32 keylen)
 {
 	const char *said = GetConfigOption("mlcache_client.locked", true, false);
 
@@ -80,12 +80,12 @@ mlc_read_await(const char *key, uint32 keylen, XLogRecPtr owed, MlcBound *bound)
 	bool		unmet = bound && bound->has_version && !bound->met;
 	bool		delivered;
 
-	if (unmet ? bound->awaited : !is_for_holder(key, keylen))
+	if (unmet ? bound->awaited : !mlc_read_is_for_holder(key, keylen))
 		return;
 	delivered = relay && mlc_delivery_await(relay, mlc_link_default_server(), owed,
 											mlc_synchronous_apply_timeout) == MLC_DELIVERED;
 	CHECK_FOR_INTERRUPTS();
-	if (!delivered && is_for_holder(key, keylen))
+	if (!delivered && mlc_read_is_for_holder(key, keylen))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot read a free key under a lock while the relay is behind"),

@@ -88,6 +88,9 @@ extern bool mlc_read_is_locked(void);
 /* What a lock or the bound's version demands of a free key; InvalidXLogRecPtr if it is delivered. */
 extern XLogRecPtr mlc_read_owed(MlcBound *bound);
 
+/* May whoever reads this free key hold a lock?  Such a reader gets the value or an error. */
+extern bool mlc_read_is_for_holder(const char *key, uint32 keylen);
+
 /*
  * For a free key, which has no row to fall back on: waits until Redis has that position.
  * Raises 55000 if the relay is too late and the reader may hold a lock.

@@ -193,5 +193,32 @@ like($session->ask('INSERT INTO fence VALUES (7);'), qr/lock "job" has been lost
 is($session->ask('INSERT INTO fence VALUES (8);'), '', 'once');
 is($t->sql('SELECT n FROM fence WHERE n > 1'), 8, 'and has left nothing');
 $session->quit;
+
+# ---------- a Redis that does not answer ----------
+
+$t->set_relay_fault;
+$holder = hold_relay();
+$session = MlcSession->new($t);
+my $hasty = 'SET LOCAL mlcache.synchronous_apply_timeout = 1';
+
+is($session->ask(q{BEGIN; SELECT mlcache.get('count', max_age => '0') FROM mlcache.lock_acquire_xact('count'); END;}),
+	0, 'a maximum age makes no free key NULL for a holder');
+$holder->quit;
+$t->wait_applied;
+$t->redis->command(qw(ACL SETUSER default -mget));
+is($session->ask(q{SELECT mlcache.exists('unset');}), 'f', 'a reader without a lock takes that for a miss');
+for my $mark (q{mlcache.lock_acquire_xact('count')}, q{mlcache.fence_check('count', mlcache.lock_token())},
+	q{set_config('mlcache_client.locked', 'on', true)})
+{
+	like($session->ask("BEGIN; $hasty; SELECT $mark; SELECT mlcache.$_; ROLLBACK;"), qr/Redis does not serve/, "$_ fails after $mark")
+	  for q{get('unset')}, q{exists('unset')}, q{mget('{unset}')};
+}
+$session->ask("SET mlcache.synchronous_apply_timeout = '$PATIENCE s'; SELECT mlcache.lock_acquire('count');");
+$t->redis->command(qw(ACL LOG RESET));
+$session->begin(q{SELECT mlcache.get('count')});
+$t->wait_for('several questions', sub { grep { $_->[1] > 3 } @{ $t->redis->command(qw(ACL LOG)) } });
+$t->redis->command(qw(ACL SETUSER default +mget));
+is($session->ask(''), 0, 'a holder gets the value once Redis answers again');
+$session->quit;
 $t->stop;
 done_testing();
