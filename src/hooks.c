@@ -98,6 +98,7 @@
 #include "writeback/site/pause.h"
 #include "tcop/tcopprot.h"
 #include "utils/fmgroids.h"
+#include "utils/memutils.h"
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
@@ -142,6 +143,9 @@ settle_ddl(bool committing)
 static pg_noinline void
 before_commit(bool prepare)
 {
+	/* A procedure commits in its own context, which lasts until it returns. */
+	MemoryContext caller = MemoryContextSwitchTo(TopTransactionContext);
+
 	mlc_commit_has_work = true;
 
 	/* 1. Refuse the commit if a distributed lock has been lost. */
@@ -197,6 +201,7 @@ before_commit(bool prepare)
 	/* 7. Tell readers of a commit that will be visible before it is durable. */
 	if (!prepare)
 		mlc_durable_before_commit();
+	MemoryContextSwitchTo(caller);
 }
 
 /*

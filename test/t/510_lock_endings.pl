@@ -46,6 +46,30 @@ sub all_is_free
 		16, "$name: every cell is vacant");
 }
 
+# ---------- a procedure that commits after each job ----------
+
+$t->sql(<<'SQL');
+CREATE TABLE done (job int);
+CREATE PROCEDURE work(take text, INOUT growth bigint DEFAULT 0) LANGUAGE plpgsql AS $$
+DECLARE
+	used bigint := 0;
+BEGIN
+	FOR job IN 1 .. 300 LOOP
+		EXECUTE take USING 'job' || job;
+		INSERT INTO done VALUES (job);
+		IF job % 4 = 0 THEN ROLLBACK; ELSE COMMIT; END IF;
+		IF job % 100 = 0 THEN
+			SELECT sum(used_bytes) - used, sum(used_bytes) INTO growth, used
+			FROM pg_backend_memory_contexts WHERE name IN ('SPI Proc', 'TopMemoryContext', 'PortalContext');
+		END IF;
+	END LOOP;
+END $$;
+SQL
+my $own_growth = $t->sql(q{CALL work('SELECT pg_advisory_xact_lock(length($1))')});
+
+is($t->sql("CALL work('SELECT mlcache.$_')"), $own_growth, "a procedure keeps no memory of $_")
+  for 'fence_check($1, mlcache.lock_acquire_xact($1))', 'lock_acquire(left($1, 3))';
+
 # ---------- a grant at the end of a wait ----------
 
 $holder->ask("SELECT mlcache.lock_acquire('invoice:7')");
