@@ -46,7 +46,7 @@
 #include "executor/executor.h"
 #include "hooks.h"
 #include "http/listing.h"
-#include "launch/coverage.h"
+#include "launch/continuity.h"
 #include "lock/held.h"
 #include "writeback/merge/removal.h"
 #include "writeback/merge/stamp.h"
@@ -298,6 +298,8 @@ transaction_event(XactEvent event, void *arg)
 	{
 		if (mlc_commit_has_work || mlc_held || TransactionIdIsValid(GetTopTransactionIdIfAny()))
 			before_commit(event == XACT_EVENT_PRE_PREPARE);
+		if (IsBackgroundWorker)
+			mlc_continuity_watch();
 		mlc_commit_is_logged = true;
 		return;
 	}
@@ -611,7 +613,6 @@ utility(PlannedStmt *statement, const char *text, bool read_only_tree, ProcessUt
 	MlcExecute	outer = mlc_results_execute;
 	Node	   *command = statement->utilityStmt;
 	MlcMeetings *volatile meetings = mlc_takeover_before_ddl(command);
-	volatile bool alters_subscription = IsA(command, AlterSubscriptionStmt);
 
 	if (IsA(command, VariableSetStmt) && context == PROCESS_UTILITY_TOPLEVEL)
 		mlc_report_set((VariableSetStmt *) command);
@@ -630,8 +631,6 @@ utility(PlannedStmt *statement, const char *text, bool read_only_tree, ProcessUt
 	PG_END_TRY();
 	if (meetings)
 		mlc_takeover_after(meetings);
-	if (alters_subscription && ((AlterSubscriptionStmt *) command)->kind == ALTER_SUBSCRIPTION_ENABLED)
-		mlc_coverage_after_enable(((AlterSubscriptionStmt *) command)->subname);
 }
 
 /* ---- objects and calls ---- */

@@ -8,7 +8,7 @@
  * the subscribed publications.  A membership is named by the catalog rows that make it, so
  * one that ends and begins again has another name.  A table is covered while one of its
  * memberships has lasted from each look to the next, since it was subscribed.  All
- * memberships end with the subscription's slot.
+ * memberships end with a gap in the stream, which launch/continuity.c finds.
  *
  * The last look is kept in a file for each subscription, which only the tracker replaces.
  *
@@ -16,14 +16,12 @@
  */
 #include "postgres.h"
 
-#include <fcntl.h>
-#include <unistd.h>
-
+#include "access/transam.h"
 #include "base/compat.h"
 #include "base/list.h"
-#include "base/timelimit.h"
 #include "catalog/pg_inherits.h"
 #include "common/hashfn.h"
+#include "launch/continuity.h"
 #include "launch/coverage.h"
 #include "launch/primary.h"
 #include "miscadmin.h"
@@ -34,13 +32,7 @@
 #include "utils/builtins.h"
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
-#include "utils/syscache.h"
-#include "utils/timestamp.h"
 
-#define DIRECTORY "pg_stat"
-#define PREFIX "mlcache.subscription."
-#define ENABLE_PATIENCE 3000	/* ms */
-#define TIMEOUT_RESERVE 0.75
 #define MEMBERSHIPS 4			/* that are followed for one table */
 
 /*
@@ -94,7 +86,8 @@ typedef struct TableCoverage
 typedef struct CoverageHeader
 {
 	Oid			zero;			/* where those begin with a table's Oid */
-	MlcSlotIdentity slot;
+	TransactionId last_gap;		/* that the tables take into account */
+	uint32		unused[5];		/* 1.6 described the slot here */
 } CoverageHeader;
 
 static TableCoverage *
@@ -167,7 +160,7 @@ begins_with_header(StringInfo file)
 
 /* A table that has had a gap keeps no membership, until it is subscribed anew. */
 static void
-compare_with_file(HTAB *tables, bool new_slot, StringInfo file)
+compare_with_file(HTAB *tables, StringInfo file)
 {
 	bool		has_header = begins_with_header(file);
 	size_t		size = has_header ? sizeof(TableCoverage) : offsetof(TableCoverage, filtered);
@@ -185,7 +178,7 @@ compare_with_file(HTAB *tables, bool new_slot, StringInfo file)
 			now->filtered |= before.filtered;
 		if (now->subscribed != InvalidTransactionId && now->subscribed != before.subscribed)
 			continue;
-		if (now->subscribed == InvalidTransactionId || new_slot || !has_lasted(&before, now))
+		if (now->subscribed == InvalidTransactionId || !has_lasted(&before, now))
 			memset(now->memberships, 0, sizeof(now->memberships));
 		if (before.ready)
 			now->filtered = before.filtered;
@@ -254,8 +247,6 @@ judge(TableCoverage *table, MlcCoverage *coverage)
 	bool		subscribed = table->subscribed != InvalidTransactionId;
 	bool		breaks_bounds;
 
-	if (subscribed && coverage->slot_is_gone)
-		memset(table->memberships, 0, sizeof(table->memberships));
 	if (subscribed && table->filtered && feeds_cache(table->relid, is_in_any_cache))
 		coverage->filtered = lappend_oid(coverage->filtered, table->relid);
 	if (!has_gap(table, is_in_any_cache))
@@ -287,102 +278,48 @@ enter_subscribed(HTAB *tables, Oid subscription)
 	}
 }
 
+/* Is the xid between that of the gap and the next one?  An old row's xmin may seem to lie in the future. */
+static bool
+is_subscribed_since(const TableCoverage *table, TransactionId gap)
+{
+	return table->subscribed - gap < ReadNextTransactionId() - gap;
+}
+
 MlcCoverage
 mlc_coverage_look(const Subscription *subscription, WalReceiverConn *conn)
 {
 	HASHCTL		control = {.keysize = sizeof(Oid),.entrysize = sizeof(TableCoverage),.hcxt = CurrentMemoryContext};
 	HTAB	   *tables = hash_create("mlcache coverage", 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	char	   *path = psprintf(DIRECTORY "/" PREFIX "%u", subscription->oid);
+	char	   *path = psprintf(MLC_SUBSCRIPTION_DIRECTORY "/" MLC_SUBSCRIPTION_PREFIX "%u", subscription->oid);
 	StringInfo	before = read_file(path);
 	StringInfo	now = makeStringInfo();
-	CoverageHeader header = {0};
+	CoverageHeader header = {.last_gap = mlc_continuity_last_gap(subscription->oid)};
+	bool		has_new_gap = TransactionIdIsValid(header.last_gap);
 	MlcCoverage coverage = {0};
-	MlcSlotFate fate;
 	HASH_SEQ_STATUS scan;
 	TableCoverage *table;
 
-	if (begins_with_header(before))
-		memcpy(&header, before->data, sizeof(header));
-	fate = mlc_primary_follow_slot(conn, subscription, &header.slot, &coverage.slot_is_active);
-	coverage.slot_is_gone = fate == MLC_SLOT_LOST || fate == MLC_SLOT_ELSEWHERE;
+	if (begins_with_header(before) && ((CoverageHeader *) before->data)->last_gap == header.last_gap)
+		has_new_gap = false;
+	coverage.slot_is_gone = !mlc_primary_has_slot(conn, subscription, &coverage.slot_is_active);
 	enter_subscribed(tables, subscription->oid);
 	ask_publisher(tables, subscription, conn);
-	compare_with_file(tables, fate == MLC_SLOT_NEW, before);
+	compare_with_file(tables, before);
 	appendBinaryStringInfo(now, (char *) &header, sizeof(header));
 	hash_seq_init(&scan, tables);
 	while ((table = hash_seq_search(&scan)) != NULL)
 	{
-		if (judge(table, &coverage) && fate != MLC_SLOT_ELSEWHERE)
+		if (table->subscribed != InvalidTransactionId &&
+			(coverage.slot_is_gone || (has_new_gap && !is_subscribed_since(table, header.last_gap))))
+			memset(table->memberships, 0, sizeof(table->memberships));
+		if (judge(table, &coverage))
 			appendBinaryStringInfo(now, (char *) table, sizeof(*table));
 	}
 
-	/* The slot may turn up again, with all that it has kept meanwhile. */
-	if (fate == MLC_SLOT_ELSEWHERE)
-		appendBinaryStringInfo(now, before->data + now->len, before->len - now->len);
-	if (now->len != before->len || memcmp(now->data, before->data, now->len) != 0)
+	/* A missing slot may turn up again, with all that it has kept meanwhile. */
+	if (!coverage.slot_is_gone && (now->len != before->len || memcmp(now->data, before->data, now->len) != 0))
 		write_file(path, now);
 	return coverage;
-}
-
-/* Connects for this one question.  Updates *slot. */
-static bool
-has_kept_slot(Subscription *subscription, MlcSlotIdentity *slot)
-{
-	WalReceiverConn *conn;
-	volatile bool kept = false;
-	bool		active;
-	char	   *refusal;
-
-	load_file("libpqwalreceiver", false);
-	conn = mlc_subscription_connect(subscription, "mlcache tracker", &refusal);
-	if (conn == NULL)
-		return false;
-	PG_TRY();
-	{
-		kept = mlc_primary_follow_slot(conn, subscription, slot, &active) == MLC_SLOT_SAME;
-	}
-	PG_FINALLY();
-	{
-		walrcv_disconnect(conn);
-	}
-	PG_END_TRY();
-	return kept;
-}
-
-/*
- * A slot moves as soon as the apply worker reads it, so the tracker may come too late to know it
- * again after a crash.  If it is still the old one now, the subscription counts as not altered.
- * That is written in place, so it cannot undo a later look of the tracker.
- */
-static void
-recognize_slot(void *name)
-{
-	Subscription *subscription = GetSubscription(get_subscription_oid(name, false), false);
-	int			file = OpenTransientFile(psprintf(DIRECTORY "/" PREFIX "%u", subscription->oid), O_RDWR | PG_BINARY);
-	CoverageHeader header;
-
-	if (file < 0)
-		return;
-	if (subscription->enabled && read(file, &header, sizeof(header)) == (ssize_t) sizeof(header) && header.zero == 0)
-	{
-		uint32		epoch = header.slot.epoch;
-
-		if (has_kept_slot(subscription, &header.slot) && header.slot.epoch != epoch &&
-			pwrite(file, &header.slot.steady, sizeof(TransactionId), offsetof(CoverageHeader, slot.steady)) < 0)
-			ereport(LOG, (errcode_for_file_access(), errmsg("could not note the slot of subscription \"%s\": %m", subscription->name)));
-	}
-	(void) CloseTransientFile(file);
-}
-
-void
-mlc_coverage_after_enable(const char *name)
-{
-	int64		spare_ms = mlc_timelimit_spare_ms(TIMEOUT_RESERVE);
-	int64		allowed_ms = Min(ENABLE_PATIENCE, spare_ms);
-	MlcTimeLimit limit = {.deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), allowed_ms)};
-
-	/* After a failure the tracker judges alone, and reports the publisher. */
-	(void) mlc_timelimit_catch(&limit, recognize_slot, unconstify(char *, name));
 }
 
 List *
@@ -397,17 +334,4 @@ mlc_coverage_unsubscribed(WalReceiverConn *conn)
 			relids = lappend_oid(relids, lfirst_oid(lc));
 	}
 	return relids;
-}
-
-void
-mlc_coverage_sweep(void)
-{
-	DIR		   *directory = AllocateDir(DIRECTORY);
-	struct dirent *entry;
-
-	while ((entry = ReadDir(directory, DIRECTORY)) != NULL)
-		if (strncmp(entry->d_name, PREFIX, strlen(PREFIX)) == 0 &&
-			!SearchSysCacheExists1(SUBSCRIPTIONOID, ObjectIdGetDatum(atooid(entry->d_name + strlen(PREFIX)))))
-			(void) unlink(psprintf(DIRECTORY "/%s", entry->d_name));
-	FreeDir(directory);
 }

@@ -31,16 +31,7 @@ typedef struct MlcCoverage
  */
 extern MlcCoverage mlc_coverage_look(const Subscription *subscription, WalReceiverConn *conn);
 
-/*
- * For the session that has just enabled or disabled a subscription, before its commit.  It may wait
- * three seconds for the publisher, and raises no error of its own.
- */
-extern void mlc_coverage_after_enable(const char *name);
-
 /* The cached tables that the publisher has too, but that no subscription writes. */
 extern List *mlc_coverage_unsubscribed(WalReceiverConn *conn);
-
-/* Removes the files of subscriptions that have been dropped.  Needs a transaction. */
-extern void mlc_coverage_sweep(void);
 
 #endif							/* MLC_LAUNCH_COVERAGE_H */

@@ -25,6 +25,7 @@
 #include "base/list.h"
 #include "base/timelimit.h"
 #include "catalog/pg_subscription.h"
+#include "launch/continuity.h"
 #include "launch/coverage.h"
 #include "launch/primary.h"
 #include "launch/tracker.h"
@@ -412,6 +413,7 @@ ask(Publisher *publisher, bool anew)
 static void
 ask_all(bool anew)
 {
+	uint32		calls = pg_atomic_read_u32(&relay->tracker_calls);
 	XLogRecPtr	before = pg_atomic_read_u64(&relay->covered_lsn);
 	XLogRecPtr	covered = PG_UINT64_MAX;
 	bool		whole = true;
@@ -432,7 +434,16 @@ ask_all(bool anew)
 	}
 	if (whole)
 		mlc_trouble_clear(MyDatabaseId, &unreplicated, NULL);
-	pg_atomic_write_u64(&relay->covered_lsn, publishers != NIL && vouches ? covered : InvalidXLogRecPtr);
+	if (publishers == NIL || !vouches)
+		covered = InvalidXLogRecPtr;
+
+	/*
+	 * An apply worker that has found a gap meanwhile has called us, and then
+	 * reset the position.
+	 */
+	if (pg_atomic_read_u32(&relay->tracker_calls) != calls)
+		covered = Min(covered, pg_atomic_read_u64(&relay->covered_lsn));
+	pg_atomic_write_u64(&relay->covered_lsn, covered);
 }
 
 static void
@@ -652,7 +663,7 @@ run(void)
 	forget_findings();
 	AbortOutOfAnyTransaction();
 	StartTransactionCommand();
-	mlc_coverage_sweep();
+	mlc_continuity_sweep();
 	CommitTransactionCommand();
 }
 

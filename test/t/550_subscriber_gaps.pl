@@ -3,6 +3,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use List::Util qw(shuffle);
 use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -65,6 +66,13 @@ sub is_broken_until_copied
 	my ($what) = @_;
 
 	is_broken($what);
+	return start_over($what);
+}
+
+sub start_over
+{
+	my ($what) = @_;
+
 	disable();
 	$t->sql($manual{'start over'});
 	there($drop_slot);
@@ -157,8 +165,6 @@ is_whole('a reset of its statistics makes no new slot');
 $primary->stop('immediate');
 $primary->start;
 is_whole('nor does a crash');
-there('INSERT INTO tagging SELECT generate_series(1, 1000)');
-is_whole("the slot has statistics again, round $_") for 1, 2;
 
 my $logged = -s $primary->logfile;
 
@@ -170,22 +176,21 @@ $primary->restart;
 $t->sql('ALTER SUBSCRIPTION cached ENABLE');
 is_whole('nor does a restart while the subscription is disabled');
 
+# The subscription is enabled while the primary is down, and the tracker comes after the slot has moved.
 my $restart_lsn = 'SELECT restart_lsn FROM pg_replication_slots';
 
-MlcWait::wait_for('a slot that stops where the tracker has seen it', sub {
-	my $seen = there($restart_lsn);
+disable();
+there('UPDATE product SET price = price + 1; CHECKPOINT') for 1, 2;
 
-	$t->sql('ALTER SUBSCRIPTION cached ENABLE');
-	vouches($PATIENCE);
-	disable();
-	return there($restart_lsn) eq $seen;
-});
+my $stood = there($restart_lsn);
+
 $primary->stop('immediate');
-$primary->start;
-
-# With these the slot moves on as soon as it is read.
-there('UPDATE product SET price = price + 1; CHECKPOINT; CHECKPOINT');
 $t->sql('ALTER SUBSCRIPTION cached ENABLE');
+$t->sql('ALTER SYSTEM SET mlcache.relay_enabled = off; SELECT pg_reload_conf()');
+$t->is_soon($trackers, 0, 'the tracker is away');
+$primary->start;
+MlcWait::wait_for('the slot to move', sub { there('CHECKPOINT'); there($restart_lsn) ne $stood });
+$t->sql('ALTER SYSTEM RESET mlcache.relay_enabled; SELECT pg_reload_conf()');
 is_whole('nor does a crash while it is disabled');
 
 $t->sql('ALTER SUBSCRIPTION cached SET (slot_name = mistyped)');
@@ -196,7 +201,12 @@ is_whole('and leaves no gap');
 disable();
 there("SELECT pg_copy_logical_replication_slot('cached', 'other')");
 $t->sql('ALTER SUBSCRIPTION cached SET (slot_name = other); ALTER SUBSCRIPTION cached ENABLE');
-is_broken('another name');
+is_whole('a copy of the slot misses nothing');
+disable();
+there('INSERT INTO tagging VALUES (1)');
+there("SELECT pg_replication_slot_advance('other', pg_current_wal_flush_lsn())");
+$t->sql('ALTER SUBSCRIPTION cached ENABLE');
+is_broken('a slot that was advanced');
 disable();
 there("$drop_slot; SELECT pg_copy_logical_replication_slot('other', 'cached'); SELECT pg_drop_replication_slot('other')");
 $t->sql($manual{'keep the rows'} =~ s/CREATE.*PUBLICATION cached/$subscribe/r);
@@ -229,12 +239,123 @@ $t->sql('ALTER SUBSCRIPTION cached ENABLE');
 $t->node->restart;
 is_broken_until_copied('made again');
 
-there('INSERT INTO tagging SELECT generate_series(1, 1000)');
-is_whole("the slot decodes, round $_") for 1, 2;
-disable();
+$t->node->stop;
+MlcWait::wait_for('an idle slot', sub { there('SELECT count(active_pid) FROM pg_replication_slots') == 0 });
 there("$drop_slot; $new_slot");
-$t->sql('ALTER SUBSCRIPTION cached ENABLE');
-is_broken_until_copied('replaced unseen');
+$t->node->start;
+is_broken_until_copied('replaced while the subscriber was down');
+
+# ---------- a history: something happens to the slot while one side is down ----------
+
+my $data = $primary->data_dir;
+
+sub write_row { return there('UPDATE product SET price = price + 1') }
+
+sub promote
+{
+	$primary->stop;
+	$primary->set_standby_mode;
+	$primary->start;
+	return there('SELECT pg_promote()');
+}
+
+# The primary goes back to a copy of itself, with its slot, that lacks a commit which the subscriber has.
+sub lose_commit
+{
+	$primary->stop;
+	system_or_bail('cp', '-a', $data, "$data.copy");
+	$primary->start;
+	there('SELECT pg_switch_wal()');
+	return ok(vouches($PATIENCE), 'a commit arrives that the copy lacks');
+}
+
+sub go_back
+{
+	$primary->stop('immediate');
+	system_or_bail('rm', '-r', $data);
+	rename "$data.copy", $data or die "$data: $!\n";
+	return $primary->start;
+}
+
+my %fates = (
+	'a crash of the primary' => { meanwhile => sub { write_row(); $primary->stop('immediate'); $primary->start } },
+	'a failover with the slot' => { meanwhile => sub { write_row(); promote(); write_row() } },
+	'a slot that is put back from its copy' => {
+		meanwhile => sub {
+			write_row();
+			there("SELECT pg_copy_logical_replication_slot('cached', 'other'); $drop_slot");
+			there("SELECT pg_copy_logical_replication_slot('other', 'cached'); SELECT pg_drop_replication_slot('other')");
+		}
+	},
+	'a new slot' => { gap => 1, meanwhile => sub { there($drop_slot); write_row(); there($new_slot) } },
+	'a failover with a new slot' => { gap => 1, meanwhile => sub { there($drop_slot); promote(); write_row(); there($new_slot) } },
+	'a failover that loses a commit' => {
+		gap => 1,
+		before => \&lose_commit,
+		meanwhile => sub { go_back(); promote(); there('UPDATE product SET price = 0; SELECT pg_switch_wal()') for 1 .. 3 }
+	},
+	'a restored disk' => { gap => 1, before => \&lose_commit, meanwhile => \&go_back });
+my %outages = (
+	disabled => [ \&disable, sub { $t->sql('ALTER SUBSCRIPTION cached ENABLE') } ],
+	stopped => [ sub { $t->node->stop }, sub { $t->node->start } ],
+	crashed => [ sub { $t->node->stop('immediate') }, sub { $t->node->start } ]);
+
+# Writes that are not published take the slot beyond the last commit that the subscriber has.
+sub confirm_unpublished_writes
+{
+	there('INSERT INTO tagging VALUES (1)');
+
+	my $position = there($manual{position});
+
+	return MlcWait::wait_for('the slot', sub { there("SELECT confirmed_flush_lsn >= '$position' FROM pg_replication_slots") eq 't' });
+}
+
+sub live_through
+{
+	my ($fate, $outage) = @_;
+	my $what = "$fate, while the subscriber is $outage";
+
+	$fates{$fate}{before}->() if $fates{$fate}{before};
+	confirm_unpublished_writes();
+	$outages{$outage}[0]->();
+	MlcWait::wait_for('an idle slot', sub { there('SELECT count(active_pid) FROM pg_replication_slots') == 0 });
+	$fates{$fate}{meanwhile}->();
+	$outages{$outage}[1]->();
+	return is_whole("no gap after $what") unless $fates{$fate}{gap};
+	$t->is_soon($findings, 'table not replicated', "a gap after $what");
+	is($t->sql("SELECT mlcache.wait_applied('" . there($manual{position}) . "', '0.2 s')"), 'f', 'which refuses a position');
+	return start_over($what);
+}
+
+$t->sql("ALTER SYSTEM SET wal_receiver_status_interval = 1; SELECT pg_reload_conf()");
+for my $fate (shuffle sort keys %fates)
+{
+	my @outages = shuffle sort keys %outages;
+
+	live_through($fate, $_) for MlcTest::LONG ? @outages : $outages[0];
+}
+
+# A power failure leaves an older file of positions, from another boot.
+my $positions = $t->node->data_dir . '/pg_stat/mlcache.subscription.' . $t->sql('SELECT oid FROM pg_subscription') . '.position';
+
+if (-r '/proc/sys/kernel/random/boot_id')
+{
+	my $boot = slurp_file('/proc/sys/kernel/random/boot_id');
+	my $older;
+
+	MlcWait::wait_for('a slot that has kept its oldest WAL meanwhile', sub {
+		confirm_unpublished_writes();
+		$stood = there($restart_lsn);
+		$older = slurp_file($positions) =~ s/\Q$boot\E/'0' x length $boot/er;
+		confirm_unpublished_writes();
+		$t->node->stop('immediate');
+		return there($restart_lsn) eq $stood || !$t->node->start;
+	});
+	unlink $positions or die "$positions: $!\n";
+	append_to_file($positions, $older);
+	$t->node->start;
+	is_whole('no gap after a power failure of the subscriber');
+}
 
 # ---------- the tracker's file as 1.5 wrote it: 40 bytes for each table, and no header ----------
 
@@ -248,7 +369,7 @@ sub restart_with_old_file
 
 	my $table = substr slurp_file($path), 28, 40;
 
-	unlink $path or die "$path: $!\n";
+	unlink($path, $positions) == 2 or die "$path: $!\n";
 	append_to_file($path, $table);
 	there($meanwhile);
 	return $t->node->start;
