@@ -8,7 +8,7 @@
  * history, then the checks of health(), then alerts.  Every few seconds it asks
  * each Redis how it is.  It starts with the first relay of its database and
  * leaves, within a second, when none is wanted any more.  It also finishes the work
- * on documents that a migration could not wait for.
+ * on documents and the samples of Redis that a migration could not wait for.
  *
  * Locks: the checks hold several of the extension's tables at once.  They are left out
  * while one of those is locked, so that DDL meets no deadlock.
@@ -24,6 +24,7 @@
 #include "audit/history.h"
 #include "audit/look.h"
 #include "audit/monitor.h"
+#include "audit/takeover.h"
 #include "audit/totals.h"
 #include "audit/worker.h"
 #include "base/fault.h"
@@ -33,6 +34,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "shm/stats.h"
+#include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
@@ -128,6 +130,17 @@ is_raised(MlcFindingKind kind, const char *subject)
 }
 
 static void
+catch_up(void (*work) (void))
+{
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	(void) set_config_option("synchronous_commit", "local", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	work();
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+}
+
+static void
 watch(void *arg)
 {
 	static uint32 ticks = 0;
@@ -141,12 +154,8 @@ watch(void *arg)
 											   history->nlooks, is_raised));
 	PopActiveSnapshot();
 	CommitTransactionCommand();
-
-	StartTransactionCommand();
-	PushActiveSnapshot(GetTransactionSnapshot());
-	mlc_document_catch_up();
-	PopActiveSnapshot();
-	CommitTransactionCommand();
+	catch_up(mlc_document_catch_up);
+	catch_up(mlc_takeover_catch_up);
 }
 
 static int

@@ -14,6 +14,7 @@
 #include "audit/rows.h"
 #include "base/catalog.h"
 #include "base/clock.h"
+#include "base/dry_run.h"
 #include "base/list.h"
 #include "base/strings.h"
 #include "base/subxact.h"
@@ -306,11 +307,26 @@ look_for_rows(void *arg)
 	}
 }
 
+/* Only a stored document can be loaded, so the caller rolls this back. */
+static void
+look_in_time(void *arg)
+{
+	MlcPreview *preview = arg;
+
+	if (preview->declaration)
+		preview->rule = mlc_document_rehearse(preview->declaration);
+	if (mlc_access_hides_rows(preview->rule, mlc_catalog_owner(preview->rule->relid)))
+		return;
+	if (!mlc_timelimit_run(look_for_rows, preview, preview->lookup_timeout))
+		preview->complete = false;
+}
+
 void
 mlc_preview_sample(MlcPreview *preview, Oid serverid)
 {
 	PreviewScan scan = {.preview = preview,.server = mlc_server_load(serverid)};
 	MlcRedisOptions *options = &scan.server->options;
+	MlcRule    *rule = preview->rule;
 	List	   *conns;
 	List	   *keys = NIL;
 
@@ -336,10 +352,8 @@ mlc_preview_sample(MlcPreview *preview, Oid serverid)
 
 	/* SCAN may return a key twice. */
 	preview->matches = mlc_strings_sort_distinct(keys);
-	if (mlc_access_hides_rows(preview->rule, mlc_catalog_owner(preview->rule->relid)))
-		return;
-	if (!mlc_timelimit_run(look_for_rows, preview, preview->lookup_timeout))
-		preview->complete = false;
+	mlc_dry_run(look_in_time, preview);
+	preview->rule = rule;
 }
 
 /* ---- where nothing matches ---- */

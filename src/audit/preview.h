@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "ddl/check.h"
+#include "ddl/document.h"
 #include "model/rule.h"
 #include "nodes/pg_list.h"
 
@@ -19,6 +19,7 @@ typedef struct MlcPreview
 {
 	/* set by the caller */
 	MlcRule    *rule;			/* it need not be stored */
+	const MlcDeclaration *declaration;	/* of a document that is not, or NULL */
 	int			timeout;		/* ms for the scans of one server */
 	int			patience;		/* ms; if set, it caps the server's timeouts */
 	int			most;			/* matches after which they end */
@@ -36,8 +37,8 @@ typedef struct MlcPreview
 } MlcPreview;
 
 /*
- * Fills in complete, seen, matches, with_row and without_row.  Changes nothing, and checks
- * no privilege but USAGE on the server.  Raises class 08 where Redis fails.
+ * Fills in complete, seen, matches, with_row and without_row.  Changes nothing, keeps no lock,
+ * and checks no privilege but USAGE on the server.  Raises class 08 where Redis fails.
  */
 extern void mlc_preview_sample(MlcPreview *preview, Oid serverid);
 

@@ -7,6 +7,9 @@
  * names one.  Where most keys have no row, any action warns, and "delete" is held (rule/unconfirmed.c).
  * A new rule with that action and a text column is refused, since a text matches anything.
  *
+ * Locks: our calls sample before they lock a table.  Where the transaction has locked writers
+ * out earlier, the sample is cut short, and the monitor repeats it if that has left a doubt.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -21,6 +24,7 @@
 #include "base/subxact.h"
 #include "ddl/carrier.h"
 #include "ddl/document.h"
+#include "ddl/locks.h"
 #include "ddl/purge.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
@@ -43,12 +47,17 @@
 #define NEW_SERVER_TIMEOUT 3000 /* ms for which its DDL waits for a silent
 								 * server */
 #define GLANCE 10				/* times shorter, where little depends on it */
+#define HASTE 5					/* times shorter, while writers wait */
+
+/* The reason of a hold that the monitor is to look at. */
+#define CUT_SHORT "The check was cut short, since writers were locked out. A background worker repeats it."
 
 /* What a sample says of one rule on one server. */
 typedef struct TakeoverSample
 {
 	const MlcAttach *attach;
-	MlcRule    *rule;			/* NULL until it is made from the former */
+	const MlcDeclaration *declaration;	/* as in MlcPreview */
+	MlcRule    *rule;			/* NULL until it is made from these two */
 	ForeignServer *server;
 	int			patience;		/* as in MlcPreview */
 	ErrorData  *error;
@@ -71,6 +80,12 @@ static bool
 has_text(const TakeoverSample *sample)
 {
 	return sample->rule && mlc_keytype_has_text(sample->rule->template);
+}
+
+static bool
+can_hold(const MlcRule *rule)
+{
+	return rule->template->verbatim && mlc_unconfirmed_is_stored();
 }
 
 static bool
@@ -109,7 +124,7 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 		sample->reason = psprintf("Of %d such keys on server \"%s\", %d have none.", matching, server, without_row);
 
 		/* Applications also cache that a query has found nothing. */
-		if (!sample->rule->document || matching >= FAIR_SAMPLE)
+		if ((!sample->rule->document && !sample->declaration) || matching >= FAIR_SAMPLE)
 			sample->is_plain = 2 * (without_row - preview->doubtful) > matching;
 	}
 	else if (preview->with_row == NIL && (has_text(sample) || sample->rule->template->verbatim))
@@ -123,6 +138,7 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 static void
 scan(const TakeoverSample *sample, MlcPreview *preview)
 {
+	MLC_FAULT("takeover-sample");
 	if (MLC_FAULT_SKIP("takeover-scan-time"))
 		preview->timeout = 0;
 	preview->matches = preview->with_row = preview->without_row = NIL;
@@ -130,7 +146,7 @@ scan(const TakeoverSample *sample, MlcPreview *preview)
 	mlc_preview_sample(preview, sample->server->serverid);
 }
 
-/* A transaction that has written may keep writers waiting, as that of a new query does. */
+/* A transaction that has written may keep other writers of its rows waiting. */
 static bool
 has_time(void)
 {
@@ -144,37 +160,40 @@ take_sample(void *arg)
 {
 	TakeoverSample *sample = arg;
 	MlcPreview	preview = {.timeout = SCAN_TIMEOUT,.lookup_timeout = LOOKUP_TIMEOUT,.most = SAMPLE_KEYS,.foreign_only = true};
+	bool		in_haste = mlc_locks_block_writers();
+	int			shorter = in_haste ? HASTE : 1;
 
 	if (sample->rule == NULL)
-		sample->rule = mlc_check_draft(sample->attach);
+		sample->rule = sample->declaration ? mlc_document_draft_rule(sample->declaration) : mlc_check_draft(sample->attach);
 	if (sample->rule->template->ncolumns == 0)
 		return;
 	if (!has_text(sample) && !sample->rule->template->verbatim)
-	{
-		preview.timeout /= GLANCE;
-		preview.lookup_timeout /= GLANCE;
-	}
+		shorter = GLANCE;
+	preview.timeout /= shorter;
+	preview.lookup_timeout /= shorter;
+	preview.declaration = sample->declaration;
 	preview.patience = sample->patience;
 	preview.rule = sample->rule;
 	scan(sample, &preview);
-	if ((is_thin(&preview) && preview.without_row != NIL) || (has_seen_nothing(&preview) && has_time()))
+	if (!in_haste && ((is_thin(&preview) && preview.without_row != NIL) || (has_seen_nothing(&preview) && has_time())))
 	{
 		preview.timeout = LONG_SCAN_TIMEOUT;
 		scan(sample, &preview);
 	}
 	judge(sample, &preview);
+	if (sample->reason && in_haste && !preview.complete && preview.without_row == NIL && can_hold(sample->rule) && sample->attach->former == NULL)
+		sample->reason = CUT_SHORT;
 }
 
 /* outage is the error with which this server has just failed, or NULL. */
 static TakeoverSample *
-sample_server(const MlcAttach *attach, MlcRule *rule, ForeignServer *server, int patience, ErrorData *outage)
+sample_server(TakeoverSample question, ErrorData *outage)
 {
-	TakeoverSample *sample = palloc0(sizeof(TakeoverSample));
+	TakeoverSample *sample = palloc(sizeof(TakeoverSample));
+	const MlcAttach *attach = question.attach;
+	ForeignServer *server = question.server;
 
-	sample->attach = attach;
-	sample->rule = rule;
-	sample->server = server;
-	sample->patience = patience;
+	*sample = question;
 	if (strcmp(attach->key, mlc_confirm_template) == 0)
 		return sample;
 	sample->error = outage ? outage : mlc_subxact_try(take_sample, sample);
@@ -209,12 +228,6 @@ report(int elevel, const TakeoverSample *sample)
 				 errmsg("%s", sample->message),
 				 errdetail("%s The rule deletes them all.", sample->reason),
 				 errhint("%s", advice)));
-}
-
-static bool
-can_hold(const MlcRule *rule)
-{
-	return rule->template->verbatim && mlc_unconfirmed_is_stored();
 }
 
 static void
@@ -252,7 +265,7 @@ mlc_takeover_confirm(const char *key)
 /* ---- a rule comes ---- */
 
 List *
-mlc_takeover_sample(const MlcAttach *attach, bool is_document)
+mlc_takeover_sample(const MlcAttach *attach, const MlcDeclaration *declaration)
 {
 	List	   *doubts = NIL;
 
@@ -265,8 +278,8 @@ mlc_takeover_sample(const MlcAttach *attach, bool is_document)
 		return NIL;
 	foreach_ptr(ForeignServer, server, mlc_preview_servers(attach))
 	{
-		MlcRule    *rule = is_document ? mlc_document_rule(attach->key) : NULL;
-		TakeoverSample *sample = sample_server(attach, rule, server, 0, NULL);
+		TakeoverSample question = {.attach = attach,.declaration = declaration,.server = server};
+		TakeoverSample *sample = sample_server(question, NULL);
 
 		if (sample->message)
 			doubts = lappend(doubts, sample);
@@ -374,6 +387,16 @@ mlc_takeover_before_ddl(const Node *statement)
 	return meetings;
 }
 
+static TakeoverSample *
+sample_stored(MlcRule *rule, Oid serverid, ErrorData *outage)
+{
+	MlcAttach  *attach = palloc0(sizeof(MlcAttach));
+	TakeoverSample question = {.attach = attach,.rule = rule,.server = GetForeignServer(serverid),.patience = NEW_SERVER_TIMEOUT};
+
+	attach->key = rule->key;
+	return sample_server(question, outage);
+}
+
 /* The ids of the rules that went to this Redis before.  Their holds follow a new name. */
 static Bitmapset *
 carry_over(const MlcMeetings *before, const MlcServer *server)
@@ -409,7 +432,6 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 
 	foreach_ptr(MlcRule, rule, rules)
 	{
-		MlcAttach	attach = {.key = rule->key};
 		bool		is_known = bms_is_member(rule->id, known);
 		TakeoverSample *sample;
 
@@ -421,7 +443,7 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 			continue;
 		if (is_known && !(has_new_login && mlc_unconfirmed_on(rule->id, server->name)))
 			continue;
-		sample = sample_server(&attach, rule, GetForeignServer(server->serverid), NEW_SERVER_TIMEOUT, outage);
+		sample = sample_stored(rule, server->serverid, outage);
 		if (sample->error && ERRCODE_TO_CATEGORY(sample->error->sqlerrcode) == ERRCODE_CONNECTION_EXCEPTION)
 			outage = sample->error;
 		if (sample->message == NULL)
@@ -446,4 +468,47 @@ mlc_takeover_after(const MlcMeetings *before)
 	now = mlc_takeover_before();
 	foreach_ptr(MlcServer, server, now->servers)
 		meet_server(before, server, now->rules);
+}
+
+/* ---- in the monitor ---- */
+
+/* The rule and the server of the first hold whose sample was cut short, or NULL. */
+static char **
+find_cut_short(void)
+{
+	List	   *rows = mlc_spi_run("SELECT r.id, s.oid FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule"
+								   " JOIN pg_foreign_server s ON s.srvname = h.server"
+								   " WHERE h.reason = '" CUT_SHORT "' ORDER BY 1, 2 LIMIT 1");
+
+	return rows != NIL ? linitial(rows) : NULL;
+}
+
+void
+mlc_takeover_catch_up(void)
+{
+	static uint64 done_at = PG_UINT64_MAX;
+	uint64		changes = mlc_rule_changes;
+	TakeoverSample *sample;
+	MlcRule    *rule;
+	char	  **row;
+	char	  **again;
+
+	if (done_at == changes || XactReadOnly || !mlc_unconfirmed_is_stored())
+		return;
+	row = find_cut_short();
+	rule = row ? mlc_rule_read(pg_strtoint32(row[0])) : NULL;
+	if (rule == NULL)
+	{
+		done_at = changes;
+		return;
+	}
+	sample = sample_stored(rule, atooid(row[1]), NULL);
+
+	/* Its owner may have confirmed or detached it meanwhile. */
+	again = find_cut_short();
+	if (again == NULL || strcmp(again[0], row[0]) != 0 || strcmp(again[1], row[1]) != 0)
+		return;
+	mlc_unconfirmed_set(rule->id, sample->server->servername, sample->reason);
+	if (sample->reason == NULL)
+		mlc_ddl_purge(rule);
 }

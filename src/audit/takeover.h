@@ -10,13 +10,13 @@
 
 #include "postgres.h"
 
-#include "ddl/check.h"
+#include "ddl/document.h"
 
 /*
- * Samples the keys that a template would take, and returns the doubts.  A table is looked
- * at before it is locked, and a document once it is stored.  Errors are put off.
+ * Samples the keys that a template would take, and returns the doubts.  The declaration is NULL
+ * but for a document.  Call it before any table is locked.  Errors are put off.
  */
-extern List *mlc_takeover_sample(const MlcAttach *attach, bool is_document);
+extern List *mlc_takeover_sample(const MlcAttach *attach, const MlcDeclaration *declaration);
 
 /* Once the rule is stored: warns of each doubt, holds the rule, or raises 55000. */
 extern void mlc_takeover_check(const MlcAttach *attach, List *doubts);
@@ -34,6 +34,9 @@ extern MlcMeetings *mlc_takeover_before_restore(void);
 
 /* The first for a utility statement.  NULL if that brings no rule to a server. */
 extern MlcMeetings *mlc_takeover_before_ddl(const Node *statement);
+
+/* For the monitor: takes the samples again that were cut short because a table was locked. */
+extern void mlc_takeover_catch_up(void);
 
 /* Releases and purges the held rules with this key, which the caller must own.  Counts them. */
 extern int	mlc_takeover_confirm(const char *key);

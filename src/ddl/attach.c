@@ -250,26 +250,24 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 	return rule;
 }
 
-/* Locks that keep writers from the tables of the rules that this transaction has stored. */
-static List *
-newly_ruled_tables(void)
+/* No transaction may write across the commit of a rule that this one has stored. */
+static void
+exclude_writers_of_new_rules(void)
 {
 	SysScanDesc scan = mlc_catalog_begin(mlc_rule_relid(), InvalidOid, NULL, 0, InvalidOid);
-	List	   *tables = NIL;
 	HeapTuple	tuple;
 
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
-		Oid			relid = mlc_rule_from_tuple(tuple, RelationGetDescr(scan->heap_rel))->relid;
-		char		kind = get_rel_relkind(relid);
+		MlcRule    *rule = mlc_rule_from_tuple(tuple, RelationGetDescr(scan->heap_rel));
+		char		kind = get_rel_relkind(rule->relid);
 
 		if ((kind == RELKIND_RELATION || kind == RELKIND_PARTITIONED_TABLE) &&
 			!(tuple->t_data->t_infomask & HEAP_UPDATED) &&
 			TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data)))
-			tables = mlc_locks_add_tree(tables, relid, ShareLock);
+			mlc_open_writers_exclude(rule);
 	}
 	mlc_catalog_end(scan);
-	return tables;
 }
 
 void
@@ -279,7 +277,7 @@ mlc_attach_restored(bool inserted)
 
 	CommandCounterIncrement();
 	if (inserted && OidIsValid(mlc_rule_relid()))
-		mlc_locks_need(newly_ruled_tables());
+		exclude_writers_of_new_rules();
 	foreach(lc, mlc_rule_every())
 	{
 		mlc_ddl_invalidate(((MlcRule *) lfirst(lc))->relid);
@@ -446,6 +444,8 @@ mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 	if (attach->former == NULL)
 		mlc_attach_await_slot(attach);
 	require_owner(attach->relid);
+	if (attach->former == NULL)
+		mlc_check_servers(attach);
 	mlc_locks_run(attach_rule, &call);
 	return call.row;
 }
@@ -493,12 +493,13 @@ mlc_attach_describe(const MlcRule *rule)
 }
 
 MlcRule *
-mlc_attach_lock_rule(Oid relid, const char *key, const char *tag)
+mlc_attach_find_rule(Oid relid, const char *key, const char *tag, bool locks)
 {
 	List	   *named = NIL;
 
 	require_owner(relid);
-	mlc_firing_lock_writers(relid);
+	if (locks)
+		mlc_firing_lock_writers(relid);
 	foreach_ptr(MlcRule, rule, mlc_rule_of_table(relid))
 	{
 		if (is_named(rule, key, tag))

@@ -27,10 +27,10 @@ extern int32 mlc_attach_new_id(void);
 extern MlcAttach mlc_attach_describe(const MlcRule *rule);
 
 /*
- * The rule with this key or tag, or the table's only one, with writers locked out.
+ * The rule with this key or tag, or the table's only one; with locks, writers are locked out first.
  * Raises 42501 unless the current role owns the table, and 42704 if there is none.
  */
-extern MlcRule *mlc_attach_lock_rule(Oid relid, const char *key, const char *tag);
+extern MlcRule *mlc_attach_find_rule(Oid relid, const char *key, const char *tag, bool locks);
 
 /* Starts the relay, and waits a while for its slot.  False: that is still to come. */
 extern bool mlc_attach_make_slot(void);

@@ -719,9 +719,6 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 		if (!mlc_check_keeps_text(attach, MLC_BOUND_LOADER) || rule.action != attach->former->action)
 			check_one_loader(&rule);
 	}
-	if (attach->former == NULL)
-		mlc_ready_servers(attach->servers, attach->nservers,
-						  rule.tag ? NULL : mlc_claim_template(rule.key, rule.template, MLC_CLAIM_NEW_ORIGIN));
 	return pick_capture(attach, &rule, relation);
 }
 
@@ -739,4 +736,17 @@ mlc_check_draft(const MlcAttach *attach)
 	rule->template = check_template(attach, relation);
 	relation_close(relation, AccessShareLock);
 	return rule;
+}
+
+void
+mlc_check_servers(const MlcAttach *attach)
+{
+	const char *claim = NULL;
+
+	check_words(attach);
+	check_sizes(attach);
+	check_key_or_tag(attach);
+	if (attach->key)
+		claim = mlc_claim_template(attach->key, mlc_check_draft(attach)->template, MLC_CLAIM_NEW_ORIGIN);
+	mlc_ready_servers(attach->servers, attach->nservers, claim);
 }

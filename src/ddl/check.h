@@ -37,10 +37,13 @@ typedef struct MlcAttach
 } MlcAttach;
 
 /*
- * Raises ERROR for whatever cannot be right, connects to each server once,
- * and returns the capture, with a NOTICE that says which and why.
+ * Raises ERROR for whatever cannot be right, and returns the capture,
+ * with a NOTICE that says which and why.
  */
 extern MlcCapture mlc_check_attach(const MlcAttach *attach, Relation relation);
+
+/* Connects to each server of a new rule once.  It keeps no lock, and the caller should have none. */
+extern void mlc_check_servers(const MlcAttach *attach);
 
 /*
  * ERROR 42809 unless every change of the relation and its partitions is in

@@ -15,6 +15,7 @@
 #include "access/relation.h"
 #include "access/xact.h"
 #include "base/compat.h"
+#include "base/dry_run.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "catalog/catalog.h"
@@ -391,6 +392,9 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how)
 			changing = list_append_unique_oid(changing, source->relid);
 	}
 
+	if (how & MLC_FOLLOW_ROWS_ONLY)
+		changing = NIL;
+
 	/* An attempt that has to give way is to use up no ids. */
 	lock_writers(changing);
 	foreach(lc, ids)
@@ -627,10 +631,12 @@ negative_ttl_of(const MlcAttach *rule)
 }
 
 /* The tables in reads are kept by name, which is how functions find them. */
-static void
-store(const MlcDeclaration *declaration, Oid view)
+static MlcRule *
+store(const MlcDeclaration *declaration, const MlcDraft *draft)
 {
 	const MlcAttach *rule = &declaration->rule;
+	Oid			view = mlc_view_create(draft, declaration->shape);
+	int32		id = mlc_attach_new_id();
 	List	   *servers = NIL;
 
 	for (int i = 0; i < rule->nservers; i++)
@@ -642,7 +648,7 @@ store(const MlcDeclaration *declaration, Oid view)
 								" SELECT rule, %u::oid, %s, %s, %s, 'wal', nullif(%lld, 0), nullif(%lld, 0),"
 								"  nullif(%lld, 0), '" MLC_RULE_DOCUMENT "' || rule, %s, nullif(%s, '{}'), "
 								NEW_SECRET " FROM d",
-								mlc_attach_new_id(),
+								id,
 								mlc_spi_text(declaration->query),
 								mlc_spi_text(declaration->shape),
 								mlc_spi_text(rule->capture),
@@ -651,6 +657,8 @@ store(const MlcDeclaration *declaration, Oid view)
 								mlc_spi_text(rule->consistency), (long long) rule->ttl,
 								negative_ttl_of(rule), (long long) rule->stale,
 								mlc_spi_text(rule->on_unreachable), mlc_spi_texts(servers)));
+	CommandCounterIncrement();
+	return mlc_rule_read(id);
 }
 
 /* The Oids of the query's tables, all of which the current role must own. */
@@ -710,32 +718,94 @@ complete(const MlcRule *rule, List *tables, int how)
 	return sources;
 }
 
-List *
-mlc_document_attach(const MlcDeclaration *declaration)
+typedef struct DraftCall
+{
+	const MlcDeclaration *declaration;
+	MlcRule    *rule;			/* the result, on one of the query's tables */
+} DraftCall;
+
+static void
+draft_rule(void *arg)
+{
+	DraftCall  *call = arg;
+	MlcDraft   *draft = draft_of(call->declaration);
+
+	call->rule = palloc0(sizeof(MlcRule));
+	call->rule->key = pstrdup(draft->key);
+	call->rule->template = draft->template;
+	call->rule->relid = llast_oid(owned_tables(call->declaration, draft));
+}
+
+MlcRule *
+mlc_document_draft_rule(const MlcDeclaration *declaration)
+{
+	const MlcRule *former = declaration->rule.former;
+	DraftCall	call = {.declaration = declaration};
+
+	if (declaration->query)
+		mlc_dry_run(draft_rule, &call);
+	else
+	{
+		call.rule = mlc_document_rule(former->key);
+		call.rule->template->verbatim = mlc_template_is_verbatim(declaration->rule.action);
+		mlc_template_set_types(call.rule->template, former->relid);
+	}
+	call.rule->id = former ? former->id : 0;
+	return call.rule;
+}
+
+void
+mlc_document_prepare(const MlcDeclaration *declaration)
 {
 	MlcAttach	attach = declaration->rule;
-	MlcDraft   *draft;
-	List	   *sources;
-	List	   *tables;
 	MlcRule    *rule;
-	int			nestlevel;
 
 	mlc_segment_require();
 	PreventCommandIfReadOnly("attach_query()");
 	check_options(&attach);
+	rule = mlc_document_draft_rule(declaration);
+	attach.relid = rule->relid;
+	mlc_ready_servers(attach.servers, attach.nservers, mlc_claim_template(attach.key, rule->template, MLC_CLAIM_NEW_ORIGIN));
+	mlc_attach_await_slot(&attach);
+}
+
+MlcRule *
+mlc_document_rehearse(const MlcDeclaration *declaration)
+{
+	MlcDraft   *draft;
+	List	   *tables;
+	MlcRule    *rule;
+	int			nestlevel;
+
+	if (declaration->query == NULL)
+		return mlc_document_draft_rule(declaration);
 	nestlevel = NewGUCNestLevel();
 	draft = draft_of(declaration);
 	tables = owned_tables(declaration, draft);
-	attach.relid = llast_oid(tables);
-	mlc_ready_servers(attach.servers, attach.nservers,
-					  mlc_claim_template(attach.key, draft->template, MLC_CLAIM_NEW_ORIGIN));
-	mlc_attach_await_slot(&attach);
+	rule = store(declaration, draft);
+	if (mlc_written_is_stored())
+		bind_text(rule);
+	AtEOXact_GUC(true, nestlevel);
+	mlc_access_hand_over(rule, tables);
+	(void) mlc_document_follow(rule, mlc_document_read(rule), MLC_FOLLOW_BY_USER | MLC_FOLLOW_ROWS_ONLY);
+	CommandCounterIncrement();
+	return rule;
+}
+
+List *
+mlc_document_attach(const MlcDeclaration *declaration)
+{
+	int			nestlevel = NewGUCNestLevel();
+	MlcDraft   *draft = draft_of(declaration);
+	List	   *tables = owned_tables(declaration, draft);
+	List	   *sources;
+	MlcRule    *rule;
+
 	lock_writers(tables);
 	mlc_document_lock_definitions(ShareRowExclusiveLock);
 	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	check_key_is_free(draft->key, draft->template, 0);
-	store(declaration, mlc_view_create(draft, declaration->shape));
-	rule = mlc_document_rule(attach.key);
+	rule = store(declaration, draft);
 	mlc_succession_rule_stored(rule);
 	mlc_listing_attach(rule);
 	if (mlc_written_is_stored())
@@ -748,7 +818,7 @@ mlc_document_attach(const MlcDeclaration *declaration)
 }
 
 MlcDeclaration
-mlc_document_lock(const char *key)
+mlc_document_describe(const char *key, bool locks)
 {
 	MlcDeclaration declaration = {0};
 	MlcRule    *rule;
@@ -757,10 +827,12 @@ mlc_document_lock(const char *key)
 	mlc_segment_require();
 	PreventCommandIfReadOnly("alter_query()");
 	check_owner(mlc_document_rule(key)->relid, GetUserId());
-	mlc_document_lock_definitions(ShareRowExclusiveLock);
+	if (locks)
+		mlc_document_lock_definitions(ShareRowExclusiveLock);
 	rule = mlc_document_rule(key);
 	check_owner(rule->relid, GetUserId());
-	mlc_locks_need_one(rule->relid, AccessExclusiveLock);
+	if (locks)
+		mlc_locks_need_one(rule->relid, AccessExclusiveLock);
 	row = linitial(mlc_spi_run(psprintf("SELECT shape, capture, reads IS NOT NULL FROM mlcache.document WHERE rule = %d", rule->id)));
 	declaration.rule = mlc_attach_describe(rule);
 	declaration.rule.capture = row[1];

@@ -30,15 +30,27 @@ typedef struct MlcDeclaration
 /* The MlcSources that the query would have.  Changes nothing. */
 extern List *mlc_document_explain(const MlcDeclaration *declaration);
 
-/* Attaches the query and returns its MlcSources. */
+/* Checks the query, connects to its servers and waits for the slot.  It keeps no lock. */
+extern void mlc_document_prepare(const MlcDeclaration *declaration);
+
+/* A rule that has only the key that the declaration would give.  It is not stored. */
+extern MlcRule *mlc_document_draft_rule(const MlcDeclaration *declaration);
+
+/*
+ * Returns a rule that can load what the declaration would.  It holds off no writer and makes
+ * no trigger, so the caller must roll back whatever it has stored.
+ */
+extern MlcRule *mlc_document_rehearse(const MlcDeclaration *declaration);
+
+/* Attaches a query that has been prepared, and returns its MlcSources. */
 extern List *mlc_document_attach(const MlcDeclaration *declaration);
 
 /*
- * The first locks a document, which the current role must own, and describes it
- * without its query.  The second stores that as it has been changed, with a query or
- * none, and returns the MlcSources.
+ * The first describes a document, which the current role must own, without its query.
+ * The second stores a locked one as it has been changed, with a query or none, and
+ * returns the MlcSources.
  */
-extern MlcDeclaration mlc_document_lock(const char *key);
+extern MlcDeclaration mlc_document_describe(const char *key, bool locks);
 extern List *mlc_document_alter(const MlcDeclaration *declaration);
 
 /* Raises 42704 where there is none, 42501 where it is somebody else's. */
@@ -54,6 +66,8 @@ extern MlcTree *mlc_document_read(const MlcRule *rule);
 #define MLC_FOLLOW_BY_USER 0x1
 /* Sources that are the same get new rules, too. */
 #define MLC_FOLLOW_ANEW 0x2
+/* Only the rows are stored, for a rehearsal. */
+#define MLC_FOLLOW_ROWS_ONLY 0x4
 
 /* Makes the document's sources those of the tree, and returns them. */
 extern List *mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how);

@@ -719,7 +719,6 @@ mlc_document_catch_up(void)
 
 	if (done_at == changes || XactReadOnly || !OidIsValid(mlc_rule_relid()) || !mlc_written_is_stored())
 		return;
-	(void) set_config_option("synchronous_commit", "local", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 	if (mlc_locks_run_briefly(list_unchecked, &ids) && ids == NIL)
 		done_at = changes;
 	for (int i = 0; i < list_length(ids); i++)

@@ -35,6 +35,7 @@
 #include "storage/proc.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
+#include "utils/rel.h"
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
 
@@ -119,6 +120,23 @@ mlc_locks_holds(Oid relid, LOCKMODE mode)
 			return true;
 	}
 	return false;
+}
+
+bool
+mlc_locks_block_writers(void)
+{
+	bool		blocks = false;
+
+	foreach_ptr(void, row, mlc_spi_run("SELECT relation FROM pg_locks JOIN pg_class c ON c.oid = relation"
+									   " WHERE pid = pg_backend_pid() AND relkind IN ('r', 'p') AND relpersistence <> 't' AND mode IN"
+									   " ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')"))
+	{
+		Relation	table = RelationIdGetRelation(atooid(((char **) row)[0]));
+
+		blocks |= table->rd_createSubid == InvalidSubTransactionId;
+		RelationClose(table);
+	}
+	return blocks;
 }
 
 /* Before PostgreSQL 17 a conditional request fails behind waiters, even those that wait for us. */

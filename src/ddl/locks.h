@@ -67,6 +67,9 @@ extern bool mlc_locks_acquire(List *locks, bool wait);
  */
 extern ErrorData *mlc_locks_run_as_victim(void (*work) (void *), void *arg);
 
+/* Does this transaction keep writers from a table that others can see? */
+extern bool mlc_locks_block_writers(void);
+
 /* Lowers lock_timeout to so many ms, until the current GUC nest level ends.  0 changes nothing. */
 extern void mlc_locks_limit_waits(int timeout);
 

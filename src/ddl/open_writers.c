@@ -32,8 +32,9 @@
 /* The commit lock is that of a relation that does not exist. */
 #define COMMIT_LOCK InvalidOid
 
-/* Both are in TopTransactionContext. */
+/* All are in TopTransactionContext. */
 static List *noted = NIL;		/* ids of rules */
+static List *excluded = NIL;	/* those of them whose writers are locked out */
 static List *announced = NIL;	/* MlcRedefinitions that count this commit */
 
 /* This session's later transactions know of all that had ended by then. */
@@ -47,6 +48,23 @@ mlc_open_writers_note(const MlcRule *rule)
 	MemoryContext old = MemoryContextSwitchTo(mlc_commit_context());
 
 	noted = list_append_unique_int(noted, rule->id);
+	MemoryContextSwitchTo(old);
+}
+
+void
+mlc_open_writers_exclude(const MlcRule *rule)
+{
+	MemoryContext old;
+
+	/* Without the hooks nobody hears of the commit. */
+	if (mlc_shared == NULL)
+	{
+		mlc_locks_need(mlc_locks_add_tree(NIL, rule->relid, ShareLock));
+		return;
+	}
+	mlc_open_writers_note(rule);
+	old = MemoryContextSwitchTo(mlc_commit_context());
+	excluded = list_append_unique_int(excluded, rule->id);
 	MemoryContextSwitchTo(old);
 }
 
@@ -122,6 +140,8 @@ static void
 reach_all_writers(bool prepare)
 {
 	int			nestlevel = NewGUCNestLevel();
+	List	   *locks = NIL;
+	List	   *rules = NIL;
 	ListCell   *lc;
 
 	/* PostgreSQL has stopped the statement's timer before the commit. */
@@ -130,10 +150,15 @@ reach_all_writers(bool prepare)
 	{
 		MlcRule    *rule = mlc_rule_read(lfirst_int(lc));
 
-		if (rule)
-			reach_writers(rule, prepare);
+		if (rule && list_member_int(excluded, rule->id))
+			locks = mlc_locks_add_tree(locks, rule->relid, ShareLock);
+		else if (rule)
+			rules = lappend(rules, rule);
 	}
-	noted = NIL;
+	mlc_locks_need(locks);
+	foreach_ptr(MlcRule, rule, rules)
+		reach_writers(rule, prepare);
+	noted = excluded = NIL;
 	AtEOXact_GUC(true, nestlevel);
 }
 
@@ -147,7 +172,7 @@ mlc_open_writers_end(void)
 		mlc_atomic_raise(&redefinitions->ended_at, known_until);
 		pg_atomic_fetch_sub_u32(&redefinitions->under_way, 1);
 	}
-	noted = announced = NIL;
+	noted = excluded = announced = NIL;
 }
 
 /* ---- the writer ---- */

@@ -16,6 +16,12 @@
 extern void mlc_open_writers_note(const MlcRule *rule);
 
 /*
+ * Has the commit wait for the writers of the rule's table and lock them out, so that no
+ * transaction writes across it.  Until then they go on.
+ */
+extern void mlc_open_writers_exclude(const MlcRule *rule);
+
+/*
  * Before the keys of a transaction with an xid go into WAL.  Announces what it has noted, and
  * purges the rules that others have changed since it began.  True if it has announced any.
  */

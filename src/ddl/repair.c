@@ -38,9 +38,17 @@ remove_orphans(void)
 }
 
 int
+mlc_repair_rows(void)
+{
+	int			removed = remove_orphans();
+
+	return removed + mlc_carrier_restore();
+}
+
+int
 mlc_repair_all(void)
 {
-	int			repaired = remove_orphans() + mlc_carrier_restore();
+	int			repaired = mlc_repair_rows();
 
 	foreach_ptr(MlcRule, rule, mlc_rule_every())
 	{

@@ -9,7 +9,7 @@
  * For a rename the rows change first.  They then name a server that does not exist yet, by
  * which the relay knows that there is nothing to purge (delivery/relay/feed.c).
  *
- * Locks: the writers of strong rules are held off, since each remembers the names.
+ * Locks: the writers of strong rules are held off at the commit, since each remembers the names.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,6 +19,7 @@
 #include "base/compat.h"
 #include "base/list.h"
 #include "ddl/locks.h"
+#include "ddl/open_writers.h"
 #include "ddl/purge.h"
 #include "ddl/ready.h"
 #include "ddl/rule_servers.h"
@@ -32,18 +33,11 @@
 #include "utils/acl.h"
 #include "utils/lsyscache.h"
 
-/* The locks that hold off the writers of the strong ones among the rules. */
-static List *
-strong_tables(List *rules)
+static void
+exclude_strong_writers(const MlcRule *rule)
 {
-	List	   *locks = NIL;
-
-	foreach_ptr(MlcRule, rule, rules)
-	{
-		if (rule->consistency == MLC_STRONG && rule->document != rule->id)
-			locks = mlc_locks_add_tree(locks, rule->relid, ShareLock);
-	}
-	return locks;
+	if (rule->consistency == MLC_STRONG && rule->document != rule->id)
+		mlc_open_writers_exclude(rule);
 }
 
 /* The rules with this key or tag, and behind them the sources of a document. */
@@ -89,10 +83,11 @@ mlc_rule_servers_set(const char *key, Oid relid, char **servers, int nservers)
 	int			count = 0;
 
 	mlc_ready_servers(servers, nservers, first->tag ? NULL : mlc_claim_template(key, first->template, first->origin));
-	mlc_locks_need(mlc_locks_add(strong_tables(rules), mlc_rule_relid(), ShareUpdateExclusiveLock));
+	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	foreach_ptr(MlcRule, rule, owned_rules(key, relid))
 	{
 		ids = lappend(ids, psprintf("%d", rule->id));
+		exclude_strong_writers(rule);
 		if (mlc_rule_is_source(rule))
 			continue;
 		rule->servers = servers;
@@ -130,7 +125,8 @@ follow_rename(const char *from, const char *to)
 	const char *was = mlc_spi_text(from);
 	const char *is = mlc_spi_text(to);
 
-	mlc_locks_need(strong_tables(followers));
+	foreach_ptr(MlcRule, rule, followers)
+		exclude_strong_writers(rule);
 
 	/* These have lost a server of the new name, and gain this one. */
 	foreach_ptr(MlcRule, rule, rules_naming(to))

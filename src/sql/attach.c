@@ -109,15 +109,14 @@ mlc_arg_relation(FunctionCallInfo fcinfo)
 	return PG_GETARG_OID(0);
 }
 
-/* Redis is sampled before writers are held off, and judged once the rule is known to be valid. */
-static Datum
-store_rule(const MlcAttach *attach, TupleDesc row)
+static TupleDesc
+result_row(FunctionCallInfo fcinfo)
 {
-	List	   *doubts = mlc_takeover_sample(attach, false);
-	Datum		rule = mlc_attach_rule(attach, BlessTupleDesc(row));
+	TupleDesc	row;
 
-	mlc_takeover_check(attach, doubts);
-	return rule;
+	if (get_call_result_type(fcinfo, NULL, &row) != TYPEFUNC_COMPOSITE)
+		elog(ERROR, "return type must be a row type");
+	return BlessTupleDesc(row);
 }
 
 /* Whoever has been denied the first form of attach() is denied the second, too. */
@@ -146,10 +145,9 @@ Datum
 mlc_attach(PG_FUNCTION_ARGS)
 {
 	MlcAttach	attach;
-	TupleDesc	row;
+	List	   *doubts;
+	Datum		rule;
 
-	if (get_call_result_type(fcinfo, NULL, &row) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
 	memset(&attach, 0, sizeof(attach));
 	attach.relid = mlc_arg_relation(fcinfo);
 	attach.key = text_arg(fcinfo, 1);
@@ -170,7 +168,10 @@ mlc_attach(PG_FUNCTION_ARGS)
 	attach.negative_ttl = mlc_arg_ttl(fcinfo, 11, "negative_ttl");
 	attach.stale = mlc_arg_ttl(fcinfo, 13, "stale");
 	attach.nservers = mlc_arg_names(fcinfo, 12, "servers", &attach.servers);
-	PG_RETURN_DATUM(store_rule(&attach, row));
+	doubts = mlc_takeover_sample(&attach, NULL);
+	rule = mlc_attach_rule(&attach, result_row(fcinfo));
+	mlc_takeover_check(&attach, doubts);
+	PG_RETURN_DATUM(rule);
 }
 
 /* Unsets the option of this name; false if a rule has none that can be unset. */
@@ -230,29 +231,42 @@ mlc_arg_changes(FunctionCallInfo fcinfo, int n, MlcAttach *attach, bool *has_rea
 	attach->on_unreachable = text_or(fcinfo, n + 6, attach->on_unreachable);
 }
 
-/* mlcache.alter_rule(relation, key, tag, columns, loader, filter, and the changes) */
-static Datum
-alter_rule(PG_FUNCTION_ARGS)
+static MlcAttach
+altered_rule(FunctionCallInfo fcinfo, bool locks)
 {
-	MlcAttach	attach;
-	TupleDesc	row;
+	MlcRule    *rule = mlc_attach_find_rule(mlc_arg_relation(fcinfo), text_arg(fcinfo, 1), text_arg(fcinfo, 2), locks);
+	MlcAttach	attach = mlc_attach_describe(rule);
 
-	if (get_call_result_type(fcinfo, NULL, &row) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
-	PreventCommandIfReadOnly("alter_rule()");
-	attach = mlc_attach_describe(mlc_attach_lock_rule(mlc_arg_relation(fcinfo), text_arg(fcinfo, 1), text_arg(fcinfo, 2)));
 	mlc_arg_changes(fcinfo, 6, &attach, NULL);
 	if (!PG_ARGISNULL(3))
 		attach.ncolumns = mlc_arg_names(fcinfo, 3, "columns", &attach.columns);
 	attach.loader = text_or(fcinfo, 4, attach.loader);
 	attach.filter = text_or(fcinfo, 5, attach.filter);
-	PG_RETURN_DATUM(store_rule(&attach, row));
+	return attach;
 }
 
+static Datum
+alter_rule(PG_FUNCTION_ARGS)
+{
+	MlcAttach	attach = altered_rule(fcinfo, true);
+
+	return mlc_attach_rule(&attach, result_row(fcinfo));
+}
+
+/* mlcache.alter_rule(relation, key, tag, columns, loader, filter, and the changes) */
 Datum
 mlc_sql_alter_rule(PG_FUNCTION_ARGS)
 {
-	return mlc_locks_call(alter_rule, fcinfo);
+	MlcAttach	attach;
+	List	   *doubts;
+	Datum		rule;
+
+	PreventCommandIfReadOnly("alter_rule()");
+	attach = altered_rule(fcinfo, false);
+	doubts = mlc_takeover_sample(&attach, NULL);
+	rule = mlc_locks_call(alter_rule, fcinfo);
+	mlc_takeover_check(&attach, doubts);
+	PG_RETURN_DATUM(rule);
 }
 
 /* mlcache.detach(relation [, key or tag]) returns how many rules went. */
@@ -293,22 +307,28 @@ mlc_rules_restored(PG_FUNCTION_ARGS)
 	PG_RETURN_POINTER(NULL);
 }
 
-/* mlcache.repair_rules() returns how many things it has put right. */
 static Datum
 repair_rules(PG_FUNCTION_ARGS)
 {
-	PreventCommandIfReadOnly("mlcache.repair_rules()");
 	mlc_document_repair();
 	PG_RETURN_INT32(mlc_repair_all());
 }
 
+/* mlcache.repair_rules() returns how many things it has put right. */
 Datum
 mlc_repair_rules(PG_FUNCTION_ARGS)
 {
-	MlcMeetings *meetings = mlc_takeover_before_restore();
-	Datum		repaired = mlc_locks_call(repair_rules, fcinfo);
+	MlcMeetings *meetings;
+	int			restored = 0;
 
+	PreventCommandIfReadOnly("mlcache.repair_rules()");
+
+	/* Restored rules are sampled before the other repairs lock tables. */
+	meetings = mlc_takeover_before_restore();
 	if (meetings)
+	{
+		restored = mlc_repair_rows();
 		mlc_takeover_after(meetings);
-	return repaired;
+	}
+	PG_RETURN_INT32(restored + DatumGetInt32(mlc_locks_call(repair_rules, fcinfo)));
 }

@@ -95,12 +95,11 @@ tell_missing_indexes(const char *key)
 	}
 }
 
-static Datum
-attach_query(PG_FUNCTION_ARGS)
+static MlcDeclaration
+new_document(FunctionCallInfo fcinfo)
 {
 	MlcDeclaration declaration;
 	MlcAttach  *rule = &declaration.rule;
-	List	   *sources;
 
 	read_declaration(fcinfo, 3, &declaration);
 	rule->action = mlc_arg_required(fcinfo, 2, "action");
@@ -111,23 +110,13 @@ attach_query(PG_FUNCTION_ARGS)
 	rule->negative_ttl = mlc_arg_ttl(fcinfo, 9, "negative_ttl");
 	rule->nservers = mlc_arg_names(fcinfo, 10, "servers", &rule->servers);
 	rule->stale = mlc_arg_ttl(fcinfo, 11, "stale");
-	sources = mlc_document_attach(&declaration);
-	mlc_takeover_check(rule, mlc_takeover_sample(rule, true));
-	tell_missing_indexes(rule->key);
-	PG_RETURN_POINTER(sources);
+	return declaration;
 }
 
-Datum
-mlc_sql_attach_query(PG_FUNCTION_ARGS)
+static MlcDeclaration
+altered_document(FunctionCallInfo fcinfo, bool locks)
 {
-	return return_sources(fcinfo, (List *) DatumGetPointer(mlc_locks_call(attach_query, fcinfo)));
-}
-
-static Datum
-alter_query(PG_FUNCTION_ARGS)
-{
-	MlcDeclaration declaration = mlc_document_lock(mlc_arg_required(fcinfo, 0, "key"));
-	List	   *sources;
+	MlcDeclaration declaration = mlc_document_describe(mlc_arg_required(fcinfo, 0, "key"), locks);
 
 	mlc_arg_changes(fcinfo, 4, &declaration.rule, &declaration.has_reads);
 	if (!declaration.has_reads)
@@ -137,16 +126,52 @@ alter_query(PG_FUNCTION_ARGS)
 		declaration.query = mlc_arg_required(fcinfo, 1, "query");
 	if (!PG_ARGISNULL(2))
 		declaration.shape = mlc_arg_required(fcinfo, 2, "shape");
-	sources = mlc_document_alter(&declaration);
-	mlc_takeover_check(&declaration.rule, mlc_takeover_sample(&declaration.rule, true));
-	tell_missing_indexes(declaration.rule.key);
-	PG_RETURN_POINTER(sources);
+	return declaration;
+}
+
+/* Redis is sampled before any table is locked, and judged once the query is known to be valid. */
+static Datum
+store_document(const MlcDeclaration *declaration, PGFunction store, FunctionCallInfo fcinfo)
+{
+	List	   *doubts = mlc_takeover_sample(&declaration->rule, declaration);
+	List	   *sources = (List *) DatumGetPointer(mlc_locks_call(store, fcinfo));
+
+	mlc_takeover_check(&declaration->rule, doubts);
+	tell_missing_indexes(declaration->rule.key);
+	return return_sources(fcinfo, sources);
+}
+
+static Datum
+attach_query(PG_FUNCTION_ARGS)
+{
+	MlcDeclaration declaration = new_document(fcinfo);
+
+	PG_RETURN_POINTER(mlc_document_attach(&declaration));
+}
+
+Datum
+mlc_sql_attach_query(PG_FUNCTION_ARGS)
+{
+	MlcDeclaration declaration = new_document(fcinfo);
+
+	mlc_document_prepare(&declaration);
+	return store_document(&declaration, attach_query, fcinfo);
+}
+
+static Datum
+alter_query(PG_FUNCTION_ARGS)
+{
+	MlcDeclaration declaration = altered_document(fcinfo, true);
+
+	PG_RETURN_POINTER(mlc_document_alter(&declaration));
 }
 
 Datum
 mlc_sql_alter_query(PG_FUNCTION_ARGS)
 {
-	return return_sources(fcinfo, (List *) DatumGetPointer(mlc_locks_call(alter_query, fcinfo)));
+	MlcDeclaration declaration = altered_document(fcinfo, false);
+
+	return store_document(&declaration, alter_query, fcinfo);
 }
 
 Datum

@@ -96,12 +96,61 @@ for (
 
 for my $call (q{attach('doomed', 'd:{id}')}, q{attach('doomed', tag => 'd')}, q{alter_rule('doomed')}, q{detach('doomed')})
 {
-	$t->sql('CREATE TABLE doomed (id int PRIMARY KEY)');
+	$t->sql(q{CREATE TABLE doomed (id int PRIMARY KEY); SELECT mlcache.attach('doomed', 'doomed:{id}')});
 	$application->run('BEGIN; DELETE FROM doomed');
 	$admin->start("SELECT mlcache.$call");
 	$application->run('DROP TABLE doomed; COMMIT');
 	like($admin->finish, qr/does not exist/, "the table is dropped while $call waits");
 }
+
+# ---------- Redis is sampled while writers go on ----------
+
+$t->sql(<<'SQL');
+CREATE FUNCTION gated(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM pg_advisory_xact_lock_shared(1);
+	RETURN $1;
+END $$;
+CREATE TABLE product (id int PRIMARY KEY);
+INSERT INTO product VALUES (1), (2), (3);
+SELECT mlcache.attach('product', 'rule:{id}', consistency => 'strong');
+SELECT mlcache.attach_query(name || ':{id}', 'SELECT * FROM product WHERE id = {id}') FROM unnest('{same,other}'::text[]) name;
+SQL
+my ($url) = $t->sql('SELECT srvoptions FROM pg_foreign_server') =~ /url=([^,}"]*)/;
+
+$t->sql("CREATE SERVER two FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=1', namespace 'two');"
+	  . " SELECT mlcache.set_servers('rule:{id}', '{redis}')");
+$t->wait_applied;
+$admin->run(q{SET mlcache.fault_points = 'takeover-sample=wait'});
+
+my $gate = q{(classid, objid) FROM mlcache.fault_lock('takeover-sample')};
+for my $call (
+	q{attach('product', 'new:{id}', action => 'delete')},
+	q{attach_query('query:{id}', 'SELECT * FROM product WHERE id = {id}', 'delete')},
+	q{set_servers('rule:{id}', '{redis,two}')},
+	q{alter_rule('product', 'rule:{id}', action => 'delete', consistency => 'eventual', reset => '{capture}')},
+	q{alter_query('same:{id}', action => 'delete')},
+	q{alter_query('other:{id}', 'SELECT id FROM product WHERE id = {id}', action => 'delete')},
+  )
+{
+	$application->run("SELECT pg_advisory_lock$gate");
+	ok($admin->start("SELECT mlcache.$call"), "$call samples");
+	is($t->sql("SELECT count(*) FROM pg_locks WHERE relation = 'product'::regclass AND pid = " . $admin->pid), 0, '...without a lock');
+	$application->run("SELECT pg_advisory_unlock$gate");
+	is($admin->finish, '', '...and succeeds');
+}
+$admin->run('RESET mlcache.fault_points');
+
+my $slow = q{SELECT mlcache.attach_query('slow:{id}', 'SELECT gated(id) FROM product WHERE id = {id}', 'delete', servers => '{redis}')};
+my $held = q{SELECT reason ~ 'cut short' FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule WHERE key = 'slow:{id}'};
+
+$t->redis->command('MSET', map { ("slow:$_", 1) } 1 .. 3);
+$application->run('SELECT pg_advisory_lock(1)');
+is($admin->run("BEGIN; LOCK product; $slow; $held") =~ s/.*\n//sr, 't', 'under an older lock the sample is cut short');
+$application->run('SELECT pg_advisory_unlock(1)');
+$admin->run('COMMIT');
+$t->is_soon($held, '', 'the monitor repeats it');
+$t->ok_soon(sub { !$t->redis->command('EXISTS', 'slow:1') }, '...and purges the rule');
 
 $t->stop;
 done_testing();
