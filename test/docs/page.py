@@ -60,8 +60,12 @@ def run_shell(code: str) -> tuple[bool, str]:
 
 def missing_lines(shown: str, output: str) -> list[str]:
     squeezed = " ".join(output.split())
-    return [line for line in shown.splitlines() if line.strip("-+ ")
-            and not re.search(".*".join(re.escape(" ".join(part.split())) for part in line.split("…")), squeezed)]
+
+    def is_there(line: str) -> bool:
+        parts = (re.escape(" ".join(part.split())) for part in line.split("…"))
+        return re.search(".*".join(parts), squeezed) is not None
+
+    return [line for line in shown.splitlines() if line.strip("-+ ") and not is_there(line)]
 
 
 def main() -> None:

@@ -142,15 +142,15 @@ mlc_result_cache_jobs()
 }
 
 # What runs with each other PostgreSQL, which is named as in the jobs conda:* and matrix:*.
-mlc_matrix_jobs()				# [VERSION|SUITE]
+mlc_matrix_jobs()				# VERSION|SUITE
 {
 	# clang builds for the two ends of the range.
-	[[ ${1:-} =~ ^(16|trixie|forky)$ ]] || echo long:build-clang
+	[[ $1 =~ ^(16|trixie|forky)$ ]] || echo long:build-clang
 	echo regress isolation sidecar:{scenes,start}
 	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,440,450,451,452}
 
 	# The second tier runs the others on PostgreSQL 18.
-	if [ "${1:-}" = forky ]; then
+	if [ "$1" = forky ]; then
 		echo tap:{322,362}
 	else
 		mlc_result_cache_jobs
