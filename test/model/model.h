@@ -23,6 +23,7 @@
 #define MAX_TX 3
 #define READERS 2
 #define NOBODY 0				/* no lease, no placeholder */
+#define BOTH_READERS 3			/* an overdue lease and its successor */
 
 /* How far a transaction has come. */
 typedef enum TxPhase
@@ -101,7 +102,7 @@ typedef struct Redis
 	uint32_t	hi:2;
 	uint32_t	floor:2;
 	uint32_t	taint:1;
-	uint32_t	lease:2;		/* 1 + reader, or NOBODY */
+	uint32_t	lease:2;		/* a bit for each reader that holds it */
 	uint32_t	lease_current:1;	/* granted under the nonce of now */
 	uint32_t	marks:3;		/* owners */
 	uint32_t	known:1;		/* `applied` exists */
@@ -231,6 +232,7 @@ _Static_assert(sizeof(State) == 32, "a state has 32 bytes");
 	X(VISIBILITY_WAIT, "the visibility wait") \
 	X(LEASE_CHECK, "the lease check at the fill") \
 	X(LEASE_DIES, "the death of the lease at a quarantine or an event") \
+	X(OVERDUE_DIES, "the death of an overdue lease together with its successor") \
 	X(QUARANTINE, "the quarantine") \
 	X(FRESH_SNAPSHOT, "the fresh snapshot after the lease") \
 	X(NO_XID_FILL, "the rule that a transaction with an xid fills nothing") \
@@ -323,6 +325,8 @@ typedef enum Safeguard
 	X(STEP_FILL_REFUSED, "R%d: its fill is refused") \
 	X(STEP_FILL_LINE, "R%d fills the line of L1") \
 	X(STEP_GIVE_UP, "R%d is gone") \
+	X(STEP_JOIN, "R%d finds the lease overdue, and gets one beside it") \
+	X(STEP_GIVE_BACK, "R%d gives its lease back") \
 	X(STEP_LEASE_EXPIRES, "the lease expires") \
 	X(STEP_EVICT_ENTRY, "Redis evicts the entry") \
 	X(STEP_EVICT_GUARD, "Redis evicts the guard") \
@@ -389,6 +393,7 @@ typedef struct Scenario
 	int			two_rows;		/* transactions do not lock each other out */
 	int			statement;		/* the statement is a step of its own */
 	int			positions;		/* reading hi is a step of its own */
+	int			lasting;		/* leases outlast their deadlines */
 	int			evict;
 	int			l1;
 	int			prepare;		/* this transaction is a prepared one */
@@ -499,6 +504,8 @@ extern void redis_close(State *s);
 extern void redis_release(State *s, int tx, Release release);
 extern void redis_sweep(State *s, int tx);
 extern void redis_expire_lease(State *s);
+extern void redis_join(State *s, int token);
+extern void redis_give_back(State *s, int token);
 extern void redis_purge(State *s, bool marks);
 extern void redis_evict(State *s, bool entry, bool guard);
 extern void redis_apply(State *s, unsigned txs, int version, int timeline, int nonce);

@@ -17,14 +17,38 @@ leave_line(State * s)
 }
 
 static void
+take_lease(State * n, int r)
+{
+	Reader	   *reader = &n->reader[r];
+
+	reader->phase = reader->phase == READER_OLD_SNAPSHOT ? READER_SNAPPED : READER_LEASED;
+	reader->lo = n->redis.applied;
+	reader->timeline = n->redis.timeline;
+	if (scenario->standby && r == 1)
+		reader->past =
+			n->redis.applying > n->redis.applied && KEEPS(STANDBY_APPLYING) ?
+			n->redis.applying : n->redis.applied;
+	if (!KEEPS(POSITION_AFTER))
+		reader->hi = n->db.len;
+}
+
+static void
 ask_redis(const State * s, int r)
 {
 	State		n = *s;
 	Reader	   *reader = &n.reader[r];
 	bool		placed = reader->phase == READER_PLACED;
-	bool		old = reader->phase == READER_OLD_SNAPSHOT;
+	Answer		answer = redis_get(&n, r + 1);
 
-	switch (redis_get(&n, r + 1))
+	if (answer == ANSWER_BUSY && scenario->lasting)
+	{
+		State		joined = n;
+
+		redis_join(&joined, r + 1);
+		take_lease(&joined, r);
+		emit(&joined, STEP_JOIN, r);
+	}
+	switch (answer)
 	{
 		case ANSWER_HIT:
 			if (placed)
@@ -35,15 +59,7 @@ ask_redis(const State * s, int r)
 			emit(&n, STEP_HIT, r);
 			break;
 		case ANSWER_LEASE:
-			reader->phase = old ? READER_SNAPPED : READER_LEASED;
-			reader->lo = n.redis.applied;
-			reader->timeline = n.redis.timeline;
-			if (scenario->standby && r == 1)
-				reader->past =
-					n.redis.applying > n.redis.applied && KEEPS(STANDBY_APPLYING) ?
-					n.redis.applying : n.redis.applied;
-			if (!KEEPS(POSITION_AFTER))
-				reader->hi = n.db.len;
+			take_lease(&n, r);
 			emit(&n, STEP_LEASE, r);
 			break;
 		default:
@@ -185,4 +201,9 @@ reader_steps(const State * s, int r)
 	if (n.line.phase == LINE_PLACED && n.line.token == 0)
 		leave_line(&n);
 	emit(&n, STEP_GIVE_UP, r);
+	if (scenario->lasting && (n.redis.lease & (r + 1)))
+	{
+		redis_give_back(&n, r + 1);
+		emit(&n, STEP_GIVE_BACK, r);
+	}
 }

@@ -41,7 +41,9 @@ tidy(Redis *r)
 static void
 kill_lease(Redis *r)
 {
-	if (KEEPS(LEASE_DIES))
+	if (!KEEPS(OVERDUE_DIES) && r->lease == BOTH_READERS)
+		r->lease = 1;
+	else if (KEEPS(LEASE_DIES))
 		r->lease = NOBODY;
 }
 
@@ -92,6 +94,28 @@ redis_get(State *s, int token)
 	return ANSWER_LEASE;
 }
 
+/*
+ * A lasting lease is past its deadline, which may be at any time.  The next reader
+ * gets one too.  The first keeps its own, unless that is of another arming.
+ */
+void
+redis_join(State *s, int token)
+{
+	Redis	   *r = &s->redis;
+
+	r->lease = r->lease_current ? r->lease | token : token;
+	r->lease_current = 1;
+	r->cached = s->rest.promised = scenario->strong && scenario->action != INVALIDATE;
+}
+
+void
+redis_give_back(State *s, int token)
+{
+	s->redis.lease &= ~token;
+	if (s->redis.lease == NOBODY)
+		redis_expire_lease(s);
+}
+
 bool
 redis_fill(State *s, int token, unsigned content, int lo, int hi,
 		   int lo_timeline, int hi_timeline)
@@ -105,7 +129,7 @@ redis_fill(State *s, int token, unsigned content, int lo, int hi,
 		return false;
 	if (KEEPS(LEASE_CHECK))
 	{
-		if (r->lease != (unsigned) token)
+		if ((r->lease & token) == 0)
 			return false;
 		if (KEEPS(LEASE_NONCE) && !r->lease_current)
 			return false;

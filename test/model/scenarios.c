@@ -166,6 +166,24 @@ Scenario	scenarios[] = {
 		.transactions = 3,.action = UPDATE,
 		.readers = 2,.promotions = 1,
 	},
+	{
+		.name = "lasting-eventual",
+		.words = "two loads hold leases of the key, one of them overdue; eventual, update",
+		.transactions = 2,.action = UPDATE,.positions = 1,.lasting = 1,
+		.readers = 2,.crashes = 1,.evict = 1,
+	},
+	{
+		.name = "lasting-strong",
+		.words = "the same; strong, invalidate",
+		.transactions = 2,.strong = 1,.action = INVALIDATE,.lasting = 1,
+		.readers = 2,.crashes = 1,.server = 1,
+	},
+	{
+		.name = "lasting-failover",
+		.words = "the same; Redis fails over; eventual, invalidate",
+		.transactions = 1,.action = INVALIDATE,.lasting = 1,
+		.readers = 2,.crashes = 1,.failovers = 1,
+	},
 	{0}
 };
 
@@ -179,6 +197,7 @@ const Mutation mutations[] = {
 	{FLUSH_ANNOUNCED, "eventual-async"},
 	{LEASE_CHECK, "eventual-update"},
 	{LEASE_DIES, "eventual-update"},
+	{OVERDUE_DIES, "lasting-eventual"},
 	{STANDBY_CHECK, "standby"},
 	{STANDBY_APPLYING, "standby"},
 	{FILL_TIMELINE, "promotion-eventual"},

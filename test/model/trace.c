@@ -43,7 +43,7 @@ redis_words(const State * s, const Redis * r, char *to)
 		strcat(to, part);
 		if (r->lease)
 		{
-			sprintf(part, " lease R%d", r->lease);
+			sprintf(part, r->lease == BOTH_READERS ? " leases R1 and R2" : " lease R%d", r->lease);
 			strcat(to, part);
 		}
 		if (r->marks)
