@@ -56,6 +56,84 @@ class Lease(LibraryTest):
         self.assertEqual(self.get(token="t2")[0], "lease")
 
 
+class Lasting(LibraryTest):
+    A, B, C = "a-lasting", "b-lasting", "c-lasting"
+
+    def overtaken(self):
+        """A is overdue, and B has the lease too."""
+        self.get(token=self.A)
+        self.lease_over()
+        self.assertEqual(self.get(token=self.B, lease=20000)[0], "lease")
+
+    def test_it_fills_after_its_deadline(self):
+        self.get(token=self.A, lease=2)
+        self.wait_past(self.now() + 2)
+        self.expires("mlc:{k}", 600000)
+        self.assertEqual(self.fill(token=self.A), "ok")
+
+    def test_the_first_fill_wins(self):
+        for first, second in ((self.A, self.B), (self.B, self.A)):
+            self.overtaken()
+            self.assertEqual([self.fill(token=token) for token in (self.C, first, second)],
+                             ["refused", "ok", "refused"])
+            self.r.unlink("k", "mlc:{k}")
+
+    def test_the_successor_has_twice_the_time(self):
+        before = self.now()
+        self.overtaken()
+        self.assertTrue(before + 40000 <= int(self.guard()["deadline"]) <= self.now() + 40000)
+        self.assertEqual([self.get(token=token)[0] for token in (self.C, "t1")], ["busy"] * 2)
+
+    def test_a_change_ends_all(self):
+        self.overtaken()
+        self.fcall("mlc_invalidate", ["k"], "db", "", V(200))
+        self.assertEqual(self.get(token=self.C)[0], "lease")
+        self.assertEqual([self.fill(token=self.A), self.fill(token=self.B)], ["refused"] * 2)
+
+    def test_a_quarantine_ends_all(self):
+        self.overtaken()
+        self.quarantine("o1")
+        self.assertEqual([self.fill(token=self.A), self.fill(token=self.B)], ["refused"] * 2)
+
+    def test_not_into_another_arming(self):
+        self.get(token=self.A)
+        self.begin(nonce="n2")
+        self.assertEqual(self.get(token=self.B)[0], "lease")
+        self.assertEqual(self.fill(token=self.A), "refused")
+
+    def test_not_under_other_tags(self):
+        self.fcall("mlc_get_tagged", ["k", "mlc:tag:db:t:one"], self.A, 60000, "db", 0)
+        self.lease_over()
+        self.fcall("mlc_get_tagged", ["k", "mlc:tag:db:t:two"], self.B, 60000, "db", 0)
+        self.assertEqual(self.fill(token=self.A), "refused")
+
+    def test_an_ordinary_lease_replaces_it(self):
+        self.get(token=self.A)
+        self.lease_over()
+        self.get(token="t1")
+        self.assertEqual([self.fill(token=self.A), self.fill(token="t1")], ["refused", "ok"])
+
+    def test_the_latest_gives_it_back(self):
+        self.overtaken()
+        self.get(token=self.B, lease=1)
+        self.assertEqual(self.get(token=self.C)[0], "lease")
+        self.assertEqual([self.fill(token=self.B), self.fill(token=self.A)], ["refused", "ok"])
+
+    def test_all_give_it_back(self):
+        self.overtaken()
+        self.assertEqual(self.fcall("mlc_give_back", ["k"], self.A), 1)
+        self.assertEqual(self.get(token=self.C)[0], "busy")
+        self.get(token=self.B, lease=1)
+        self.assertIsNone(self.guard())
+
+    def test_dead_holders_do_not_pile_up(self):
+        for number in range(20):
+            self.get(token="t%d-lasting" % number)
+            self.assertLessEqual(int(self.guard()["deadline"]), self.now() + 300000)
+            self.lease_over()
+        self.assertEqual(len(self.guard()["token"].split(",")), 8)
+
+
 class Stale(LibraryTest):
     def keep(self, key="k", ms=60000):
         return self.fcall("mlc_keep", [key], "db", ms)

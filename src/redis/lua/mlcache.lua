@@ -20,7 +20,7 @@
 --			with it all changes of this key up to there.  G: the tags of the
 --			entry to be.  Expires with the lease.  With deadline 0 it is none,
 --			but what a release leaves behind for the next: the version of its
---			commit.
+--			commit.  lease.lua has the leases that outlast their deadline.
 --	 marks  "owner=deadline,...": committing transactions keep everybody from
 --			filling.  No entry.  floor: no payload at or below it may be set
 --			by a release.  Flag T (taint): none at all may be.  nonce: there was
@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3603
+local VERSION = 3701
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -1042,7 +1042,7 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 			return {'quarantined'}
 		end
 	end
-	if guard and guard.nonce == nonce and guard.token ~= token and guard.deadline > now then
+	if guard and guard.nonce == nonce and guard.deadline > now and not keyspace.holds(guard, token) then
 		return {'busy', guard.deadline - now,
 			stale and redis.call('MGET', kept_name(name))[1] or nil}
 	end
@@ -1051,8 +1051,13 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 	end
 	local floor = guard and not guard.taint and guard.floor or ''
 	floor = purged and latest(floor, purged) or floor
-	redis.call('SET', name, format('||%s|%s|%s|%.0f|%s|', floor, tags and tags() or '', token,
-		now + lease_ms, nonce), 'PX', lease_ms)
+	tags = tags and tags() or ''
+	if keyspace.is_lasting(token) then
+		keyspace.lease_lasting(name, guard, floor, tags, token, lease_ms, now, nonce)
+	else
+		redis.call('SET', name, format('||%s|%s|%s|%.0f|%s|', floor, tags, token,
+			now + lease_ms, nonce), 'PX', lease_ms)
+	end
 	return {'lease', applied, applying}
 end
 
@@ -1142,8 +1147,8 @@ local function mlc_fill(keys, args)
 	end
 
 	local guard = parse_guard(redis.call('MGET', name)[1])
-	if not guard or guard.token ~= token or guard.nonce ~= nonce or
-		guard.deadline <= now_ms() or guard.standing > 0 then
+	if not guard or not keyspace.holds(guard, token) or guard.nonce ~= nonce or
+		not keyspace.is_lasting(token) and guard.deadline <= now_ms() or guard.standing > 0 then
 		return 'refused'
 	end
 	local outside = not keyspace.is_loader(token)
