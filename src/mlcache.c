@@ -29,6 +29,7 @@
 #include "near/grace.h"
 #include "near/holds.h"
 #include "near/standby.h"
+#include "read/flight.h"
 #include "recording/recheck/ring.h"
 #include "redis/claim.h"
 #include "redis/hosts.h"
@@ -86,6 +87,7 @@ _PG_init(void)
 	mlc_history_init();
 	mlc_trouble_init();
 	mlc_l1_init();
+	mlc_flight_init();
 	mlc_commits_init();
 	mlc_durable_init();
 	mlc_lanes_init();

@@ -6,8 +6,8 @@
  * Coherence is the reader's rule of Redis in small.  A reader takes a ticket
  * before it asks L2 or the row, and fills only if the ticket is still good.
  * Tickets stand in a table of the partition, one a cell: that of another key
- * makes an older one void, so none can be forgotten.  Readers of one key share
- * theirs, or those who wait for a load would keep it out of L1.  What makes
+ * makes an older one void, unless that is kept, so none can be forgotten.  Readers of
+ * one key share theirs, or those who wait for a load would keep it out of L1.  What makes
  * lines and tickets void, and when, is in gate.c; how a hit goes without a
  * lock, in partition.c.
  *
@@ -338,10 +338,14 @@ take_ticket(const char *key, uint32 keylen, bool held, MlcL1Ticket *ticket)
 
 		if (line)
 			mlc_store_remove(store, line);
-		if (cell->hash != ticket->hash || cell->token == 0)
+		if (cell->token == 0 || (cell->hash != ticket->hash && !cell->is_kept))
+		{
+			cell->hash = ticket->hash;
 			cell->token = ++partition->last_token;
-		cell->hash = ticket->hash;
-		ticket->token = cell->token;
+			cell->is_kept = false;
+		}
+		if (cell->hash == ticket->hash)
+			ticket->token = cell->token;
 	}
 	mlc_partition_end(number);
 }
@@ -356,6 +360,42 @@ void
 mlc_l1_begin_held(const char *key, uint32 keylen, MlcL1Ticket *ticket)
 {
 	take_ticket(key, keylen, true, ticket);
+}
+
+/* Takes the partition's lock, and returns the ticket's cell, or NULL if it is void. */
+static MlcL1Cell *
+lock_cell(const MlcL1Ticket *ticket)
+{
+	int			number = mlc_partition_number(ticket->hash);
+	MlcL1Cell  *cell = mlc_partition_ticket(mlc_partition_at(number), ticket->hash);
+
+	LWLockAcquire(mlc_partition_lock(number), LW_EXCLUSIVE);
+	return cell->hash == ticket->hash && cell->token == ticket->token ? cell : NULL;
+}
+
+void
+mlc_l1_keep(const MlcL1Ticket *ticket, bool keep)
+{
+	MlcL1Cell  *cell;
+
+	if (ticket->token == 0)
+		return;
+	cell = lock_cell(ticket);
+	if (cell)
+		cell->is_kept = keep;
+	LWLockRelease(mlc_partition_lock(mlc_partition_number(ticket->hash)));
+}
+
+bool
+mlc_l1_is_void(const MlcL1Ticket *ticket)
+{
+	bool		is_void;
+
+	if (ticket->token == 0)
+		return false;
+	is_void = lock_cell(ticket) == NULL;
+	LWLockRelease(mlc_partition_lock(mlc_partition_number(ticket->hash)));
+	return is_void;
 }
 
 bool

@@ -80,6 +80,15 @@ extern void mlc_l1_expect_line(uint64 hash);
 extern void mlc_l1_begin(const char *key, uint32 keylen, MlcL1Ticket *ticket);
 
 /*
+ * While a ticket is kept, another key that needs its place gets none.  So a slow load
+ * does not lose it to the quick ones.  Changes still make it void.
+ */
+extern void mlc_l1_keep(const MlcL1Ticket *ticket, bool keep);
+
+/* Has a change or a fill of the key ended this ticket?  False if there never was one. */
+extern bool mlc_l1_is_void(const MlcL1Ticket *ticket);
+
+/*
  * Fills, if the ticket is still good; value is NULL for an absent row.  ttl in
  * ms, 0: none.  The line is void as soon as one of its tags is closed.  False:
  * refused.

@@ -37,7 +37,8 @@
 typedef struct MlcL1Cell
 {
 	uint64		hash;
-	uint64		token;			/* 0: free */
+	uint64		token:63;		/* 0: free */
+	uint64		is_kept:1;		/* see mlc_l1_keep() */
 } MlcL1Cell;
 
 /* Fields of a partition are written under its lock. */

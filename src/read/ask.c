@@ -21,20 +21,16 @@
 #include "postgres.h"
 
 #include "base/fault.h"
-#include "base/guc.h"
 #include "lock/barrier.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
-#include "pgstat.h"
 #include "read/ask.h"
+#include "read/lease.h"
 #include "redis/calls.h"
 #include "redis/cluster.h"
 #include "session/standing.h"
-#include "storage/latch.h"
-#include "utils/timestamp.h"
 
 #define KEYS_A_CALL 100			/* of mlc_mget, or a look */
-#define LONGEST_PAUSE 20		/* ms between two questions for a busy key */
 
 /* A guard of an entry: lo, '|', hi, and this; or of a row that is not there. */
 #define HI_AT (MLC_VERSION_LEN + 1)
@@ -46,6 +42,7 @@
  * Tells our leases from everybody else's: random, and a counter.  By its first
  * word lua/keys.lua knows a rule's key whose spelling has been checked.  Any other
  * entry is stamped with its namespace, so that other databases leave it alone.
+ * Its last word is for lua/lease.lua.
  */
 const char *
 mlc_ask_token(bool of_rule)
@@ -65,7 +62,8 @@ mlc_ask_token(bool of_rule)
 		snprintf(prefix, sizeof(prefix), "%016llx", (unsigned long long) random);
 		pid = MyProcPid;
 	}
-	return psprintf("%s-%s-%llx", of_rule ? "mlcache" : "result", prefix, (unsigned long long) ++counter);
+	return psprintf("%s-%s-%llx%s", of_rule ? "mlcache" : "result", prefix, (unsigned long long) ++counter,
+					mlc_lease_is_lasting() ? "-lasting" : "");
 }
 
 /* ---- calls ---- */
@@ -129,16 +127,20 @@ append_call(MlcLink *link, MlcRead **call, int count, const char *token,
 {
 	MlcCommand	cmd;
 	bool		stale = false;
+	int			lease = 0;
 
 	mlc_command_init(&cmd);
 	for (int i = 0; i < count; i++)
 	{
+		int			length = mlc_lease_length(call[i]);
+
+		lease = Max(lease, length);
 		mlc_command_add(&cmd, call[i]->key, call[i]->keylen);
 		call[i]->token = token;
 		stale |= takes_stale(call[i], bound);
 	}
 	mlc_call_append(link->conn, has_own_question(call[0]) ? call[0]->question(call[0], token) :
-					mlc_call_get(&cmd, token, mlc_lease_timeout, link->ns, stale));
+					mlc_call_get(&cmd, token, lease, link->ns, stale));
 	for (int i = 0; i < count; i++)
 		if (with_pttl(call[i]))
 		{
@@ -192,10 +194,11 @@ take_answer(MlcRead *read, MlcReply *reply, const MlcBound *bound)
 		read->state = MLC_READ_LEASE;
 		read->applied = answer.applied;
 		read->applying = answer.applying;
+		mlc_lease_begin(read);
 	}
 	else if (answer.kind == MLC_ANSWER_BUSY)
 	{
-		read->state = read->rule == NULL && read->impatient ? MLC_READ_ROW : MLC_READ_ASK;
+		read->state = read->impatient ? MLC_READ_ROW : MLC_READ_ASK;
 		read->busy = answer.busy;
 		if (answer.payload && takes_stale(read, bound) && take_value(read, answer.payload))
 		{
@@ -534,8 +537,7 @@ follow(MlcRead *reads, int n)
 void
 mlc_ask(MlcRead *reads, int n, const char *token, const MlcBound *bound)
 {
-	TimestampTz start = 0;
-	long		pause = 1;
+	MlcLeaseWait wait = {0};
 	bool		busy;
 
 	if (n > 1 && !MLC_FAULT_SKIP("get-look"))
@@ -543,28 +545,10 @@ mlc_ask(MlcRead *reads, int n, const char *token, const MlcBound *bound)
 	busy = ask_once(reads, n, token, bound);
 	if (follow(reads, n))
 		busy = ask_once(reads, n, token, bound);
-	for (; busy; busy = ask_once(reads, n, token, bound))
+	while (busy && mlc_lease_pause(&wait, reads, n))
 	{
-		TimestampTz now = GetCurrentTimestamp();
-		long		left;
-		int			rc;
-
-		if (start == 0)
-			start = now;
-		left = mlc_lease_wait - (now - start) / 1000;
-		if (left <= 0)
-			break;
-		MLC_FAULT("get-busy");
-		rc = WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-					   Min(pause, left), PG_WAIT_EXTENSION);
-		if (rc & WL_LATCH_SET)
-			ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-		pause = Min(pause * 2, LONGEST_PAUSE);
 		for (int i = 0; i < n; i++)
 			reads[i].busy = 0;
+		busy = ask_once(reads, n, token, bound);
 	}
-	for (int i = 0; i < n; i++)
-		if (reads[i].state == MLC_READ_ASK)
-			reads[i].state = MLC_READ_ROW;
 }

@@ -21,10 +21,10 @@ extern const char *mlc_ask_token(bool of_rule);
 
 /*
  * Asks for the reads whose state is MLC_READ_ASK, until each has an answer, or
- * those that somebody else loads have been waited for long enough
- * (mlcache.lease_wait).  Afterwards none is in that state.  The caller's leases
- * have the token's name.  A read without a rule must come alone.  Never throws
- * for trouble with Redis.
+ * mlc_lease_pause() ends the wait for those that somebody else loads.  Afterwards
+ * none is in that state.  The caller's leases have the token's name, and need
+ * mlc_lease_end().  A read without a rule must come alone.  Never throws for
+ * trouble with Redis.
  */
 extern void mlc_ask(MlcRead *reads, int n, const char *token,
 					const MlcBound *bound);

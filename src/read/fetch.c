@@ -28,6 +28,7 @@
 #include "read/digest.h"
 #include "read/fetch.h"
 #include "read/free.h"
+#include "read/lease.h"
 #include "read/result.h"
 #include "read/stamped.h"
 #include "recording/depend/privileges.h"
@@ -137,7 +138,7 @@ make_question(MlcRead *read, const char *token)
 	add_index(keys, read, MLC_INDEX_FETCHED, fetch->key, fetch->keylen);
 	for (int i = 0; i < fetch->ntags; i++)
 		add_index(keys, read, MLC_INDEX_TAG, fetch->tags[i], fetch->lens[i]);
-	return mlc_call_get_tagged(keys, token, mlc_lease_timeout, read->link->ns, fetch->ttl);
+	return mlc_call_get_tagged(keys, token, mlc_lease_length(read), read->link->ns, fetch->ttl);
 }
 
 /* The caller answers for the rows.  Only effects, and what the key lacks of the reader, refuse it. */

@@ -16,7 +16,9 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "read/fill.h"
+#include "read/lease.h"
 #include "read/load.h"
 #include "read/rewrite.h"
 #include "redis/calls.h"
@@ -107,16 +109,6 @@ mlc_fill_alone(MlcRead *read)
 	return true;
 }
 
-void
-mlc_fill_give_back(MlcRead *read)
-{
-	read->state = MLC_READ_ROW;
-	if (read->link == NULL)
-		return;
-	mlc_call_append(read->link->conn, mlc_call_give_back(read->key, read->keylen, read->token));
-	(void) mlc_conn_push(read->link->conn);
-}
-
 static void
 load_one(MlcRead *read, MlcFillIntent *intent)
 {
@@ -174,39 +166,15 @@ load(MlcRead *reads, int *n, bool own_snapshot, bool leased)
 	MLC_FAULT("get-snapshot");
 	for (int i = 0; i < *n; i++)
 	{
-		if (reads[i].state == MLC_READ_DONE)
+		if (reads[i].state == MLC_READ_DONE || reads[i].state == MLC_READ_BUSY)
 			continue;
+		mlc_lease_load_begins(&reads[i]);
 		load_one(&reads[i], fills_document(&reads[i]) ? &intent : NULL);
+		mlc_lease_load_ends(&reads[i]);
 		if (start != 0 && mlc_clock_ms() - start > mlc_lease_timeout / LEASE_SHARE)
 			*n = i + 1;
 	}
 	PopActiveSnapshot();
-	return hi;
-}
-
-/* The same; where a loader fails, others need not wait for our leases. */
-static MlcVersion
-load_or_give_back(MlcRead *reads, int n, bool own_snapshot, bool leased, int *loaded)
-{
-	MlcVersion	hi;
-
-	PG_TRY();
-	{
-		MlcRewriteWatch watch;
-
-		mlc_rewrite_watch(&watch);
-		do
-			hi = load(reads, loaded, own_snapshot, leased);
-		while (mlc_rewrite_missed(&watch));
-	}
-	PG_CATCH();
-	{
-		for (int i = 0; i < n; i++)
-			if (reads[i].state == MLC_READ_LEASE)
-				mlc_fill_give_back(&reads[i]);
-		PG_RE_THROW();
-	}
-	PG_END_TRY();
 	return hi;
 }
 
@@ -273,6 +241,7 @@ fill_link(MlcLink *link, MlcRead *reads, int n, const char *token,
 		  MlcVersion hi)
 {
 	uint64		start = mlc_clock_ns();
+	List	   *failed = NIL;
 
 	if (!mlc_conn_is_open(link->conn) || !mlc_link_drain(link))
 		return;
@@ -292,7 +261,7 @@ fill_link(MlcLink *link, MlcRead *reads, int n, const char *token,
 		{
 			for (; i < n; i++)
 				if (is_fill(&reads[i], link))
-					mlc_fill_give_back(&reads[i]);
+					mlc_lease_give_back(&reads[i]);
 			return;
 		}
 		if (reply == NULL)
@@ -305,11 +274,21 @@ fill_link(MlcLink *link, MlcRead *reads, int n, const char *token,
 		{
 			mlc_stats_rule(reads[i].rule->id, MLC_RULE_REFUSED, 1);
 			if (reply->type == MLC_REPLY_ERROR)
+			{
 				link->fills_taken = 0;
+				failed = lappend(failed, &reads[i]);
+			}
 			continue;
 		}
 		link->fills_taken++;
 		note_filled(&reads[i]);
+	}
+
+	/* A Redis that is full would keep their leases for minutes. */
+	foreach_ptr(MlcRead, read, failed)
+	{
+		mlc_lease_give_back(read);
+		read->state = MLC_READ_DONE;
 	}
 	mlc_stats_since(MLC_TIME_FILL, start);
 }
@@ -335,6 +314,7 @@ int
 mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot,
 			   uint64 rules_seen)
 {
+	MlcRewriteWatch watch;
 	MlcVersion	hi;
 	bool		flushed = false;
 	bool		leased = false;
@@ -343,10 +323,13 @@ mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot,
 	for (int i = 0; i < total; i++)
 	{
 		if (reads[i].state == MLC_READ_LEASE && !may_fill(&reads[i]))
-			mlc_fill_give_back(&reads[i]);
-		leased |= reads[i].state == MLC_READ_LEASE && reads[i].link != NULL;
+			mlc_lease_give_back(&reads[i]);
+		leased |= reads[i].state == MLC_READ_LEASE;
 	}
-	hi = load_or_give_back(reads, total, own_snapshot, leased, &n);
+	mlc_rewrite_watch(&watch);
+	do
+		hi = load(reads, &n, own_snapshot, leased);
+	while (mlc_rewrite_missed(&watch));
 	if (token)
 		forgo_detached(reads, n, rules_seen);
 	for (int i = 0; i < n; i++)
@@ -361,7 +344,7 @@ mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot,
 								!mlc_size_fits(read->link->conn, read->key, read->keylen,
 											   VARDATA_ANY(read->value),
 											   VARSIZE_ANY_EXHDR(read->value))))
-			mlc_fill_give_back(read);
+			mlc_lease_give_back(read);
 		else if (!flushed)
 		{
 			hi.lsn = mlc_durable_flush(hi.lsn);
@@ -374,10 +357,10 @@ mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot,
 			fill_link(reads[i].link, reads, n, token, hi);
 	for (int i = n; i < total; i++)
 	{
-		if (reads[i].state != MLC_READ_LEASE || reads[i].link == NULL)
+		if (reads[i].state != MLC_READ_LEASE)
 			continue;
-		mlc_fill_give_back(&reads[i]);
-		reads[i].state = MLC_READ_ASK;
+		mlc_lease_give_back(&reads[i]);
+		reads[i].state = reads[i].link ? MLC_READ_ASK : MLC_READ_BUSY;
 		reads[i].busy = 0;
 	}
 	return n;

@@ -25,8 +25,8 @@ extern int64 mlc_fill_ttl(const MlcRule *rule, bool found);
 extern bool mlc_fill_was_taken(const MlcReply *reply);
 
 /*
- * Loads the reads that are not done, and fills Redis where there is a lease.  Returns how many it has
- * got through.  It stops long before the leases run out, and the rest is then to be asked for again.
+ * Loads the reads that are neither done nor busy, and fills Redis where there is a lease.  Returns how many
+ * it has got through.  It stops long before the leases run out, and the rest is then to be asked for again.
  */
 extern int	mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot, uint64 rules_seen);
 
@@ -35,9 +35,6 @@ extern void mlc_fill_l1(MlcRead *read);
 
 /* Loads one row with the active snapshot. */
 extern void mlc_fill_load(MlcRead *read);
-
-/* Gives a lease back, without waiting for the answer.  The state becomes MLC_READ_ROW. */
-extern void mlc_fill_give_back(MlcRead *read);
 
 /* Where there is no Redis server, takes a ticket of L1 for a lease.  False: none was given. */
 extern bool mlc_fill_alone(MlcRead *read);

@@ -42,6 +42,7 @@
 #include "read/former.h"
 #include "read/free.h"
 #include "read/get.h"
+#include "read/lease.h"
 #include "read/pending.h"
 #include "read/respell.h"
 #include "read/rewrite.h"
@@ -115,12 +116,12 @@ check_standby(MlcRead *reads, int n)
 		return;
 	for (int i = 0; i < n; i++)
 	{
-		if (reads[i].state == MLC_READ_DONE ||
+		if (reads[i].state == MLC_READ_DONE || reads[i].state == MLC_READ_BUSY ||
 			reads[i].rule->consistency != MLC_STRONG)
 			continue;
 		read = &reads[i];
 		if (read->state == MLC_READ_LEASE)
-			mlc_fill_give_back(read);
+			mlc_lease_give_back(read);
 	}
 	if (read)
 		ereport(ERROR,
@@ -185,30 +186,34 @@ may_show(const MlcL1Hit *hit, XLogRecPtr applied)
 		!mlc_former_line(rule, hit->lo, applied) && !mlc_former_columns(rule, hit->value, hit->lo, applied);
 }
 
-/* The first look, without leaving this server; from_l1: L1 may answer. */
-static void
-look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
+static inline bool
+look_in_l1(MlcRead *read, const MlcBound *bound)
 {
 	XLogRecPtr	applied = mlc_former_applied(mlc_segment_my_relay());
 	MlcL1Hit	hit;
 
+	if (!l1_is_safe() || !mlc_l1_get(read->key, read->keylen, &hit) ||
+		!mlc_read_new_enough(bound, hit.lo) || !may_show(&hit, applied))
+		return false;
+	read->value = hit.value;
+	read->source = MLC_FROM_L1;
+	read->lo = hit.lo;
+	mlc_stats_hit(hit.rule);
+	return true;
+}
+
+/* The first look, without leaving this server; from_l1: L1 may answer. */
+static void
+look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
+{
 	read->value = NULL;
 	read->source = MLC_FROM_NOWHERE;
 	read->lo = no_version;
 	read->ticket.token = 0;
 	read->state = MLC_READ_DONE;
-	if (read->key == NULL)
+	read->lease.is_held = false;
+	if (read->key == NULL || (from_l1 && look_in_l1(read, bound)))
 		return;
-
-	if (from_l1 && l1_is_safe() && mlc_l1_get(read->key, read->keylen, &hit) &&
-		mlc_read_new_enough(bound, hit.lo) && may_show(&hit, applied))
-	{
-		read->value = hit.value;
-		read->source = MLC_FROM_L1;
-		read->lo = hit.lo;
-		mlc_stats_hit(hit.rule);
-		return;
-	}
 
 	read->rule = find_rule(read->key, read->keylen);
 	if (read->rule == NULL)
@@ -222,6 +227,8 @@ look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
 	read->moved = false;
 	read->busy = 0;
 	read->own = false;
+	read->impatient = false;
+	memset(&read->lease, 0, sizeof(read->lease));
 	read->pttl = -1;
 	read->state = MLC_READ_ROW;
 	if (!cached || mlc_disabled_rule(read->rule->id) || !mlc_access_is_shared(read->rule))
@@ -277,6 +284,18 @@ read_batch(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
 	const char *token = NULL;
 	int			done = n;
 
+	for (int i = 0; i < n; i++)
+	{
+		MlcRead    *read = &reads[i];
+
+		if (read->state != MLC_READ_LEASE)
+			continue;
+
+		/* Without Redis, another session's load is no newer than its ticket. */
+		read->impatient |= !mlc_read_new_enough(bound, read->applied);
+		if (!mlc_lease_try(read))
+			read->state = MLC_READ_BUSY;
+	}
 	if (any_is(reads, n, MLC_READ_ASK))
 	{
 		XLogRecPtr	applied = mlc_former_applied(mlc_segment_my_relay());
@@ -305,16 +324,78 @@ read_batch(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
 	return done;
 }
 
-/* What the first look did not find.  With a slow loader, that takes several batches. */
+/* The same, and its leases end whatever happens. */
+static pg_noinline void
+read_batch_and_end(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, uint64 rules_seen, int *done)
+{
+	PG_TRY();
+	{
+		*done = read_batch(reads, n, own_snapshot, bound, rules_seen);
+	}
+	PG_FINALLY();
+	{
+		mlc_lease_end(reads, n);
+	}
+	PG_END_TRY();
+}
+
+/* With a slow loader it takes several batches.  Some reads may be left busy. */
 static void
-go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, uint64 rules_seen)
+read_batches(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, uint64 rules_seen)
 {
 	for (int at = 0, size = n; at < n;)
 	{
-		int			done = read_batch(reads + at, size, own_snapshot, bound, rules_seen);
+		int			done;
 
+		read_batch_and_end(reads + at, size, own_snapshot, bound, rules_seen, &done);
 		at += done;
 		size = Min(2 * done, n - at);
+	}
+}
+
+/* Makes a busy read ready for another batch. */
+static void
+look_again(MlcRead *read, const MlcBound *bound)
+{
+	read->busy = 0;
+	read->state = read->link ? MLC_READ_ASK : MLC_READ_ROW;
+	if (read->link)
+		return;
+	read->ticket.token = 0;
+	if (look_in_l1(read, bound))
+		read->state = MLC_READ_DONE;
+	else if (l1_is_safe())
+		(void) mlc_fill_alone(read);
+}
+
+/* What the first look did not find.  Keys that others are loading come after our own. */
+static void
+go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, uint64 rules_seen)
+{
+	MlcLeaseWait wait = {0};
+
+	read_batches(reads, n, own_snapshot, bound, rules_seen);
+	while (any_is(reads, n, MLC_READ_BUSY))
+	{
+		MlcRead    *busy = palloc_extended(sizeof(MlcRead) * n, MCXT_ALLOC_HUGE);
+		int			count = 0;
+		bool		gives_up;
+
+		for (int i = 0; i < n; i++)
+			if (reads[i].state == MLC_READ_BUSY)
+				busy[count++] = reads[i];
+		gives_up = busy->link == NULL && !busy->impatient && !mlc_lease_await(&wait, busy, count);
+		for (int i = 0; i < count; i++)
+		{
+			busy[i].impatient |= gives_up;
+			look_again(&busy[i], bound);
+		}
+		read_batches(busy, count, own_snapshot, bound, rules_seen);
+		count = 0;
+		for (int i = 0; i < n; i++)
+			if (reads[i].state == MLC_READ_BUSY)
+				reads[i] = busy[count++];
+		pfree(busy);
 	}
 }
 

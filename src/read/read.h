@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "l1/l1.h"
+#include "lib/ilist.h"
 #include "model/version.h"
 #include "session/link.h"
 
@@ -42,8 +43,20 @@ typedef enum MlcReadState
 	MLC_READ_ASK,				/* Redis is to be asked */
 	MLC_READ_LEASE,				/* we load and fill */
 	MLC_READ_ROW,				/* we load */
+	MLC_READ_BUSY,				/* another session loads; we come back to it */
 	MLC_READ_DONE
 } MlcReadState;
+
+/* What read/lease.c keeps of a read.  It begins all zeros. */
+typedef struct MlcReadLease
+{
+	bool		is_held;
+	dlist_node	node;			/* among those that the session holds */
+	uint64		key;			/* its hash */
+	int64		began;			/* ms; 0: the loader has not run */
+	int32		took;			/* ms */
+	int64		awaited_until;	/* ms; for the load of another session */
+} MlcReadLease;
 
 typedef struct MlcRead
 {
@@ -67,10 +80,12 @@ typedef struct MlcRead
 	int64		busy;			/* ms that somebody else's lease lasts */
 	int64		pttl;			/* ms that the entry lives; -1: for ever */
 	bool		own;			/* what was loaded may be cached */
+	bool		impatient;		/* do not wait for another session's lease */
+	MlcReadLease lease;
 
 	/* where rule is NULL, for the result of a query (read/result.h) */
 	int64		ttl;			/* ms; 0: none */
-	bool		impatient;		/* do not wait for another session's lease */
+	uint32		query;			/* a hash of its text */
 
 	/* Makes the call that replaces both the look and mlc_get; or NULL. */
 	struct MlcCall *(*question) (struct MlcRead *read, const char *token);

@@ -24,7 +24,6 @@
 #include "recording/depend/recording.h"
 #include "recording/depend/scope.h"
 #include "recording/judge/verdict.h"
-#include "shm/delivery.h"
 #include "shm/stats.h"
 #include "utils/builtins.h"
 
@@ -140,12 +139,12 @@ mlc_recorded_query(const MlcQueryCall *call, MlcBound *bound)
 		.start = mlc_stats_sample(),
 		.read.ttl = call->ttl,
 		.params = call->params,
+		.is_read_set = true,
 		.bound = bound,
 		.rule = RULE_RECORDED,
 		.why = mlc_result_bypass_reason()
 	};
 
-	result.skips_l1 = !mlc_delivery_is_vouched(mlc_link_default_server());
 	mlc_read_check_bound(bound, mlc_link_default_server());
 
 	/*

@@ -9,7 +9,7 @@
  * A transaction that has an xid, keeps a snapshot, or has invalidated something
  * runs the query and caches nothing.  So does a session that finds Redis out of
  * reach or not armed, or another session running the query for longer than
- * mlcache.lease_wait.  A standby takes no lease: it only looks.
+ * it may wait (read/lease.c).  A standby takes no lease: it only looks.
  *
  * Locks: none are held across a wait.  Must not: throw for trouble with Redis.
  *
@@ -27,12 +27,14 @@
 #include "read/digest.h"
 #include "read/fill.h"
 #include "read/free.h"
+#include "read/lease.h"
 #include "read/result.h"
 #include "read/rewrite.h"
 #include "redis/calls.h"
 #include "redis/size.h"
 #include "rule/disabled.h"
 #include "rule/trust.h"
+#include "shm/delivery.h"
 #include "shm/durable.h"
 #include "shm/stats.h"
 #include "utils/snapmgr.h"
@@ -80,12 +82,21 @@ find_link(MlcResult *result)
 	return NULL;
 }
 
+/* The lines of read sets may be too old while the relay hangs. */
+static bool
+may_use_l1(const MlcResult *result)
+{
+	return !result->is_read_set || mlc_delivery_is_vouched(mlc_link_default_server());
+}
+
 static bool
 look_in_l1(MlcResult *result)
 {
 	MlcRead    *read = &result->read;
 	MlcL1Hit	hit;
 
+	if (!may_use_l1(result))
+		return false;
 	MLC_FAULT("fetch-before-ask");
 	if (!mlc_l1_get(read->key, read->keylen, &hit) || hit.rule != MLC_RULE_FETCHED ||
 		!mlc_read_new_enough(result->bound, hit.lo))
@@ -116,6 +127,27 @@ peek(MlcRead *read, const char *token)
 	return mlc_call_peek(read->key, read->keylen, read->link->ns, false);
 }
 
+/* Without Redis: takes a ticket, or waits for the session that loads under it.  True on a hit. */
+static bool
+look_alone(MlcResult *result)
+{
+	MlcRead    *read = &result->read;
+	MlcLeaseWait wait = {0};
+
+	while (mlc_fill_alone(read))
+	{
+		read->impatient |= !may_use_l1(result) || !mlc_read_new_enough(result->bound, read->applied);
+		if (mlc_lease_try(read))
+			return false;
+		read->state = MLC_READ_ROW;
+		read->impatient = !mlc_lease_await(&wait, read, 1);
+		if (look_in_l1(result))
+			return true;
+	}
+	result->why = mlc_reason(MLC_WHY_NO_TICKET);
+	return false;
+}
+
 bool
 mlc_result_look(MlcResult *result)
 {
@@ -124,14 +156,15 @@ mlc_result_look(MlcResult *result)
 	read->state = MLC_READ_ROW;
 	if (result->why == NULL)
 		result->why = find_link(result);
-	if (result->why == NULL && !result->skips_l1 && look_in_l1(result))
+	if (result->why == NULL && look_in_l1(result))
 		return true;
 	if (result->start == 0)
 		result->start = mlc_clock_ns();
-	if (result->why == NULL && read->link == NULL && !mlc_fill_alone(read))
-		result->why = mlc_reason(MLC_WHY_NO_TICKET);
-	if (result->why || read->link == NULL)
+	read->query = mlc_query_name(result->query)->hash;
+	if (result->why)
 		return false;
+	if (read->link == NULL)
+		return look_alone(result);
 
 	mlc_l1_begin(read->key, read->keylen, &read->ticket);
 	if (RecoveryInProgress())
@@ -177,9 +210,11 @@ mlc_result_run(MlcResult *result)
 	 */
 	mlc_rewrite_watch(&watch);
 	mlc_caught_begin(&caught);
+	mlc_lease_load_begins(&result->read);
 	do
 		run_once(result);
 	while (!TransactionIdIsValid(GetTopTransactionIdIfAny()) && mlc_rewrite_missed(&watch));
+	mlc_lease_load_ends(&result->read);
 	if (mlc_caught_end(&caught))
 		mlc_result_forgo(result, mlc_reason(MLC_WHY_CATCHES_ERROR));
 	else if (memcmp(formats, mlc_digest_formats(), MLC_DIGEST_BYTES) != 0)
@@ -194,7 +229,7 @@ mlc_result_forgo(MlcResult *result, const MlcReason *why)
 	if (result->read.state == MLC_READ_LEASE || result->by_stamps)
 		result->why = why;
 	if (result->read.state == MLC_READ_LEASE)
-		mlc_fill_give_back(&result->read);
+		mlc_lease_give_back(&result->read);
 }
 
 static bool
@@ -221,6 +256,8 @@ fill_redis(MlcResult *result)
 	{
 		result->why = mlc_reason(MLC_WHY_REDIS_REFUSED);
 		mlc_stats_rule(result->rule, MLC_RULE_REFUSED, 1);
+		if (reply->type == MLC_REPLY_ERROR)
+			mlc_lease_give_back(read);
 	}
 	return result->why == NULL;
 }
@@ -272,8 +309,8 @@ mlc_result_fill(MlcResult *result)
 void
 mlc_result_close(MlcResult *result)
 {
+	mlc_lease_end(&result->read, 1);
 	mlc_query_close(result->query);
-	mlc_result_forgo(result, NULL);
 }
 
 void

@@ -16,6 +16,7 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "miscadmin.h"
+#include "read/lease.h"
 #include "read/stamped.h"
 #include "recording/depend/role_tags.h"
 #include "resultcache/invalidate/config.h"
@@ -122,6 +123,23 @@ look(MlcResult *result, MlcHash128 key, bool is_recorded)
 	return false;
 }
 
+/* The same, but it waits for another session that runs the query. */
+static bool
+look_or_wait(MlcResult *result, MlcHash128 key, bool is_recorded)
+{
+	MlcLeaseWait wait = {0};
+
+	while (!look(result, key, is_recorded))
+	{
+		mlc_lease_end(&result->read, 1);
+		result->read.ticket.token = 0;
+		if (mlc_lease_try(&result->read))
+			return false;
+		result->read.impatient = !mlc_lease_await(&wait, &result->read, 1);
+	}
+	return true;
+}
+
 static void
 store(MlcResult *result, MlcEntryLoad *load, int64 expiry)
 {
@@ -148,7 +166,7 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	MlcTick		began;
 	int64		began_ns;
 
-	if (!result->dry_run && look(result, key, run_unrecorded == NULL))
+	if (!result->dry_run && look_or_wait(result, key, run_unrecorded == NULL))
 		return;
 	began = mlc_stamps_now();
 	began_ns = mlc_clock_ns();
@@ -168,6 +186,8 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	else
 		mlc_result_run(result);
 	load.saving = mlc_clock_ns() - began_ns;
+	if (!run_unrecorded && !result->dry_run)
+		mlc_queries_set_refused(mlc_query_name(result->query), load.recording->refusal != NULL);
 	if (load.recording->refusal != NULL)
 		result->why = mlc_reason_copy(CurrentMemoryContext, load.recording->refusal);
 	else if (TransactionIdIsValid(GetTopTransactionIdIfAny()))

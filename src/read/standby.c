@@ -26,6 +26,7 @@
 #include "near/standby.h"
 #include "read/ask.h"
 #include "read/fill.h"
+#include "read/lease.h"
 #include "read/standby.h"
 #include "redis/calls_near.h"
 #include "shm/grants.h"
@@ -158,7 +159,7 @@ wait_for_lag(List *missing, int64 deadline)
 	foreach(lc, missing)
 	{
 		if (((MlcRead *) lfirst(lc))->state == MLC_READ_LEASE)
-			mlc_fill_give_back(lfirst(lc));
+			mlc_lease_give_back(lfirst(lc));
 	}
 	return catch_up(deadline);
 }

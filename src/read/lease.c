@@ -1,0 +1,344 @@
+/*-------------------------------------------------------------------------
+ *
+ * read/lease.c
+ *	  Holding a lease, and waiting for that of another reader.
+ *
+ * Redis says who may fill, or the ticket of L1 does.  This file only decides who loads and who
+ * waits, from what read/flight.c knows.  A loader of this server ends its flight however it ends,
+ * so one that is in flight is alive.  Of any other loader we know only its lease.
+ *
+ * Locks: none are held across a wait.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/clock.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "base/guc.h"
+#include "base/process.h"
+#include "common/hashfn.h"
+#include "miscadmin.h"
+#include "read/flight.h"
+#include "read/lease.h"
+#include "redis/calls.h"
+#include "storage/ipc.h"
+#include "storage/lock.h"
+#include "storage/proc.h"
+#include "utils/guc_tables.h"
+
+#define USUAL_PAUSE 20			/* ms between two looks at a busy key */
+#define LONGEST_PAUSE 200		/* the same after seconds of waiting */
+#define LONGEST_LEASE 300000	/* ms that slow loads can raise it to */
+#define BRIEF_WAIT 100			/* ms after which we see whom we hold up */
+#define FIRST_LOAD 2500			/* ms expected of a kind that has never run */
+#define SLACK 750				/* ms for stalls, and for a batch of mget */
+#define MOST_UNSTORED 3			/* loads in vain that end the waiting */
+
+/* The reads of this session that are in flight. */
+static dlist_head held = DLIST_STATIC_INIT(held);
+
+/* ---- settings ---- */
+
+/* Has nobody set it?  *setting spares later calls the search. */
+static bool
+is_unset(const char *name, const struct config_generic **setting)
+{
+	if (unlikely(*setting == NULL))
+	{
+		int			count;
+		struct config_generic **all = MLC_ALL_SETTINGS(&count);
+
+		for (int i = 0; i < count; i++)
+			if (strcmp(all[i]->name, name) == 0)
+				*setting = all[i];
+	}
+	return *setting && (*setting)->source == PGC_S_DEFAULT;
+}
+
+bool
+mlc_lease_is_lasting(void)
+{
+	static const struct config_generic *setting = NULL;
+
+	return is_unset("mlcache.lease_timeout", &setting);
+}
+
+static bool
+wait_follows_loads(void)
+{
+	static const struct config_generic *setting = NULL;
+
+	return is_unset("mlcache.lease_wait", &setting);
+}
+
+/* ---- the holder ---- */
+
+static uint64
+key_of(const MlcRead *read)
+{
+	return hash_bytes_extended((const unsigned char *) read->key, (int) read->keylen, MyDatabaseId);
+}
+
+static uint64
+kind_of(const MlcRead *read)
+{
+	return hash_bytes_uint32_extended(read->rule ? (uint32) read->rule->id : read->query, MyDatabaseId);
+}
+
+int
+mlc_lease_length(const MlcRead *read)
+{
+	int			twice;
+
+	if (!mlc_lease_is_lasting())
+		return mlc_lease_timeout;
+	twice = 2 * mlc_flight_kind_took(kind_of(read));
+	return Max(mlc_lease_timeout, Min(twice, LONGEST_LEASE));
+}
+
+/* FATAL does not unwind the stack, so the reads are still there. */
+static void
+end_all(int code, Datum arg)
+{
+	while (!dlist_is_empty(&held) && !MLC_FAULT_SKIP("lease-exit"))
+		mlc_lease_end(dlist_head_element(MlcRead, lease.node, &held), 1);
+}
+
+static bool
+begin(MlcRead *read, bool yields)
+{
+	static bool has_callback = false;
+
+	if (!has_callback)
+		before_shmem_exit(end_all, 0);
+	has_callback = true;
+	if (read->lease.is_held)
+		return true;
+	read->lease.key = key_of(read);
+	if (!mlc_flight_begin(read->lease.key, read->ticket.token, yields))
+		return false;
+	read->lease.is_held = true;
+	read->lease.began = 0;
+	read->lease.took = MLC_FLIGHT_UNKNOWN;
+	dlist_push_head(&held, &read->lease.node);
+	return true;
+}
+
+void
+mlc_lease_begin(MlcRead *read)
+{
+	(void) begin(read, false);
+}
+
+bool
+mlc_lease_try(MlcRead *read)
+{
+	if (!begin(read, true))
+		return read->impatient;
+	mlc_l1_keep(&read->ticket, !MLC_FAULT_SKIP("lease-keep-ticket"));
+	return true;
+}
+
+void
+mlc_lease_load_begins(MlcRead *read)
+{
+	read->lease.began = mlc_clock_coarse_ms();
+}
+
+void
+mlc_lease_load_ends(MlcRead *read)
+{
+	read->lease.took = (int32) Min(mlc_clock_coarse_ms() - read->lease.began, LONGEST_LEASE);
+	mlc_flight_note_kind(kind_of(read), read->lease.took);
+}
+
+void
+mlc_lease_give_back(MlcRead *read)
+{
+	read->state = MLC_READ_ROW;
+	if (read->link == NULL)
+		return;
+	mlc_call_append(read->link->conn, mlc_call_give_back(read->key, read->keylen, read->token));
+	(void) mlc_conn_push(read->link->conn);
+}
+
+static void
+end_flight(MlcRead *read)
+{
+	MlcFlightEnd end = MLC_FLIGHT_NOT_RUN;
+
+	if (!read->lease.is_held)
+		return;
+	read->lease.is_held = false;
+	dlist_delete(&read->lease.node);
+	if (read->lease.began != 0)
+		end = read->source == MLC_FROM_LOAD ? MLC_FLIGHT_STORED : MLC_FLIGHT_UNSTORED;
+	if (read->link == NULL)
+		mlc_l1_keep(&read->ticket, false);
+	mlc_flight_end(read->lease.key, end, read->lease.took);
+}
+
+void
+mlc_lease_end(MlcRead *reads, int n)
+{
+	/* This comes first, since it cannot throw. */
+	for (int i = 0; i < n; i++)
+		end_flight(&reads[i]);
+	for (int i = 0; i < n; i++)
+		if (reads[i].state == MLC_READ_LEASE)
+			mlc_lease_give_back(&reads[i]);
+}
+
+/* ---- the others ---- */
+
+static bool
+has_waiters(const PROCLOCK *own)
+{
+	LOCK	   *lock = own->tag.myLock;
+
+	for (LOCKMODE mode = 1; mode <= MaxLockMode; mode++)
+		if ((lock->waitMask & LOCKBIT_ON(mode)) && (GetLocksMethodTable(lock)->conflictTab[mode] & own->holdMask))
+			return true;
+	return false;
+}
+
+/*
+ * Does anybody wait for a lock of ours?  That may be the loader, or a migration that the loader
+ * is queued behind, and PostgreSQL would not see the cycle.  Whoever waits for a lock that we
+ * took by the fast path has moved it into these lists.
+ */
+static bool
+holds_others_up(void)
+{
+	bool		found = false;
+
+	for (int i = 0; i < NUM_LOCK_PARTITIONS && !found; i++)
+	{
+		/* PostgreSQL 15 lays its queues out like these lists. */
+		dlist_head *locks = (dlist_head *) &MyProc->myProcLocks[i];
+		dlist_iter	each;
+
+		if (dlist_is_empty(locks))
+			continue;
+		LWLockAcquire(LockHashPartitionLockByIndex(i), LW_SHARED);
+		dlist_foreach(each, locks)
+			found |= has_waiters((PROCLOCK *) ((char *) each.cur - offsetof(PROCLOCK, procLink)));
+		LWLockRelease(LockHashPartitionLockByIndex(i));
+	}
+	return found && !MLC_FAULT_SKIP("lease-deadlock");
+}
+
+/* Until when a read that has waited since then goes on waiting for its key. */
+static int64
+patience(MlcRead *read, int64 since)
+{
+	int64		least = since + mlc_lease_wait;
+	MlcFlight	flight = mlc_flight_of(key_of(read));
+	int32		kind_took = mlc_flight_kind_took(kind_of(read));
+	int64		took = Max(flight.took, kind_took);
+
+	if (!wait_follows_loads())
+		return least;
+	if (flight.pid == MyProcPid || flight.unstored >= MOST_UNSTORED)
+		return read->link ? least : since;
+
+	/*
+	 * A load in flight is given twice the usual time.  If it fails, so is its
+	 * successor.  The time never shrinks, since no load is in flight between
+	 * the two, or between a fill and our next look.
+	 */
+	if (flight.pid != 0)
+	{
+		int64		allowed = 2 * (took == 0 && kind_took == MLC_FLIGHT_UNKNOWN ? FIRST_LOAD : took) + SLACK;
+
+		read->lease.awaited_until = Max(read->lease.awaited_until, Min(flight.since, since + allowed) + allowed);
+	}
+	return Max(read->lease.awaited_until, least + 2 * took);
+}
+
+/* Returns the time.  Each key that has come gives the others their time anew. */
+static int64
+note_progress(MlcLeaseWait *wait, int keys)
+{
+	int64		now = mlc_clock_ms();
+
+	if (wait->since == 0 || (keys < wait->keys && wait_follows_loads()))
+		wait->since = now;
+	wait->keys = keys;
+	return now;
+}
+
+static bool
+may_go_on(const MlcLeaseWait *wait, int64 now, int64 until)
+{
+	return now < until && (now - wait->since < BRIEF_WAIT || !holds_others_up());
+}
+
+/* Pauses double at first, and later grow to a twentieth of the wait. */
+static void
+nap(MlcLeaseWait *wait, int64 now, int64 until)
+{
+	int64		longest = Min(Max((now - wait->since) / 20, USUAL_PAUSE), LONGEST_PAUSE);
+
+	MLC_FAULT("get-busy");
+	wait->pause = (long) Min(Max(2 * wait->pause, 1), longest);
+	mlc_process_nap((long) Min(wait->pause, until - now));
+}
+
+bool
+mlc_lease_pause(MlcLeaseWait *wait, MlcRead *reads, int n)
+{
+	MlcReadState next = MLC_READ_ROW;
+	bool		has_leases = false;
+	int			keys = 0;
+	int64		until = 0;
+	int64		now;
+
+	for (int i = 0; i < n; i++)
+	{
+		keys += reads[i].state == MLC_READ_ASK;
+		has_leases |= reads[i].state == MLC_READ_LEASE;
+	}
+	now = note_progress(wait, keys);
+	for (int i = 0; i < n; i++)
+	{
+		int64		its_end = reads[i].state == MLC_READ_ASK ? patience(&reads[i], wait->since) : 0;
+
+		until = Max(until, its_end);
+	}
+	if (may_go_on(wait, now, until))
+	{
+		/* The other loader may be waiting for our keys, so those come first. */
+		if (has_leases && wait_follows_loads())
+			next = MLC_READ_BUSY;
+		else
+		{
+			nap(wait, now, until);
+			return true;
+		}
+	}
+	for (int i = 0; i < n; i++)
+		if (reads[i].state == MLC_READ_ASK)
+			reads[i].state = next;
+	return false;
+}
+
+bool
+mlc_lease_await(MlcLeaseWait *wait, MlcRead *read, int keys)
+{
+	for (;;)
+	{
+		MlcFlight	flight = mlc_flight_of(key_of(read));
+		int64		now = note_progress(wait, keys);
+		int64		until;
+
+		if (flight.pid == 0 || flight.ticket != read->ticket.token || mlc_l1_is_void(&read->ticket))
+			return true;
+		until = patience(read, wait->since);
+		if (!may_go_on(wait, now, until))
+			return false;
+		nap(wait, now, until);
+	}
+}

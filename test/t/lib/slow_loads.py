@@ -1,0 +1,252 @@
+"""slow_loads.py CONNINFO CACHE: the cases of 044_slow_loads.pl, as a line of JSON each."""
+import json
+import os
+import random
+import signal
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg2
+
+from mlctest import until
+
+CONNINFO, CACHE = sys.argv[1:]
+LONG = bool(os.environ.get("MLC_LONG"))
+HITS = ("L1", "L2")
+QUERY = "SELECT public.report(sales, seconds) AS sales FROM public.shop WHERE id = $1"
+WAYS = {
+    "get": "mlcache.get('report:{0}')",
+    "mget": "(SELECT min(value) FROM mlcache.mget(ARRAY['report:{0}']))",
+    "fetch": "mlcache.fetch('r', '{1}', ARRAY['{0}'], tags => ARRAY['t{0}'])->0->>'sales'",
+    "query": "mlcache.query('{1}', ARRAY['{0}'])->0->>'sales'",
+}
+if CACHE == "stamps":
+    del WAYS["get"], WAYS["mget"]
+GATES = "SET mlcache.fault_points = 'get-snapshot=wait, fetch-before-run=wait'"
+GATE_LOCKS = ("SELECT pg_advisory_lock(classid, objid) FROM unnest("
+              "'{get-snapshot, fetch-before-run}'::text[]) name, mlcache.fault_lock(name)")
+pool = ThreadPoolExecutor(64)
+ids = iter(range(1, 100))
+
+
+class Session:
+    def __init__(self, *setup):
+        self.connection = psycopg2.connect(CONNINFO)
+        self.connection.autocommit = True
+        self.pid = self.connection.get_backend_pid()
+        for sql in ("SET statement_timeout = '100 s'", *setup):
+            self(sql)
+
+    def __call__(self, sql):
+        cursor = self.connection.cursor()
+        cursor.execute(sql)
+        return cursor.description and cursor.fetchone()[0]
+
+    def read(self, way, row):
+        """The value, and where it came from."""
+        value = int(self("SELECT " + WAYS[way].format(row, QUERY)))
+        return value, self("SELECT source FROM mlcache.last_read()")
+
+    def start(self, way, row, waits_for):
+        """Begins a read, and returns its future once it waits in this way."""
+        future = pool.submit(self.read, way, row)
+        until(lambda: future.done() or admin(
+            f"SELECT wait_event_type FROM pg_stat_activity WHERE pid = {self.pid}") == waits_for,
+            f"a wait of the type {waits_for}")
+        return future
+
+
+def check(name, ok, seen):
+    print(json.dumps({"name": name, "ok": bool(ok), "seen": repr(seen)}), flush=True)
+
+
+def change(row, columns="sales = sales + 1"):
+    """Returns the row's sales, once no cache has older ones."""
+    sales = admin(f"UPDATE shop SET {columns} WHERE id = {row} RETURNING sales")
+    admin(f"SELECT mlcache.invalidate_tag('t{row}')")
+    if CACHE != "stamps":
+        assert admin("SELECT mlcache.wait_applied(mlcache.last_commit_version(), '100 s')")
+    return sales
+
+
+def new_row(seconds=0):
+    change(row := next(ids), f"seconds = {seconds}")
+    return row
+
+
+def set_up():
+    admin("""
+        CREATE EXTENSION IF NOT EXISTS mlcache;
+        CREATE TABLE shop (id int PRIMARY KEY, sales int, seconds float8);
+        INSERT INTO shop SELECT n, 0, 0 FROM generate_series(1, 100) n;
+        CREATE FUNCTION report(int, float8) RETURNS text STABLE LANGUAGE plpgsql
+            AS 'BEGIN PERFORM pg_sleep($2); RETURN $1; END';
+        CREATE TABLE quick (id int PRIMARY KEY)""")
+    admin("SELECT mlcache.watch('shop')")
+    if CACHE != "stamps":
+        admin(f"SELECT mlcache.attach('shop', 'report:{{id}}', loader => '{QUERY}')")
+        admin("SELECT mlcache.attach('quick', 'quick:{id}')")
+    for way in WAYS:
+        until(lambda: admin.read(way, 100)[1] in HITS, f"a hit of {way}")
+
+
+def stampedes(seconds):
+    """All ways at once, each on a row of its own."""
+    rows = {way: new_row(seconds) for way in WAYS}
+    readers = {way: [Session() for _ in range(16)] for way in WAYS}
+    first = {way: pool.submit(readers[way][0].read, way, rows[way]) for way in WAYS}
+    for way in WAYS:
+        source = first[way].result()[1]
+        check(f"{way} caches a first load of {seconds} s", source == "load", source)
+    for row in rows.values():
+        change(row)
+    reads = {way: [pool.submit(each.read, way, rows[way]) for each in readers[way]] for way in WAYS}
+    for way in WAYS:
+        seen = [read.result() for read in reads[way]]
+        check(f"16 readers by {way} cause at most two loads of {seconds} s",
+              {value for value, _ in seen} == {1}
+              and sum(source not in HITS for _, source in seen) <= 2, seen)
+
+
+def gated(way, *settings):
+    """A row, a session that holds the gate, and a loader that waits there with its future."""
+    row, keeper, loader = new_row(), Session(GATE_LOCKS), Session(GATES, *settings)
+    return row, keeper, loader, loader.start(way, row, "Lock")
+
+
+def patient():
+    return Session("SET mlcache.lease_wait = '1 h'")
+
+
+def endings(way):
+    for ending in ("cancel", "terminate"):
+        row, keeper, loader, _ = gated(way, "SET mlcache.lease_timeout = '1 h'")
+        waiting = patient().start(way, row, "Extension")
+        admin(f"SELECT pg_{ending}_backend({loader.pid})")
+        seen = waiting.result()
+        check(f"{way}: a waiter takes over after pg_{ending}_backend()", seen == (0, "load"), seen)
+        keeper.connection.close()
+
+    row, keeper, _, loading = gated(way, "SET mlcache.lease_timeout = '1 h'")
+    waiter = patient()
+    waiter("SET statement_timeout = '200 ms'")
+    seen = pool.submit(waiter.read, way, row).exception()
+    check(f"{way}: a wait ends at statement_timeout",
+          isinstance(seen, psycopg2.errors.QueryCanceled), seen)
+    keeper("SET mlcache.lease_wait = '1 h'")
+    seen = keeper.read(way, row)
+    check(f"{way}: the holder of a lock that the loader needs does not wait", seen[0] == 0, seen)
+    keeper.connection.close()
+    loading.result()
+
+    row, keeper, _, loading = gated(way, "SET mlcache.lease_timeout = '1 h'")
+    seen = [Session(*setting).read(way, row) for setting in (["SET mlcache.lease_wait = 0"], [])]
+    check(f"{way}: nobody waits for ever for a load that hangs",
+          not loading.done() and seen[0][0] == seen[1][0] == 0, seen)
+    keeper.connection.close()
+
+
+def change_ends_lease():
+    row, keeper, _, loading = gated("get")
+    waiting = patient().start("get", row, "Extension")
+    change(row)
+    seen = [waiting.result()[0]]
+    keeper.connection.close()
+    seen += [loading.result()[0], admin.read("get", row)[0]]
+    check("a change frees the waiters, and keeps the old load out", seen == [1, 0, 1], seen)
+
+
+def lease_is_kept():
+    row, keeper, _, loading = gated("get")
+    admin("SELECT count(mlcache.get('quick:' || n)) FROM generate_series(1, 10000) n")
+    keeper.connection.close()
+    check("a slow load keeps its ticket among many quick ones",
+          loading.result() == (0, "load"), loading.result())
+
+
+def deadlines():
+    """Two loads take longer than the default lease, and one's session has set just that."""
+    sessions = Session(), Session("SET mlcache.lease_timeout = '5 s'")
+    rows = [new_row(5.2) for _ in sessions]
+    reads = [pool.submit(session.read, "get", row) for session, row in zip(sessions, rows)]
+    seen = [read.result()[1] for read in reads]
+    check("a load outlasts its deadline unless lease_timeout is set", seen == ["load", "row"], seen)
+
+
+def crossed_mgets():
+    rows = [new_row(0.3) for _ in range(4)]
+    misses = "SELECT sum(misses) FROM mlcache.stat_rules"
+    before = admin(misses)
+
+    def read(session):
+        keys = [f"report:{row}" for row in random.sample(rows, len(rows))]
+        return session(f"SELECT count(value) FROM mlcache.mget(ARRAY{keys})")
+
+    seen = list(pool.map(read, [Session() for _ in range(8)])), admin(misses) - before
+    check("mgets of the same keys in any order share their loads",
+          seen[0] == [4] * 8 and 4 <= seen[1] <= 8, seen)
+
+
+def history():
+    """No read may show less than what had been applied when it began."""
+    row, floor, stale, hits = new_row(0.02), [0], [], []
+    ways, is_over = list(WAYS), False
+
+    def read(number):
+        while not is_over:
+            try:
+                session = Session()
+                while not is_over:
+                    least = floor[0]
+                    value, source = session.read(ways[number % len(ways)], row)
+                    stale.extend([(value, least, source)] * (value < least))
+                    hits.extend([value] * (source in HITS))
+                    time.sleep(0.005)
+            except (psycopg2.OperationalError, psycopg2.InterfaceError):
+                continue
+            except psycopg2.DatabaseError:
+                assert session.connection.closed
+
+    readers = [pool.submit(read, number) for number in range(8)]
+    try:
+        for turn in range(500 if LONG else 25):
+            floor[0] = change(row)
+            time.sleep(random.uniform(0, 0.04))
+            admin(f"SELECT count(pg_{random.choice(['cancel', 'terminate'])}_backend(pid))"
+                  " FROM (SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep' LIMIT 1) s")
+            if turn % 5 == 0:
+                until(lambda: floor[0] in hits, "a hit of the latest value")
+    finally:
+        is_over = True
+    for reader in readers:
+        reader.result()
+    check("slow loads, kills and writes give no stale read", not stale, stale[:10])
+
+
+def crash():
+    """Comes last, since it ends all sessions."""
+    row, keeper, loader, _ = gated("get", "SET mlcache.lease_timeout = '1 h'")
+    sleeping = pool.submit(keeper, "SELECT pg_sleep(100)")
+    os.kill(loader.pid, signal.SIGKILL)
+    assert sleeping.exception()
+    seen = until(lambda: (read := Session().read("get", row))[1] in HITS and read,
+                 "a hit after the crash", despite=(psycopg2.OperationalError,))
+    check("a lease of an hour ends with kill -9", seen[0] == 0, seen)
+
+
+admin = Session()
+set_up()
+for each_way in WAYS:
+    endings(each_way)
+history()
+for duration in (0.03, 1, 10) if LONG else (0.03, 1):
+    stampedes(duration)
+if CACHE != "stamps":
+    change_ends_lease()
+    crossed_mgets()
+if CACHE == "l1":
+    lease_is_kept()
+if CACHE == "redis":
+    deadlines()
+    crash()
