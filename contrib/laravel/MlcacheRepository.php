@@ -29,12 +29,13 @@ class MlcacheRepository extends Repository
 {
     private MlcacheStore $leases;
 
+    // Without $leaseSeconds, a slow load is cached too, and another may begin after 10 seconds.
     public function __construct(
         RedisStore $store,
         Connection $db,
         string $namespace,
         array $patterns,
-        int $leaseSeconds = 10
+        ?int $leaseSeconds = null
     ) {
         parent::__construct($this->leases = new MlcacheStore($store, $db, $namespace, $patterns, $leaseSeconds));
         if (Container::getInstance()->bound('events')) {
@@ -101,7 +102,7 @@ class MlcacheStore extends RedisStore
         private Connection $db,
         private string $namespace,
         private array $patterns,
-        private int $leaseSeconds
+        private ?int $leaseSeconds
     ) {
         foreach (array_keys(get_class_vars(RedisStore::class)) as $property) {
             $this->$property = &$plain->$property;
@@ -215,7 +216,7 @@ class MlcacheStore extends RedisStore
     // Runs the callback under a lease, or waits up to a second for the value of another loader.
     public function load(string $name, Closure $callback): mixed
     {
-        $token = bin2hex(random_bytes(16));
+        $token = bin2hex(random_bytes(16)) . ($this->leaseSeconds === null ? '-lasting' : '');
         $answer = $this->inTransaction() ? ['bypass'] : $this->ask($name, $token);
         $lo = $answer[0] === 'lease' ? $answer[1] : null;
         $fills = false;
@@ -236,7 +237,7 @@ class MlcacheStore extends RedisStore
     private function ask(string $name, string $token): array
     {
         for ($try = 0; $try < 50; $try++) {
-            $answer = $this->call('mlc_get', $name, $token, $this->leaseSeconds * 1000) ?: ['error'];
+            $answer = $this->call('mlc_get', $name, $token, ($this->leaseSeconds ?? 10) * 1000) ?: ['error'];
             if ($answer[0] === 'busy') {
                 usleep(20000);
             } elseif ($answer[0] === 'hit' && $try === 0) {
@@ -305,7 +306,9 @@ class MlcacheStore extends RedisStore
         $payload = $this->wrap($value);
         $hi = $this->db->selectOne('SELECT mlcache.fill_version() AS hi', [], false)->hi;
         $answer = $this->call('mlc_fill', $name, $load['token'], $payload, $seconds * 1000, $load['lo'], $hi, 0);
-        if ($answer === 'refused') {
+        if ($answer === false) {
+            $this->call('mlc_get', $name, $load['token'], 1);
+        } elseif ($answer === 'refused') {
             error_log("mlcache has not cached $name: its row changed during the load, the lease ran out, "
                 . 'or the spelling of the key cannot be verified, as with citext');
         }

@@ -69,11 +69,13 @@ class MlcacheStore < ActiveSupport::Cache::RedisCacheStore
     end
   end
 
-  def initialize(keys:, mlcache_namespace:, lease: 10, **options)
+  # Without "lease", a slow load is cached too, and another may begin after 10 seconds.
+  def initialize(keys:, mlcache_namespace:, lease: nil, **options)
     super(**options)
     @keys = keys
     @mlcache_namespace = mlcache_namespace
-    @lease_ms = (lease * 1000).to_i
+    @lease_ms = ((lease || 10) * 1000).to_i
+    @token_suffix = lease ? '' : '-lasting'
   end
 
   def fetch(name, options = nil, &block)
@@ -197,7 +199,7 @@ class MlcacheStore < ActiveSupport::Cache::RedisCacheStore
 
   # Notes a lease for each key that is no hit.  A single key waits up to a second for another loader.
   def ask(keys, leases)
-    token = SecureRandom.hex
+    token = SecureRandom.hex + @token_suffix
     answers = nil
     50.times do
       answers = send_all(keys.map { |key| call('mlc_get', key, token, @lease_ms) })
@@ -232,7 +234,7 @@ class MlcacheStore < ActiveSupport::Cache::RedisCacheStore
       call('mlc_fill', key, leases[key].token, wrap(entry, options), ttl, leases[key].lo, hi, 0)
     end
     entries.keys.zip(send_all(calls)).map do |key, answer|
-      leases.delete(key)
+      leases.delete(key) if answer
       log_refusal(key) if answer == 'refused'
       answer == 'ok'
     end.all?

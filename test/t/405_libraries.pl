@@ -85,6 +85,7 @@ transaction: own false
 after an error: loaded true
 delete: true false
 after SQL: loaded true
+overdue: loaded true
 citext: loaded false
 other: written
 batch: written loaded

@@ -3,7 +3,6 @@
 //
 // What few programs need is required at its first use. After jest.resetModules() it then gets new
 // copies of what it requires itself, so that must have no state.
-const { randomUUID } = require('node:crypto');
 const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
 const { Gateway } = require('./gateway');
 const { tagIndex } = require('./keys');
@@ -17,7 +16,7 @@ const { hasOwnView, load, select } = require('./postgres');
 const { Recorder } = require('./recorder');
 const { Redis, messageOf } = require('./redis');
 const { middleware, request } = require('./requests');
-const { Waiting } = require('./waiting');
+const { Waiting, isLasting, newToken, usualPatience } = require('./waiting');
 const { withCaching, wrapPool } = require('./wrapper');
 
 /** @import * as api from './index' */
@@ -210,7 +209,7 @@ class Cache {
     options = this.#withOwnWrites(hasPosition(options) ? await this.#positions.translate(options) : options);
     if (anyHeld()) options = await this.#floor.appliedTo(checkVersion(options));
     return this.#read(key, tags, options, async (server, reply) => {
-      const token = randomUUID();
+      const token = newToken(this.#settings.lease);
       if (server && !cached(reply, options)) {
         reply = await this.#ask(server, key, token, tags, ttl ?? 0);
       }
@@ -385,7 +384,7 @@ class Cache {
     const reply = await this.#gateway.fcall(server, 'mlc_fill', [key], token, value ?? '',
       life === Infinity ? 0 : life, applied, bound ?? '', Number(value === null), server.namespace);
     const took = Math.ceil(performance.now() - began);
-    if (reply !== 'ok' && took > this.#settings.lease) {
+    if (reply !== 'ok' && took > this.#settings.lease && !isLasting(this.#settings.lease)) {
       this.#monitor.warn('a value was not cached',
         `its loader took ${took} ms, longer than the option lease`);
     }
@@ -526,7 +525,7 @@ class Cache {
     const { patience, lease } = this.#settings;
     // A standby fills nothing, and a loader may have the connection that the other one needs.
     const isShort = this.#onStandby || currentLoan(this.#database);
-    return patience ?? (isShort ? Math.min(lease, SHORT_PATIENCE) : lease);
+    return patience ?? (isShort ? Math.min(lease, SHORT_PATIENCE) : usualPatience(lease));
   }
 }
 

@@ -76,4 +76,4 @@ const POSITION = /^[0-9a-f]{1,8}\/[0-9a-f]{1,8}$/i;
 /** @param {import('./index').ReadOptions} options */
 const hasPosition = ({ minVersion }) => typeof minVersion === 'string' && POSITION.test(minVersion);
 
-module.exports = { checkBoolean, checkInteger, checkNames, checkVary, hasPosition, withDefaults };
+module.exports = { DEFAULTS, checkBoolean, checkInteger, checkNames, checkVary, hasPosition, withDefaults };

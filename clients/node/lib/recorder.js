@@ -1,7 +1,6 @@
 'use strict';
 // Values under recordings in Redis: the hit, the lease, the fill, and why there was none.
 // Memoized functions and cached statements both go through read().
-const { randomUUID } = require('node:crypto');
 const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
 const { Claims } = require('./claims');
 const { openLoads, outside } = require('./context');
@@ -12,7 +11,7 @@ const { InnerVaries } = require('./nested');
 const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 const { Sessions } = require('./sessions');
-const { GIVEN_BACK, Waiting } = require('./waiting');
+const { GIVEN_BACK, Waiting, loadAge, newToken, usualPatience } = require('./waiting');
 
 /** @import { Kept } from './copies' */
 /** @import { Gateway, Server } from './gateway' */
@@ -116,7 +115,7 @@ class Recorder {
 
   /** @template T @param {Server} server @param {Request} request @param {Job<T>} job @returns {Promise<T>} */
   async read(server, request, job) {
-    const [load, token, outer] = [new Load(this, server, request), randomUUID(), openLoads()];
+    const [load, token, outer] = [new Load(this, server, request), newToken(this.settings.lease), openLoads()];
     const mayFill = !job.standby && (job.storesAtOnce || this.#hasRepeated(load));
     const mayWait = () => !outer.some(({ key }) => key === load.key) && job.mayWait();
     const fits = (/** @type {Kept} */ { borrowed }) => borrowed.length === 0 || this.innerVaries.areUnchanged(borrowed, outer);
@@ -196,7 +195,7 @@ class Recorder {
    */
   async #ask(server, load, token, { serializer, mayWait, confirm, fits }) {
     const [{ lease, patience }, { floor }] = [this.settings, this.sessions];
-    const waiting = new Waiting(patience ?? lease);
+    const waiting = new Waiting(patience ?? usualPatience(lease));
     let hasRemoved = false;
     for (;;) {
       const reply = await (token ? this.#gateway.fcall(server, 'mlc_get', [load.key], token, lease, server.namespace)
@@ -213,7 +212,7 @@ class Recorder {
         continue;
       }
       if (reply[0] !== 'busy') return { reply };
-      if (load.stale && lease - reply[1] <= load.stale) {
+      if (load.stale && loadAge(lease, reply[1]) <= load.stale) {
         const epoch = (await this.#command(['mget', epochKey(server)]))?.[0];
         const entry = epoch && unseal(load, (await this.#command(['mget', previousKey(load, epoch)]))?.[0], serializer);
         if (entry && fits(entry)) return { reply, entry };

@@ -2,6 +2,7 @@
 import asyncio
 import base64
 import json
+import math
 import os
 import zlib
 from typing import Any, Callable
@@ -13,7 +14,7 @@ from ._gateway import Gateway
 from ._interrupts import let_through
 from ._io import REDIS_ERRORS, Argument
 from ._load import GLOBAL, INNER, Load, Request
-from ._options import ms
+from ._options import Options, ms
 from ._requests import look_again
 
 FORMAT = "py3"          # is part of every name
@@ -54,6 +55,26 @@ def _epoch_key(load: Load) -> str:
     return f"#r:{load.server.namespace}:{'0' * 32}"
 
 
+def is_lasting(options: Options) -> bool:
+    """May a load still fill when its lease is overdue?"""
+    return options.lease == Options.lease
+
+
+def new_token(options: Options) -> str:
+    return os.urandom(12).hex() + ("-lasting" if is_lasting(options) else "")
+
+
+def usual_patience(options: Options) -> float:
+    """A lasting lease is followed by one of twice its length."""
+    return options.lease * (3 if is_lasting(options) else 1)
+
+
+def _load_age(options: Options, left: int) -> float:
+    """For how long the key has been loading, from the ms that are left of the lease."""
+    age = options.lease - left / 1000
+    return math.inf if age < 0 and is_lasting(options) else age
+
+
 class Waiting:
     """One caller's wait for the loads of others."""
 
@@ -74,7 +95,7 @@ class Entries:
         self.gateway = gateway
         self.copies = Copies(gateway)
         self.options = options = gateway.options
-        self.patience = options.lease if options.patience is None else options.patience
+        self.patience = usual_patience(options) if options.patience is None else options.patience
         # Gives the present digest for a name in Load.borrowed.
         self.look_elsewhere: Callable[[str], str | None] = lambda name: None
 
@@ -92,7 +113,7 @@ class Entries:
     async def find(self, load: Load, may_fill: bool, may_be_stale: bool,
                    may_wait: Callable[[], bool]) -> None:
         """Gives the load a value, or a lease, or else only an outcome."""
-        token = os.urandom(12).hex()
+        token = new_token(self.options)
         try:
             await self._find(load, token, may_fill, may_be_stale, may_wait)
         except asyncio.CancelledError:
@@ -123,7 +144,7 @@ class Entries:
                 continue
             if word != "busy":
                 break
-            if may_be_stale and options.lease - reply[1] / 1000 < (load.request.stale or 0):
+            if may_be_stale and _load_age(options, reply[1]) < (load.request.stale or 0):
                 may_be_stale = False
                 copy = await self._command("GET", load.key + PREVIOUS) or ""
                 epoch, _, previous = copy.partition(" ")
@@ -164,7 +185,8 @@ class Entries:
         if reply == "ok" and load.request.stale:
             await self._command("SET", load.key + PREVIOUS, f"{load.epoch} {payload}",
                                 "PX", ms(life + load.request.stale))
-        if reply != "ok" and (took := time.monotonic() - load.began) > self.options.lease:
+        took = time.monotonic() - load.began
+        if reply != "ok" and took > self.options.lease and not is_lasting(self.options):
             self.gateway.monitor.warn("a value was not cached", f"{load.request.label} took"
                                       f" {took:.1f} s, longer than the option lease")
         return bool(reply == "ok")

@@ -2,14 +2,13 @@
 import math
 import os
 import re
-import secrets
 from collections import OrderedDict
 from typing import Any, Awaitable, Callable, Iterable, Sequence
 
 from . import _bykey as bykey
 from . import _clock as time
 from . import _postgres as postgres
-from ._entries import Waiting
+from ._entries import Waiting, is_lasting, new_token, usual_patience
 from ._gateway import Gateway
 from ._holder import Holder, clock
 from ._io import Params
@@ -133,7 +132,7 @@ class Reader:
         min_version = await self._at_least(min_version)
 
         async def read(server: Server | None, reply: Any) -> Copy:
-            token = secrets.token_hex(12)
+            token = new_token(self.options)
             if server and not _cached(reply, min_version):
                 reply = await self._ask(server, key, token, tags, ttl_ms)
             if copy := _cached(reply, min_version):
@@ -197,7 +196,8 @@ class Reader:
             server, "mlc_fill", [key], token, loaded.value or "",
             0 if life == math.inf else ms(life), applied, loaded.bound or "",
             int(loaded.value is None), server.namespace)
-        if reply != "ok" and (took := time.monotonic() - began) > self.options.lease:
+        took = time.monotonic() - began
+        if reply != "ok" and took > self.options.lease and not is_lasting(self.options):
             self.monitor.warn("a value was not cached",
                               f"its loader took {took:.1f} s, longer than the option lease")
         return bool(reply == "ok")
@@ -333,7 +333,7 @@ class Reader:
         # A standby fills nothing, and a loader may have the connection that the other one needs.
         if self.on_standby or postgres.current_loan(self.io):
             return min(self.options.lease, SHORT_PATIENCE)
-        return self.options.lease
+        return usual_patience(self.options)
 
 
 def _check(keys: list[str], min_version: str | None) -> None:

@@ -289,6 +289,19 @@ test('one caller loads while others wait, or get the previous value', async () =
   }
 });
 
+test('a load that outlasts the default lease is cached', async () => {
+  const app = application({ lease: undefined });
+  let guard = '';
+  const name = app.cache.memoize(async () => {
+    if (guard) await redis.set(guard, (await redis.get(guard)).replace(/\|\d{13}\|/, '|1|'));
+    return app.name(1);
+  });
+  await name();
+  guard = `mlc:{${(await entries())[0]}}`;
+  await rename(1, 'boot');
+  assert.deepEqual([await name(), app.outcomes.at(-1)], ['boot', 'miss']);
+});
+
 test('a caller does not wait for one load after another', async () => {
   const app = application();
   const name = app.cache.memoize(() => app.name(1));

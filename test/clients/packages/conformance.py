@@ -6,6 +6,7 @@ import contextlib
 import functools
 import itertools
 import os
+import re
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -130,6 +131,18 @@ class Reads(Scenario):
             sql("SELECT pg_advisory_unlock(1)")
             self.assertIn("old", self.cache.answer())
             self.assertIn("new", self.cache.by_query(key, self.query, tags=tags, near=True))
+
+    def test_a_load_that_outlasts_the_default_lease_is_cached(self):
+        self.open(lease=None)
+        slow = self.query.replace("WHERE", ", pg_advisory_xact_lock(1) WHERE")
+        for key, tags in (self.key, []), (self.free, ["search"]):
+            sql("SELECT pg_advisory_lock(1)")
+            self.cache.begin("by_query", key, slow, tags=tags)
+            until(lambda: sql("SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"))
+            guard = f"mlc:{{{key}}}"
+            REDIS.set(guard, re.sub(r"\|\d{13}\|", "|1|", REDIS.get(guard)))    # the deadline
+            sql("SELECT pg_advisory_unlock(1)")
+            self.assertEqual(self.cache.answer(), REDIS.get(key))
 
     def test_a_transaction_reads_its_own_view_and_caches_none_of_it(self):
         self.open(pool=False)

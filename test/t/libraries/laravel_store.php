@@ -50,6 +50,12 @@ try {
 $show('delete', $cache->forget($key), $cache->has($key));
 $writer->prepare('SELECT mlcache.get(?)')->execute(["laravel_database_laravel_cache:$key"]);
 $show('after SQL', $cache->remember($key, 3600, $loaded), $cache->has($key));
+$cache->forget($key);
+$show('overdue', $cache->remember($key, 3600, function () use ($store, $key): string {
+    [$redis, $guard] = [$store->connection(), "mlc:{laravel_database_laravel_cache:$key}"];
+    $redis->executeRaw(['SET', $guard, preg_replace('/\|\d{13}\|/', '|1|', $redis->executeRaw(['GET', $guard]))]);
+    return 'loaded';
+}), $cache->has($key));
 $show('citext', $cache->remember('mail/Ann', 3600, $loaded), $cache->has('mail/Ann'));
 $cache->put('other', 'written', 3600);
 $show('other', $cache->remember('other', 3600, $loaded));

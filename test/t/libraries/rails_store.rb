@@ -44,6 +44,9 @@ puts "after an error: #{cache.fetch_multi(key) { 'loaded' }[key]} #{cache.exist?
 puts "delete: #{cache.delete(key).in?([1, true])} #{cache.exist?(key)}"
 writer.exec_params('SELECT mlcache.get($1)', ["shop:#{key}"])
 puts "after SQL: #{cache.fetch(key) { 'loaded' }} #{cache.exist?(key)}"
+guard = "mlc:{shop:#{key}}"
+overdue = -> { cache.redis.with { |redis| redis.set(guard, redis.get(guard).sub(/\|\d{13}\|/, '|1|')) } }
+puts "overdue: #{cache.fetch(key, force: true) { overdue.call && 'loaded' }} #{cache.exist?(key)}"
 puts "citext: #{cache.fetch('mail/Ann') { 'loaded' }} #{cache.exist?('mail/Ann')}"
 cache.write('other', 'written')
 puts "other: #{cache.fetch('other') { 'loaded' }}"
