@@ -328,13 +328,13 @@ mlc_guc_define(void)
 
 	DefineCustomIntVariable("mlcache.lease_timeout",
 							"How long a reader that loads a row may take to fill the cache with it.",
-							"Past it the fill is refused, and another reader may load.",
+							"Past it another reader may load. If it is set, the fill is then refused.",
 							&mlc_lease_timeout, 5000, 1, 3600000,
 							PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.lease_wait",
 							"How long a read waits for another reader to fill the cache.",
-							"Past it the row is read, and nothing is cached. 0 means not to wait.",
+							"Past it the row is read, and nothing is cached. 0 means not to wait. Unless it is set, slow loads are waited for longer.",
 							&mlc_lease_wait, 100, 0, 3600000,
 							PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 
