@@ -332,11 +332,13 @@ read_batch_and_end(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bou
 	{
 		*done = read_batch(reads, n, own_snapshot, bound, rules_seen);
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
 		mlc_lease_end(reads, n);
+		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	mlc_lease_end(reads, n);
 }
 
 /* With a slow loader it takes several batches.  Some reads may be left busy. */
