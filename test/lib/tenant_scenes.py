@@ -23,9 +23,26 @@ class Job:
         return self.user["id"]
 
 
+@dataclasses.dataclass(frozen=True)
+class Tenant:
+    id: int
+
+    def __int__(self):
+        return self.id
+
+
 current, job, local, state = 0, Job({}), threading.local(), types.SimpleNamespace()
-own, shared, unset = map(contextvars.ContextVar, ["own", "shared", "unset"])
+own, frozen, shared, unset = map(contextvars.ContextVar, ["own", "frozen", "shared", "unset"])
 CONTEXT = {"id": 0, "jobs": (job,), "state": state, "zero": 0}
+
+
+class Keyed:
+    @property
+    def id(self):
+        return current
+
+    def __cache_key__(self):
+        return current
 
 
 class Proxy:
@@ -41,6 +58,7 @@ def set_tenant(number):
     current = job.user["id"] = local.id = state.id = CONTEXT["id"] = number
     os.environ["TENANT"] = str(number)
     own.set(number)
+    frozen.set(Tenant(number))
     shared.set(CONTEXT)
 
 
@@ -56,11 +74,11 @@ def of_context():
     return own.get() or current
 
 
-# How the tenant is found, what gives the arguments, and whether a coroutine keeps its hits.
+# How the tenant is found, what gives the arguments, and whether a key of it is plain.
 HOMES = [
     (lambda: current, tuple, False),
     (lambda: job.tenant, tuple, False),
-    (lambda: getattr(local, "id"), tuple, False),
+    THREAD_LOCAL := (lambda: getattr(local, "id"), tuple, False),
     (lambda: of_either(), tuple, False),
     (lambda zero: zero + state.id, lambda: [0], False),
     (lambda: shared.get()["zero"] + current, tuple, False),
@@ -69,13 +87,24 @@ HOMES = [
     (lambda: shared.get()["zero"] + settings["id"], tuple, False),
     (functools.partial(lambda holder: holder["id"], CONTEXT), tuple, False),
     (own.get, tuple, True),
-    (lambda: int(of_context()), tuple, True),
-    (lambda: shared.get()[ID], tuple, True),
-    (lambda: shared.get()["jobs"][0].tenant, tuple, True),
-    (lambda: proxy.state.id, tuple, True),
+    (frozen.get, tuple, True),
+    (lambda: int(of_context()), tuple, False),
+    (lambda: shared.get()[ID], tuple, False),
+    (lambda: shared.get()["jobs"][0].tenant, tuple, False),
+    (lambda: proxy.state.id, tuple, False),
+    (lambda number: number, lambda: [current], False),
+    (lambda given: given.tenant, lambda: [job], False),
+]
+# These are found in the arguments, and are the key themselves.
+ARGUMENTS = [
     (lambda number: number, lambda: [current], True),
     (lambda given: given.tenant, lambda: [job], True),
+    (lambda given: given[0]["id"], lambda: [(job.user,)], True),
+    (lambda given: given.id, lambda: [Keyed()], False),
+    (lambda given: given["of"].id, lambda: [{"of": Keyed()}], False),
 ]
+# Outdated is warmed in turn, and then invalidated by a commit.
+STATES = ["cold", "warm", "outdated"]
 
 
 async def in_turn(call):
@@ -119,23 +148,31 @@ class Scene:
 
     async def read(self, *args):
         self.runs += 1
-        found = self.find(*args)
+        found = int(self.find(*args))
         await self.query()
         return found
 
-    async def check(self, case, cached, loop, is_warm):
+    async def check(self, case, cached, loop, state, outdate):
         async def call(number, read=cached):
             set_tenant(number)
             return await read(*self.arguments())
 
-        if is_warm:
-            await in_turn(call)
-        else:
+        if state == "cold":
             case.assertEqual(await loop(functools.partial(call, read=self.read)), TENANTS)
+        else:
+            await in_turn(call)
+        if state == "outdated":
+            outdate()
         self.runs = 0
         case.assertEqual(await loop(call), TENANTS)
-        case.assertEqual([job.tenant, state.id, CONTEXT["id"]], [current] * 3)
-        if is_warm:
+        case.assertEqual([job.tenant, CONTEXT["state"].id, CONTEXT["id"]], [current] * 3)
+        if state == "warm":
             case.assertEqual(self.runs, 0 if self.keeps_hits else len(TENANTS))
         else:
+            case.assertGreaterEqual(self.runs, len(set(TENANTS)))
             case.assertEqual(await in_turn(call), TENANTS, "what it has stored")
+
+    async def check_steady(self, case, cached):
+        """A program that keeps that promise gets its hits, wherever its tenant lives."""
+        self.keeps_hits = True
+        await self.check(case, cached, in_turn, "warm", None)

@@ -83,6 +83,7 @@ class Recorder:
         self.surroundings: Callable[[], str] = str  # a framework's part of functions' keys
         # A framework may run a coroutine's queries in a thread, whose locals may have the tenant.
         self.where_queries_run: Callable[..., Awaitable[Any]] = _here
+        self.loop_refusals: tuple[type[Exception], ...] = ()    # what it raises for one in the loop
 
     def track(self, target: T) -> T:
         drivers.track(target, self.tracker, self.ambient, self.aliases)

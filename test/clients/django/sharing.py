@@ -13,7 +13,7 @@ from unittest import mock
 from asgiref.sync import async_to_sync, sync_to_async
 from common import Case, start
 from mlctest import PATIENCE, main
-from tenant_scenes import HOMES, Scene, loops_for, shared
+from tenant_scenes import HOMES, STATES, THREAD_LOCAL, Scene, loops_for
 
 now = types.SimpleNamespace()
 Case.session = start("sharing", "MLCACHE['OPTIONS']['vary'] = lambda: 1")
@@ -71,7 +71,7 @@ def both_kinds(view, **options):
     async def awaiting(request):
         return await sync_to_async(view)(request)
 
-    return cache_view(**options)(view), async_to_sync(cache_view(**options)(awaiting))
+    return cache_view(**options)(view), async_to_sync(cache_view(steady=True, **options)(awaiting))
 
 
 def with_options(**options):
@@ -229,8 +229,14 @@ class Sharing(Case):
         self.settles(lambda: [async_to_sync(read)() for now.tenant in [Draft(pk=1)]], ["gold"])
 
     def test_a_coroutine_or_view_runs_for_the_tenant_of_its_call(self):
-        def as_view(scene):
-            @cache_view(vary=scene.find)
+        def outdate():
+            self.session.applied("TRUNCATE shop_product CASCADE")
+
+        def as_function(scene, **options):
+            return memoize(vary=scene.find, **options)(scene.read)
+
+        def as_view(scene, **options):
+            @cache_view(vary=scene.find, **options)
             async def view(_):
                 return HttpResponse(str(await scene.read()))
 
@@ -239,57 +245,25 @@ class Sharing(Case):
 
             return read
 
-        ways = [lambda scene: memoize(vary=scene.find)(scene.read), as_view]
+        self.enterContext(with_options(vary=()))
+        ways = [as_function, as_view]
         for (shift, way), (at, home) in itertools.product(enumerate(ways), enumerate(HOMES)):
             loops = [] if way is as_view and home[1]() else loops_for(at + shift)
-            for loop, is_warm in itertools.product(loops, [False, True]):
-                with self.subTest(way=way.__name__, home=at, loop=loop.__name__, is_warm=is_warm):
+            for loop, state in itertools.product(loops, STATES):
+                with self.subTest(way=way.__name__, home=at, loop=loop.__name__, state=state):
                     scene = Scene(home, sync_to_async(names))
-                    async_to_sync(scene.check)(self, way(scene), loop, is_warm)
+                    async_to_sync(scene.check)(self, way(scene), loop, state, outdate)
+            if loops and home is not THREAD_LOCAL:      # the key is made in another thread
+                scene = Scene(home, sync_to_async(names))
+                async_to_sync(scene.check_steady)(self, way(scene, steady=True))
 
-    def test_a_tenant_that_goes_and_comes_back_while_a_thread_makes_the_key(self):
-        def is_due():
-            """Other tasks have their turns around one look of that thread."""
-            return threading.current_thread() is threading.main_thread() and next(now.turns)
+    def test_an_argument_that_goes_and_comes_back_while_a_thread_makes_the_key(self):
+        @memoize(scope=lambda: given.reverse(), vary=lambda: given.reverse(), steady=True)
+        async def read(ids):
+            return f"{ids[0]}{await sync_to_async(names)()}"
 
-        class Context(Token):
-            def tenant(self):
-                with mock.patch.object(context, "id", 2 if is_due() else context.id):
-                    return self.id
-
-            def leave(self):
-                job["id"] = 2 if is_due() else job["id"]
-
-            def come_back(self):
-                job["id"] = context.id
-
-        async def read(*_):
-            return f"{shared.get().id}{await sync_to_async(names)()}"
-
-        async def view(_):
-            return HttpResponse(await read())
-
-        def check(label, call):
-            now.turns = itertools.repeat(False)
-            self.settles(lambda: [call() for context.id in (2, 1)], ["2", "1"])
-            for due in range(4):
-                with self.subTest(label, due=due):
-                    now.turns = map(due.__eq__, itertools.count())
-                    self.assertEqual(call(), "1")
-
-        self.addCleanup(shared.reset, shared.set(context := Context(id=1, home=pathlib.Path("a"))))
-        for options in ({"vary": lambda: shared.get().tenant()},
-                        {"scope": lambda *_: shared.get().tenant()}):
-            cached = async_to_sync(memoize(**options)(read))
-            check(options, lambda: cached(SimpleLazyObject(list)))
-            check(options, functools.partial(self.page, async_to_sync(cache_view(**options)(view))))
-        cached = async_to_sync(memoize(key=lambda given: (given.tenant(), given.home))(read))
-        check("key", lambda: cached(context))
-
-        # The arguments are spelled between the looks at scope and vary.
-        job, cached = {}, async_to_sync(memoize(scope=lambda: shared.get().leave(),
-                                                vary=lambda: shared.get().come_back())(read))
-        check("argument", lambda: context.come_back() or cached(job))
+        given = [1, 2]
+        self.settles(lambda: [async_to_sync(read)(ids) for ids in ([2, 1], given)], ["2", "1"])
 
     def test_a_coroutine_keeps_its_hits_under_a_vary_that_is_imported_or_runs_a_query(self):
         @memoize(vary=lambda given: len(given["user"]))
@@ -299,7 +273,7 @@ class Sharing(Case):
         def user():
             return SimpleLazyObject(lambda: [Draft.objects.count()])
 
-        with with_options(vary="django.utils.translation.get_language"):
+        with with_options(vary="django.utils.translation.get_language", steady=True):
             self.settles(lambda: async_to_sync(read)({"user": user()}), "")
 
     def test_a_page_whose_tenant_changes_unseen_is_not_stored(self):
@@ -310,7 +284,8 @@ class Sharing(Case):
             return itertools.chain("a" * looks, itertools.repeat("b")).__next__
 
         for looks in 1, 2:      # before the view starts, and while it runs
-            cached = cache_view(ttl=looks * PATIENCE, vary=lambda request: request.tenant())(view)
+            cached = cache_view(ttl=looks * PATIENCE, vary=lambda request: request.tenant(),
+                                steady=True)(view)
             with mock.patch.object(WSGIRequest, "tenant", tenant_after(looks), create=True):
                 self.assertEqual(self.page(async_to_sync(cached)), "b")
             with mock.patch.object(WSGIRequest, "tenant", tenant_after(99), create=True):

@@ -98,7 +98,7 @@ test('a ttl allows the clock, and bounds the functions around it', async () => {
 });
 
 test('a scope keeps tenants apart', async () => {
-  const app = application({ steady: true });
+  const app = application();
   let tenant;
   const note = (enter) => inTransaction(app, async (client) => {
     await client.query(enter.replace('?', tenant));

@@ -84,6 +84,7 @@ function application({ Pool = pg.Pool, pool: poolOptions, redis: client = redis,
   app.cache = new Cache(client, raw, {
     timeout: PATIENCE,
     lease: PATIENCE,
+    steady: true,
     onWarning: (message) => app.warnings.push(message),
     onRead: (_, outcome) => app.outcomes.push(outcome),
     ...options,

@@ -70,7 +70,7 @@ test('an inner vary that cannot be compared keeps the outer function uncached', 
 
 test('no call fails if the tenant is first changed after a hit', async () => {
   let tenant = 1;
-  const app = application({ vary: () => tenant });
+  const app = application({ vary: () => tenant, steady: false });
   const read = app.cache.memoize(() => app.name(tenant));
   const readAs = (id) => {
     tenant = id;

@@ -5,7 +5,9 @@ const { AsyncLocalStorage } = require('node:async_hooks');
 const { EventEmitter } = require('node:events');
 const { Readable } = require('node:stream');
 const { setImmediate: nextTurn } = require('node:timers/promises');
-const { application, main, test } = require('./rig');
+const { application: steadyApplication, applied, main, test } = require('./rig');
+
+const application = (options) => steadyApplication({ steady: undefined, ...options });
 
 const TENANTS = [1, 2, 3, 1];
 const NAMES = ['shoe', 'hat', 'coat', 'shoe'];
@@ -18,7 +20,7 @@ class Job {
 }
 
 let current;
-const [job, map] = [new Job(), new Map()];
+const [job, map, address] = [new Job(), new Map(), new URL('http://shop')];
 const request = Object.assign(new EventEmitter(), { headers: {} });
 const ofVariable = () => current;
 const ofContext = () => storage.getStore()?.id;
@@ -28,32 +30,43 @@ const ofEither = () => storage.getStore()?.id ?? current;
 function setTenant(id) {
   current = job.id = job.user.id = request.headers.tenant = id;
   map.set(ID, id);
+  address.searchParams.set(ID, id);
 }
 
 const inStore = (store) => (read) => storage.run(store, read);
 const directly = (read) => read();
 
-/** How the tenant is found, how a call is made, and whether the function keeps its hits. */
+/** How the tenant is found, and how a call is made. */
 const HOMES = [
-  [() => current, directly, false],
-  [() => job.id, directly, false],
-  [() => ofVariable(), directly, false],
-  [() => ofEither(), directly, false],
-  [(zero) => zero + current, (read) => read(0), false],
-  [(_, id = current) => id, directly, false],
-  [() => `${storage.getStore().id}${current}`, inStore({ id: 0 }), false],
-  [() => ofContext() + ofVariable(), inStore({ id: 0 }), false],
-  [() => storage.getStore().id + map.get('id'), inStore({ id: 0 }), false],
-  [() => ofContextTwice() + ofVariable(), inStore({ id: 0 }), false],
-  [() => storage.getStore(), (read) => storage.run(current, read), true],
-  [() => ofEither(), (read) => storage.run({ id: current }, read), true],
-  [() => storage.getStore().id, inStore(job), true],
-  [() => storage.getStore().jobs[0].tenant, inStore(Object.freeze({ jobs: [job] })), true],
-  [() => storage.getStore().get(ID), inStore(map), true],
-  [() => storage.getStore().request.headers.tenant, inStore({ request }), true],
-  [(id) => id, (read) => read(current), true],
-  [({ user: { id } }) => id, (read) => read({ user: job.user }), true],
+  [() => current, directly],
+  [() => job.id, directly],
+  [() => ofVariable(), directly],
+  [() => ofEither(), directly],
+  [(zero) => zero + current, (read) => read(0)],
+  [(_, id = current) => id, directly],
+  [() => `${storage.getStore().id}${current}`, inStore({ id: 0 })],
+  [() => ofContext() + ofVariable(), inStore({ id: 0 })],
+  [() => storage.getStore().id + map.get('id'), inStore({ id: 0 })],
+  [() => ofContextTwice() + ofVariable(), inStore({ id: 0 })],
+  [() => storage.getStore(), (read) => storage.run(current, read)],
+  [() => ofEither(), (read) => storage.run({ id: current }, read)],
+  [() => storage.getStore().id, inStore(job)],
+  [() => storage.getStore().jobs[0].tenant, inStore(Object.freeze({ jobs: [job] }))],
+  [() => storage.getStore().get(ID), inStore(map)],
+  [() => storage.getStore().request.headers.tenant, inStore({ request })],
+  [(id) => id, (read) => read(current)],
+  [({ user: { id } }) => id, (read) => read({ user: job.user })],
 ];
+/** Only key takes an argument that is not plain. */
+const IN_URL = [(url) => url.searchParams.get(ID), (read) => read(address)];
+/** These are found in plain arguments, which are the key themselves. */
+const ARGUMENTS = [
+  [(id) => id, (read) => read(current)],
+  [({ user: { id } }) => id, (read) => read({ user: job.user })],
+  [(given) => given.get(ID), (read) => read(map)],
+];
+/** Outdated is warmed in turn, and then invalidated by a commit. */
+const STATES = ['cold', 'warm', 'outdated'];
 
 async function startEach(tenants, call, pause) {
   const started = [];
@@ -79,10 +92,11 @@ const OPTIONS = {
   scope: (find) => [{ vary: [] }, { scope: find }],
   'scope without vary': (find) => [{}, { scope: find }],
   key: (find) => [{ vary: [] }, { key: find }],
+  'key without vary': (find) => [{}, { key: find }],
 };
 
-async function checkScene(app, options, [find, enter, keepsHits], loop, isWarm) {
-  const name = `${find} ${enter}, ${loop}, ${isWarm ? 'warm' : 'cold'}`;
+async function checkScene(app, options, [find, enter], { loop, state, keepsHits }) {
+  const name = `${find} ${enter}, ${loop}, ${state}, ${keepsHits}`;
   let runs = 0;
   const plain = (...args) => {
     runs += 1;
@@ -93,48 +107,47 @@ async function checkScene(app, options, [find, enter, keepsHits], loop, isWarm) 
     return enter(read);
   };
   const call = callOf(app.cache.memoize(plain, { ...options, name }));
-  if (isWarm) await LOOPS['in turn'](call);
-  else assert.deepEqual(await LOOPS[loop](callOf(plain)), NAMES, name);
+  if (state === 'cold') assert.deepEqual(await LOOPS[loop](callOf(plain)), NAMES, name);
+  else await LOOPS['in turn'](call);
+  if (state === 'outdated') await applied("UPDATE product SET name = name || '!'; UPDATE product SET name = rtrim(name, '!')");
   runs = 0;
   assert.deepEqual(await LOOPS[loop](call), NAMES, name);
   assert.equal(job.tenant, current, `${name}: the caller's object was changed`);
-  if (isWarm) assert.equal(runs, keepsHits ? 0 : TENANTS.length, name);
-  else assert.deepEqual(await LOOPS['in turn'](call), NAMES, `${name}: what it has stored`);
-  assert.equal(app.warnings.splice(0).filter((said) => said.includes('option steady')).length, keepsHits ? 0 : 1, name);
+  if (state === 'warm') {
+    assert.equal(runs, keepsHits ? 0 : TENANTS.length, name);
+  } else {
+    assert(runs >= new Set(TENANTS).size, name);
+    assert.deepEqual(await LOOPS['in turn'](call), NAMES, `${name}: what it has stored`);
+  }
+  assert.equal(app.warnings.splice(0).filter((said) => said.includes('steady: true')).length, keepsHits ? 0 : 1, name);
 }
+
+/** The short form has each pair of home, option and loop. */
+const loopsFor = (shift) => Object.keys(LOOPS).filter((_, each, all) => process.env.MLC_LONG || each === shift % all.length);
 
 for (const [shift, [title, optionsOf]] of Object.entries(OPTIONS).entries()) {
   test(`a function runs for the tenant of its call under ${title}`, async (progress) => {
-    for (const [at, home] of HOMES.entries()) {
+    for (const [at, home] of [...HOMES, ...title.startsWith('key') ? [IN_URL] : []].entries()) {
       const [ofCache, options] = optionsOf(home[0]);
       if (ofCache.vary?.length > 0) continue; // It gets no arguments.
       const app = application({ ...ofCache, pool: { max: 2 } });
-      // The short form has each pair of home, option and loop.
-      const loops = Object.keys(LOOPS).filter((_, each, all) => process.env.MLC_LONG || each === (at + shift) % all.length);
-      for (const loop of loops) for (const isWarm of [false, true]) await checkScene(app, options, home, loop, isWarm);
+      for (const loop of loopsFor(at + shift)) {
+        for (const state of STATES) await checkScene(app, options, home, { loop, state, keepsHits: false });
+      }
+      // A guessed key holds the stores, and not all of these have a text.
+      if (title !== 'key without vary') await checkScene(app, { ...options, steady: true }, home, { loop: 'in turn', state: 'warm', keepsHits: true });
       progress();
     }
   });
 }
 
-test('a vary keeps its hits however it is written, if it reads only arguments and the context', async () => {
-  const app = application();
-  const imported = { ofContext };
-  const varies = [
-    () => 'job.id', (...args) => JSON.stringify([...args]), ({ ids }) => ids.map((id) => `#${id}`).join(), JSON.stringify,
-    () => ({ current: ofContext(), job: 1e3 }), () => (0, imported.ofContext)(), () => storage.getStore()?.[ID],
-    ({ text = 'a' }) => text.replace(/['job]/g, '') /* current */, storage.getStore.bind(storage),
-    () => [ofContext(), ofContextTwice(), storage.getStore().id],
-    function tenant() {
-      const { id, language = 'en' } = storage.getStore() ?? {};
-      if (id === undefined) throw new assert.AssertionError({});
-      return [id, language];
-    },
-  ];
-  for (const vary of varies) {
-    const read = app.cache.memoize(() => app.name(1), { vary, name: String(vary) });
-    for (let i = 0; i < 2; i++) await storage.run({ id: 1 }, read, { ids: [1] });
-    assert.deepEqual(app.outcomes.splice(0), ['miss', 'redis'], String(vary));
+test('a function runs with the plain arguments of its call', async (progress) => {
+  const app = application({ vary: [], pool: { max: 2 } });
+  for (const home of ARGUMENTS) {
+    for (const loop of Object.keys(LOOPS)) {
+      for (const state of STATES) await checkScene(app, {}, home, { loop, state, keepsHits: true });
+    }
+    progress();
   }
 });
 
@@ -151,26 +164,26 @@ test('steady gives the hits back, and without it the statements are still cached
   assert.throws(() => application({ steady: 'false' }), /true or false/);
 });
 
-test('only what the key needs is copied, and the caller sees no old value', async () => {
-  const app = application({ vary: [] });
-  const given = { id: 1, client: await app.connect(), log: [] };
-  const read = app.cache.memoize(async ({ id, client, log }) => log.push(given.id, await app.name(id, client)), { key: ({ id }) => id });
-  const started = read(given);
-  given.log.push(given.id = 2);
-  await started;
-  assert.deepEqual(given.log, [2, 2, 'shoe']);
+test('a function that starts at once has the very context and arguments of its call', async () => {
+  const [app, store, given] = [application({ vary: () => storage.getStore().id }), { id: 1 }, {}];
+  const read = app.cache.memoize(async (argument) => [storage.getStore() === store, argument === given]);
+  const started = storage.run(store, read, given);
+  store.id = given.id = 2;
+  assert.deepEqual(await started, [true, true]);
 });
 
-test('a change that no copy undoes is not stored, and later calls start at once', async () => {
-  const app = application({ vary: [] });
-  const read = app.cache.memoize((get) => app.name(get()), { key: (get) => get() });
-  const call = (id) => [setTenant(id), read(ofVariable)][1];
-  await Promise.all([1, 2].map(call));
-  assert.deepEqual(app.outcomes.sort(), ['miss', 'not_stored']);
-  assert.deepEqual(await Promise.all(TENANTS.map(call)), NAMES);
+test('a broken promise stores nothing', async () => {
+  for (const options of [{ key: ofVariable }, { vary: ofVariable }, { scope: ofVariable }]) {
+    const app = application({ vary: [], steady: true });
+    const read = app.cache.memoize(() => app.name(current), options);
+    const call = (id) => [setTenant(id), read()][1];
+    await Promise.all([1, 2].map(call));
+    assert.deepEqual(app.outcomes.sort(), ['miss', 'not_stored']);
+    assert.deepEqual(await LOOPS['in turn'](call), NAMES);
+  }
 });
 
-test('a scope that is an object is fixed only until it is seen to change', async () => {
+test('a scope that is an object may change', async () => {
   const [app, scope] = [application(), {}];
   const read = app.cache.memoize(() => app.name(scope.id), { scope });
   assert.deepEqual(await Promise.all(TENANTS.map((id) => Object.assign(scope, { id }) && read())), NAMES);
@@ -185,7 +198,7 @@ test('nothing is stored for plain arguments that have changed', async () => {
 });
 
 test('a time that changes before the start costs only that call', async () => {
-  const app = application({ vary: () => performance.now() });
+  const app = application({ vary: () => performance.now(), steady: true });
   const read = app.cache.memoize(() => app.name(1));
   assert.deepEqual([await read(), await read(), ...app.outcomes], ['shoe', 'shoe', 'not_stored', 'not_stored']);
 });

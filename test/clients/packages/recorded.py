@@ -10,7 +10,7 @@ from mlctest import PATIENCE, until
 from rig import REDIS, Wire, applied, make_shop, sql
 
 URL = os.environ["MLC_REDIS_URL"]
-OPTIONS = mlcache.Options(timeout=PATIENCE, lease=PATIENCE)
+OPTIONS = mlcache.Options(timeout=PATIENCE, lease=PATIENCE, steady=True)
 WIRE = Wire()
 logging.getLogger("mlcache").addHandler(logging.NullHandler())
 

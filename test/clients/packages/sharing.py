@@ -291,7 +291,7 @@ class Coroutines(Sharing):
 
     async def test_another_task_changes_the_tenant_or_an_argument(self):
         job, soon = types.SimpleNamespace(), asyncio.get_running_loop().call_soon
-        for cache, query in await self.caches(vary=lambda: job.tenant, steady=True):
+        for cache, query in await self.caches(vary=lambda: job.tenant):
             @cache.memoize()
             async def read(tenants):
                 job.tenant = tenants[-1]

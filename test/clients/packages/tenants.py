@@ -4,24 +4,30 @@ import contextvars
 import dataclasses
 import itertools
 import time
-import types
 
 import psycopg_pool
 
 import mlcache
 from mlctest import LONG, main
 from recorded import OPTIONS, URL, Case
-from tenant_scenes import HOMES, TENANTS, Scene, gathered, loops_for, of_variable, set_tenant
+from rig import applied
+from tenant_scenes import ARGUMENTS, HOMES, STATES, TENANTS, Scene, gathered, loops_for, set_tenant
 
 NAME = "SELECT name FROM item WHERE id = 1"
+UNPROMISED = dataclasses.replace(OPTIONS, steady=False)
 # The options of the cache and of the function.
 WAYS = {
     "vary": lambda find: ({}, {"vary": find}),
     "scope": lambda find: ({"vary": ()}, {"scope": find}),
     "scope without vary": lambda find: ({}, {"scope": find}),
     "key": lambda find: ({"vary": ()}, {"key": find}),
+    "key without vary": lambda find: ({}, {"key": find}),
     "the vary of the cache": lambda find: ({"vary": find}, {}),
 }
+
+
+def outdate():
+    applied("UPDATE item SET name = md5(name)")
 
 
 class Awaiting(Case):
@@ -32,7 +38,7 @@ class Awaiting(Case):
 
     async def cache_with(self, **options):
         return await self.enterAsyncContext(
-            mlcache.AsyncCache(URL, self.pool, dataclasses.replace(OPTIONS, **options)))
+            mlcache.AsyncCache(URL, self.pool, dataclasses.replace(UNPROMISED, **options)))
 
     async def query(self):
         async with self.pool.connection() as connection:
@@ -43,11 +49,24 @@ class Awaiting(Case):
             of_cache, options = WAYS[way](home[0])
             if not options and home[1]():       # the vary of the cache gets no arguments
                 continue
-            cache = await self.cache_with(**of_cache)
-            for loop, is_warm in itertools.product(loops_for(at + shift), [False, True]):
-                with self.subTest(way=way, home=at, loop=loop.__name__, is_warm=is_warm):
-                    scene = Scene(home, self.query)
-                    await scene.check(self, cache.memoize(**options)(scene.read), loop, is_warm)
+            if way == "key without vary" and home[2]:   # a guessed key holds more, and may miss
+                continue
+            with self.subTest(way=way, home=at):
+                await self.check(home, of_cache, options, at + shift)
+
+    async def test_it_runs_with_the_arguments_of_its_call(self):
+        for at, home in enumerate(ARGUMENTS):
+            with self.subTest(home=at):
+                await self.check(home, {"vary": ()}, {}, at)
+
+    async def check(self, home, of_cache, options, shift):
+        cache = await self.cache_with(**of_cache)
+        for loop, state in itertools.product(loops_for(shift), STATES):
+            with self.subTest(loop=loop.__name__, state=state):
+                scene = Scene(home, self.query)
+                await scene.check(self, cache.memoize(**options)(scene.read), loop, state, outdate)
+        scene = Scene(home, self.query)
+        await scene.check_steady(self, cache.memoize(steady=True, **options)(scene.read))
 
     async def test_it_warns_once_and_steady_gives_the_hits_back(self):
         async def runs_of(of_cache, steady):
@@ -60,7 +79,7 @@ class Awaiting(Case):
         self.assertEqual([await runs_of(True, None), await runs_of(False, True)], [1, 1])
         with self.assertLogs("mlcache") as logs:
             self.assertEqual(await runs_of(True, False), 2)
-        self.assertRegex(*logs.output, "uses current.*ContextVar.*steady")
+        self.assertRegex(*logs.output, "Scene.read is not cached.*its vary.*steady=True")
         self.assertRaises(TypeError, mlcache.Options, steady="false")
 
     async def test_an_outer_function_is_not_cached_either(self):
@@ -73,31 +92,43 @@ class Awaiting(Case):
 
         self.assertEqual([set_tenant(each) or await outer() for each in TENANTS], TENANTS)
 
-    async def test_only_what_the_key_needs_is_copied(self):
-        job = types.SimpleNamespace(id=1, log=[])
-
-        @(await self.cache_with(vary=())).memoize(key=lambda given: given.id)
-        async def read(given):
-            given.log += given.id, job.id
+    async def test_only_an_argument_that_has_changed_is_copied(self):
+        @(await self.cache_with(vary=())).memoize()
+        async def read(changing, lasting):
+            seen.extend([changing, lasting])
 
         async def go_on():
-            job.id = 2
-            job.log.append(0)
+            given[0]["id"] = 2
 
-        await asyncio.gather(read(job), go_on())
-        self.assertEqual(job.log, [0, 1, 2])
+        given, seen = [{"id": 1, "pool": self.pool}, []], []
+        await asyncio.gather(read(*given), go_on())
+        self.assertEqual(seen[0], {"id": 1, "pool": self.pool})
+        self.assertIs(seen[1], given[1])
 
-    async def test_a_change_that_no_copy_undoes_makes_later_calls_start_at_once(self):
+    async def test_an_argument_whose_copy_differs_needs_steady(self):
+        class Lossy(dict):
+            def __deepcopy__(self, _):
+                return Lossy()
+
+        scene = Scene((lambda given: given["id"], None, False), self.query)
+        read, given = (await self.cache_with(vary=())).memoize()(scene.read), Lossy()
+
+        async def call(number):
+            given["id"] = number
+            return await read(given)
+
+        self.assertEqual(await gathered(call), TENANTS)
+
+    async def test_a_broken_promise_stores_nothing(self):
         async def call(number):
             set_tenant(number)
-            return await read(of_variable)
+            return await read()
 
-        self.cache = await self.cache_with(vary=())
-        scene = Scene((lambda get: get(), None, False), self.query)
-        read = self.cache.memoize(vary=scene.find, key=lambda _: 0)(scene.read)
-        with self.outcomes(not_stored=1, miss=1):
-            await asyncio.gather(call(1), call(2))
-        self.assertEqual(await gathered(call), TENANTS)
+        scene = Scene(HOMES[0], self.query)
+        cache = await self.cache_with(vary=scene.find, steady=True)
+        read = cache.memoize()(scene.read)
+        await gathered(call)
+        self.assertEqual([await call(number) for number in TENANTS], TENANTS)
 
     async def test_a_scope_whose_dictionary_changes(self):
         async def call(number):
@@ -113,7 +144,7 @@ class Awaiting(Case):
             self.assertEqual([await gathered(call), await gathered(call)], [TENANTS] * 2)
 
     async def test_a_time_that_changes_costs_only_that_call(self):
-        self.cache = await self.cache_with(vary=lambda: time.monotonic_ns())
+        self.cache = await self.cache_with(vary=time.monotonic_ns, steady=True)
         read = self.cache.memoize()(self.query)
         with self.outcomes(not_stored=2):
             await read(), await read()
@@ -127,7 +158,7 @@ class InThreads(Awaiting):
 
     async def cache_with(self, **options):
         return self.enterContext(
-            mlcache.Cache(URL, self.pool, dataclasses.replace(OPTIONS, **options)))
+            mlcache.Cache(URL, self.pool, dataclasses.replace(UNPROMISED, **options)))
 
     async def query(self):
         with self.pool.connection() as connection:
