@@ -4,6 +4,7 @@
 // Its caller goes on meanwhile, perhaps to another tenant. So it waits only if its key is made of
 // plain values, or the program has promised steady. Any other starts at its call, as it would
 // without a cache.
+const { watchResponses } = require('./changes');
 const { spell } = require('./nested');
 const values = require('./values');
 
@@ -20,6 +21,7 @@ const values = require('./values');
  */
 
 const CHANGED = 'Its vary, scope or arguments have changed during the call.';
+const RESPONDS = 'It changes the response behind its arguments, which a hit would not do. Memoize only the part that reads.';
 
 /** Why a function needs steady, or empty. @param {Vary<[]> | null} ofCache @param {MemoizeOptions<any[], any>} options */
 function obstacleOf(ofCache, { vary, scope, key }) {
@@ -49,8 +51,14 @@ function later({ work, key, tenantOf, label, monitor }, args, spelled) {
       monitor.warn(`a call of ${label} is not cached`, CHANGED);
     }
     if (!load) return work(...given);
+    const hasResponded = watchResponses(key ? given : []);
     const value = await work(...given);
     if (hasLeft()) load.skip(CHANGED);
+    if (hasResponded()) {
+      load.refuse(RESPONDS);
+      monitor.warn(`${label} is not cached`, RESPONDS, Infinity);
+    }
+    if (!key && spell(() => given) !== spelled) monitor.warn(`the arguments of ${label} change while it runs`, 'a hit would not change them.', Infinity);
     return value;
   };
 }

@@ -123,6 +123,21 @@ class Keys(Blocking):
                 same(value)
                 self.assertEqual(same(value).__getstate__(), value.__getstate__())
 
+    def test_a_function_that_changes_an_argument(self):
+        def respond(response, errors):
+            response.status = errors.append(1) or self.name()
+
+        read = self.cache.memoize(vary=(), key=lambda *_: 0)(respond)
+        with self.assertLogs("mlcache") as logs, self.outcomes(uncacheable=2):
+            for _ in range(2):
+                read(response := types.SimpleNamespace(status=None), [])
+                self.assertEqual(response.status, "shoe")
+        self.assertRegex(*logs.output, "not cached: It changes its argument response")
+        read = self.cache.memoize(vary=())(lambda errors: errors.append(self.name()))
+        with self.assertLogs("mlcache") as logs, self.outcomes(miss=1, redis=1):
+            read([]), read([])
+        self.assertRegex(*logs.output, "changes its argument errors")
+
     def test_state_that_changes_after_the_decoration(self):
         class Service:
             @property

@@ -1,0 +1,23 @@
+'use strict';
+// Notices that a function changes an HTTP response behind its arguments, which a hit would not do.
+const { spell } = require('./nested');
+const { walk } = require('./values');
+
+/** Node's own, which Express and Koa use, or Fastify's reply. @param {any} value */
+const isResponse = (value) => Object(value) === value && 'statusCode' in value && typeof value.getHeaders === 'function';
+
+/** @param {any} response */
+const stateOf = (response) => spell(() => [response.statusCode, response.headersSent ?? response.sent, { ...response.getHeaders() }]);
+
+/** Returns what tells whether one of them has changed since now. @param {unknown[]} args */
+function watchResponses(args) {
+  /** @type {Map<unknown, string | null>} */
+  const before = new Map();
+  walk(args, (value) => {
+    if (isResponse(value)) before.set(value, stateOf(value));
+    return !before.has(value);
+  });
+  return () => [...before].some(([response, state]) => stateOf(response) !== state);
+}
+
+module.exports = { watchResponses };
