@@ -2,7 +2,7 @@
 
 What JSON lacks is written as {"$": TAG, "v": CONTENT}.  Decoding imports no module that an
 entry names.  Of the application's classes it makes only enums, named tuples, dataclasses and
-Pydantic's models, and runs no constructor or validator of the last three.
+Pydantic's models and types of fields, and runs no constructor or validator of any but enums.
 """
 import base64
 import collections
@@ -15,6 +15,8 @@ import functools
 import importlib
 import ipaddress
 import json
+import pathlib
+import re
 import sys
 import uuid
 import weakref
@@ -23,7 +25,7 @@ from typing import Any, Callable
 
 from . import _rows
 from ._definition import class_name
-from ._stable import REAL, is_model, name_of, slots_of, state_of
+from ._stable import CONTENTS, CORE_URLS, REAL, is_field_type, is_model, name_of, slots_of, state_of
 
 Tagged = tuple[str, object]
 
@@ -34,7 +36,8 @@ SAFE_TEXTS = ("django.utils.safestring.SafeString", "markupsafe.Markup")    # re
 ASYNCPG_UUID = "asyncpg.pgproto.pgproto.UUID"
 FIXED_OFFSETS = ("datetime.timezone", "pydantic_core._pydantic_core.TzInfo")
 # Their constructors take what str() gives.
-BY_TEXT = (decimal.Decimal, fractions.Fraction, complex, uuid.UUID,
+BY_TEXT = (decimal.Decimal, fractions.Fraction, complex, uuid.UUID, pathlib.PurePosixPath,
+           pathlib.PureWindowsPath, type(pathlib.Path()),
            ipaddress.IPv4Address, ipaddress.IPv6Address, ipaddress.IPv4Network,
            ipaddress.IPv6Network, ipaddress.IPv4Interface, ipaddress.IPv6Interface)
 
@@ -86,6 +89,10 @@ def _tag(value: Any) -> Tagged:
         return kind.__name__, _pack_list(list(value))
     if kind in (dict, collections.OrderedDict, collections.Counter):
         return kind.__name__, _pack_list(list(value.items()))
+    if kind is collections.deque:
+        return "deque", [_pack_list(list(value)), value.maxlen]
+    if kind is re.Pattern:
+        return "Pattern", [_pack(value.pattern), value.flags]
     if kind in (bytes, bytearray):
         return kind.__name__, base64.b64encode(value).decode()
     if kind is memoryview:
@@ -129,7 +136,9 @@ def _family(kind: Any) -> str:
         return "dataclass"
     if is_model(kind):
         return "model"
-    if bases[0] in SAFE_TEXTS:
+    if is_field_type(kind):
+        return "field"
+    if bases[0] in SAFE_TEXTS or bases[0] in CORE_URLS:
         return "text"
     for base in (*RANGES, MULTIRANGE):
         if base in bases:
@@ -145,15 +154,23 @@ def _fields(kind: Any) -> list[str]:
             if hasattr(kind, "__dataclass_fields__") else list(getattr(kind, "_fields", ())))
 
 
+def _builtin_base(kind: type) -> Any:
+    """Some of Pydantic's types are texts or numbers that have attributes too."""
+    return next(base for base in kind.__mro__ if base.__module__ == "builtins")
+
+
 def _parts(value: Any) -> list[object]:
     kind: Any = type(value)
     family = _family(kind)
     if family == "enum":
         return [value.value]
     if family == "text":
-        return [str.__str__(value)]
+        return [str.__str__(value) if isinstance(value, str) else str(value)]
     if family == "model":
         return [state_of(value)]
+    if family == "field":
+        content = CONTENTS.get(_builtin_base(kind))
+        return [state_of(value), *([content(value)] if content else ())]
     if family in ("dataclass", "namedtuple"):
         names = _fields(kind)
         if extra := set(state_of(value)) - set(names):
@@ -196,8 +213,8 @@ def _object(content: list[Any]) -> object:
         for name, part in zip(_fields(kind), parts):
             object.__setattr__(value, name, part)
         return value
-    if family == "model":
-        value = object.__new__(kind)
+    if family in ("model", "field"):
+        value = _builtin_base(kind).__new__(kind, *parts[1:])
         for name, part in parts[0].items():
             if slot := slots_of(kind).get(name):
                 slot.__set__(value, part)
@@ -232,6 +249,8 @@ MAKERS: dict[str, Callable[[Any], Any]] = {
     "tuple": tuple, "set": set, "frozenset": frozenset, "dict": dict,
     "OrderedDict": collections.OrderedDict,
     "Counter": lambda pairs: collections.Counter(dict(pairs)),
+    "deque": lambda content: collections.deque(*content),
+    "Pattern": lambda content: re.compile(*content),
     "bytes": base64.b64decode,
     "bytearray": lambda text: bytearray(base64.b64decode(text)),
     "memoryview": lambda content: memoryview(base64.b64decode(content[0])).cast(content[1]),

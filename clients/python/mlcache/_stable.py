@@ -29,6 +29,10 @@ BY_REPR = {type(None), bool, int, float, complex, str, bytes, bytearray, range, 
            ipaddress.IPv4Address, ipaddress.IPv6Address, ipaddress.IPv4Network,
            ipaddress.IPv6Network, ipaddress.IPv4Interface, ipaddress.IPv6Interface}
 LAZY = {"django.utils.functional.LazyObject", "django.utils.functional.Promise"}
+# Where Pydantic 1 and 2 define the types of fields, such as HttpUrl and SecretStr.
+OF_PYDANTIC = {f"{package}.{module}" for package in ("pydantic", "pydantic.v1")
+               for module in ("networks", "types", "color")}
+CORE_URLS = ("pydantic_core._pydantic_core.Url", "pydantic_core._pydantic_core.MultiHostUrl")
 MOST_KEPT = 1000
 
 _tokens: dict[int, str] = {}                # by the id of a living object
@@ -97,6 +101,11 @@ def is_model(kind: type) -> bool:
                for base in kind.__mro__)
 
 
+def is_field_type(kind: type) -> bool:
+    """Is it one that Pydantic has for the values of fields?"""
+    return any(base.__module__ in OF_PYDANTIC for base in kind.__mro__)
+
+
 @functools.lru_cache(maxsize=1000)
 def is_lazy(kind: Any) -> bool:
     return not LAZY.isdisjoint(map(name_of, kind.__mro__))
@@ -147,7 +156,7 @@ CONTENTS: dict[type, Form] = {
 # name, so that the library need not be imported.
 FORMS: dict[type | str, Form] = {
     enum.Enum: lambda value: value.value,
-    "pydantic.networks._BaseUrl": str, "pydantic_core._pydantic_core.Url": str,
+    "pydantic.networks._BaseUrl": str, **dict.fromkeys(CORE_URLS, str),
     "psycopg2._json.Json": lambda value: value.dumps(value.adapted),
     "psycopg2.extensions.Binary": lambda value: value.adapted,
     "psycopg2.extras.Inet": lambda value: value.addr,
@@ -213,6 +222,6 @@ def form_of(kind: Any) -> Form | None:
     content = next((CONTENTS[base] for base in kind.__mro__ if base in CONTENTS), None)
     if kind in CONTENTS and not kind.__dictoffset__:
         return content
-    if content or hasattr(kind, "__dataclass_fields__") or is_model(kind):
+    if content or hasattr(kind, "__dataclass_fields__") or is_model(kind) or is_field_type(kind):
         return lambda value: (content and content(value), sorted(state_of(value).items()))
     return None

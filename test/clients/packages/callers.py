@@ -9,6 +9,7 @@ import gc
 import logging
 import os
 import queue
+import re
 import select
 import subprocess
 import sys
@@ -122,6 +123,26 @@ class Keys(Blocking):
             with self.outcomes(miss=1, redis=1):
                 same(value)
                 self.assertEqual(same(value).__getstate__(), value.__getstate__())
+
+    def test_the_types_of_pydantics_fields(self):
+        class Contact(pydantic.BaseModel):
+            link: pydantic.HttpUrl = None
+            password: pydantic.SecretStr = None
+            card: pydantic.PaymentCardNumber = None
+            size: pydantic.ByteSize = None
+            home: pydantic.DirectoryPath = None
+            pattern: re.Pattern = None
+            latest: collections.deque = None
+
+        made = Contact(link="https://example.org/a", password="x", card="4242424242424242",
+                       size="1kB", home="/", pattern="(?i)a", latest=[1])
+        read = self.cache.memoize(vary=())(lambda _: self.name() and made)
+        with self.outcomes(miss=1, redis=1):
+            found = [read([made.link, made.password]) for _ in range(2)][1]
+        self.assertEqual((found, repr(found)), (made, repr(made)))
+        self.assertEqual((found.link.host, found.card.last4), ("example.org", "4242"))
+        with self.outcomes(miss=1):
+            read([made.link, pydantic.SecretStr("y")])
 
     def test_a_function_that_changes_an_argument(self):
         def respond(response, errors):
