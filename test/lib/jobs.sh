@@ -86,7 +86,7 @@ mlc_tier_third-releases()
 {
 	local release
 
-	echo django:{suite,crawl,migrators} clients:{prisma,jest,debian-pg,cluster}
+	echo django:{suite,crawl,frameworks,migrators} clients:{prisma,jest,debian-pg,cluster}
 	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"
 
 	# The clients' tests of the last two releases.

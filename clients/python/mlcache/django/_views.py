@@ -6,11 +6,36 @@ from typing import Any, Callable
 
 from .._code import class_files, note_file
 from .._definition import Definition, class_name
-from .._stable import Opaque, is_unevaluated, name_of, stable, state_of
+from .._stable import FORMS, Opaque, form_of, is_unevaluated, name_of, stable, state_of
 
 # What Django and its REST framework put on every instance of a view.
 USUAL = ("request", "args", "kwargs", "action_map")
 ARGUMENTS = ("view_initkwargs", "initkwargs")   # where they keep those of as_view()
+OPERATION = "ninja.operation.Operation"     # django-ninja's decorate_view() passes its method run
+
+
+def _operation_form(operation: Any) -> object:
+    """Its decorators, such as paginate, follow from its URL and its file."""
+    guards = *operation.auth_callbacks, *operation.throttle_objects
+    return inspect.unwrap(operation.view_func), [name_of(type(each)) for each in guards]
+
+
+FORMS[OPERATION] = _operation_form
+form_of.cache_clear()
+
+
+def label_of(view: Any) -> str:
+    """Names the application's own function or class."""
+    named = getattr(view, "view_class", None) or _endpoint_of(view) or view
+    if (instance := instance_of(view)) is not None:
+        named = type(instance)
+    return name_of(named if hasattr(named, "__qualname__") else type(named))
+
+
+def _endpoint_of(view: Any) -> Any:
+    """The function of an operation of django-ninja."""
+    owner = getattr(inspect.unwrap(view), "__self__", None)
+    return getattr(owner, "view_func") if OPERATION in map(name_of, type(owner).__mro__) else None
 
 
 def is_async(view: object) -> bool:
@@ -35,7 +60,7 @@ def definer_of(view: Any) -> Callable[[str | None, Any], str]:
             [*of_class, _routed_arguments(request)], release).name
     kind = getattr(view, "view_class", getattr(view, "cls", None))
     handler = getattr(kind, "get", None)
-    note_file(handler or view)
+    note_file(handler or _endpoint_of(view) or view)
     if isinstance(kind, type):
         class_files(kind, is_importing=True)
     parts = [kind, handler, view, *(getattr(view, name, None) for name in ARGUMENTS)]
