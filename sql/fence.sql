@@ -116,6 +116,8 @@ SELECT redis('FCALL mlc_lock 0 ' || mlcache.lock_namespace() || ' t outside X 60
 SET lock_timeout = '50 ms';
 SELECT mlcache.lock_acquire('t', wait => '20 s');
 \echo :SQLSTATE
+SET lock_timeout = '1 min';
+SELECT mlcache.lock_acquire('t', wait => '50 ms') IS NULL;
 RESET lock_timeout;
 SELECT redis('FCALL mlc_unlock 0 ' || mlcache.lock_namespace() || ' t outside');
 

@@ -129,7 +129,7 @@ give_up_start(int number)
 	if (!keeper->wanted || keeper->pid != 0)
 		awaited_since[number] = 0;
 	else if (awaited_since[number] == 0)
-		awaited_since[number] = mlc_clock_ms();
+		awaited_since[number] = mlc_clock_us();
 	else if (mlc_clock_ms_since(awaited_since[number]) >= START_WAIT)
 	{
 		keeper->wanted = false;

@@ -81,7 +81,7 @@ enter_wait(void *arg)
 static MlcRemoteAnswer
 ask_redis(Attempt *attempt)
 {
-	int64		began = mlc_clock_ms();
+	int64		began = mlc_clock_us();
 	MlcRemoteAnswer answer = mlc_remote_lock(attempt->cell, 0);
 	MemoryContext context;
 	MemoryContext old;

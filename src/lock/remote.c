@@ -33,7 +33,7 @@ typedef struct LockPace
 {
 	Oid			serverid;
 	int			trip;			/* ms that its last answer took; 0: none came */
-	int64		asked_at;		/* mlc_clock_ms() of the oldest call that it
+	int64		asked_at;		/* mlc_clock_us() of the oldest call that it
 								 * has yet to answer */
 } LockPace;
 
@@ -47,7 +47,7 @@ static char waiting_ns[2 * NAMEDATALEN];
 static List *
 send_once(MlcLink *link, List *calls, int patience, LockPace *pace)
 {
-	int64		start = pace ? mlc_clock_ms() : 0;
+	int64		start = pace ? mlc_clock_us() : 0;
 	List	   *replies = NIL;
 
 	if (pace)

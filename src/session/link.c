@@ -611,7 +611,7 @@ mlc_link_reply_within(MlcLink *link, int patience)
 
 	if (patience >= mlc_link_whole(link)->timeout)
 		return mlc_conn_reply(link->conn);
-	start = mlc_clock_ms();
+	start = mlc_clock_us();
 	while (mlc_conn_push(link->conn) && !mlc_conn_ready(link->conn))
 	{
 		int			left = patience - mlc_clock_ms_since(start);

@@ -236,7 +236,7 @@ go_live(MlcTarget *target, bool armed)
 		mlc_commits_snapshot(target->context, MyDatabaseId);
 	mlc_target_set_state(target, armed ? MLC_TARGET_ARMED : MLC_TARGET_CATCHUP);
 	arming->copies = mlc_keeper_request_copies();
-	arming->requested_at = mlc_clock_ms();
+	arming->requested_at = mlc_clock_us();
 	arming->copies_overdue = false;
 	if (armed)
 		mlc_incomplete_wake_refiller();
