@@ -25,6 +25,13 @@ BEGIN
 	RETURN false;
 END
 $$;
+
+-- neither the first token nor that of a new range gives the transaction an xid
+BEGIN;
+SELECT mlcache.lock_acquire_xact('first') AS first \gset
+SELECT max(mlcache.lock_token()) - :first > 65536 AS drawn FROM generate_series(1, 40000);
+SELECT pg_current_xact_id_if_assigned() IS NULL AS no_xid;
+COMMIT;
 SELECT mlcache.lock_namespace() AS ns \gset
 
 -- a session's lock, taken twice

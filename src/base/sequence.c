@@ -1,22 +1,25 @@
 /*-------------------------------------------------------------------------
  *
  * base/sequence.c
- *	  Draws from one of our sequences without changing the session's lastval().
+ *	  Draws from one of our sequences, and leaves the session and its transaction as they were.
  *
- * Locks: one on the sequence as an object, between reading and setting it.
+ * nextval() and setval() would assign an xid, and refuse a read-only transaction.  So the
+ * sequence's page is changed here, and logged by a generic WAL record.
+ *
+ * Locks: that of the sequence's buffer, between reading and setting it.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "base/catalog.h"
+#include "access/generic_xlog.h"
+#include "access/htup_details.h"
+#include "access/relation.h"
 #include "base/sequence.h"
-#include "catalog/pg_authid.h"
-#include "catalog/pg_class.h"
-#include "miscadmin.h"
-#include "storage/lmgr.h"
+#include "commands/sequence.h"
+#include "storage/bufmgr.h"
 #include "utils/fmgrprotos.h"
-#include "utils/snapmgr.h"
+#include "utils/rel.h"
 
 int64
 mlc_sequence_last(Oid seqid)
@@ -31,28 +34,27 @@ mlc_sequence_last(Oid seqid)
 	return fcinfo->isnull ? 0 : DatumGetInt64(value);
 }
 
-/* Where an unused sequence begins, as after ALTER SEQUENCE RESTART. */
-static int64
-first_value(Oid seqid)
-{
-	return *(int64 *) linitial(mlc_catalog_forms(mlc_catalog_begin(seqid, InvalidOid, SnapshotAny, 0, InvalidOid)));
-}
-
 int64
 mlc_sequence_advance(Oid seqid, int count)
 {
-	Oid			user;
-	int			security;
-	int64		last;
+	Relation	sequence = relation_open(seqid, RowExclusiveLock);
+	Buffer		buffer = ReadBuffer(sequence, 0);
+	GenericXLogState *change = GenericXLogStart(sequence);
+	Page		page;
+	HeapTupleData tuple;
+	Form_pg_sequence_data state;
+	int64		first;
 
-	GetUserIdAndSecContext(&user, &security);
-	SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, security | SECURITY_LOCAL_USERID_CHANGE);
-	LockDatabaseObject(RelationRelationId, seqid, 0, ExclusiveLock);
-	last = mlc_sequence_last(seqid);
-	if (last == 0)
-		last = first_value(seqid) - 1;
-	(void) DirectFunctionCall2(setval_oid, ObjectIdGetDatum(seqid), Int64GetDatum(last + count));
-	UnlockDatabaseObject(RelationRelationId, seqid, 0, ExclusiveLock);
-	SetUserIdAndSecContext(user, security);
-	return last + 1;
+	LockBuffer(buffer, BUFFER_LOCK_EXCLUSIVE);
+	page = GenericXLogRegisterBuffer(change, buffer, GENERIC_XLOG_FULL_IMAGE);
+	tuple.t_data = (HeapTupleHeader) PageGetItem(page, PageGetItemId(page, FirstOffsetNumber));
+	state = (Form_pg_sequence_data) GETSTRUCT(&tuple);
+	first = state->is_called ? state->last_value + 1 : state->last_value;
+	state->last_value = first + count - 1;
+	state->is_called = true;
+	state->log_cnt = 0;
+	(void) GenericXLogFinish(change);
+	UnlockReleaseBuffer(buffer);
+	relation_close(sequence, RowExclusiveLock);
+	return first;
 }

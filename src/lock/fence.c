@@ -18,7 +18,6 @@
  */
 #include "postgres.h"
 
-#include "access/xact.h"
 #include "access/xlog.h"
 #include "base/sequence.h"
 #include "base/wal.h"
@@ -40,26 +39,14 @@ draw_range(void)
 {
 	Oid			nsp = get_namespace_oid("mlcache", false);
 	Oid			seqid = get_relname_relid("fence_seq", nsp);
-	bool		read_only = XactReadOnly;
-	volatile int64 value = 0;
+	int64		value;
 
 	if (!OidIsValid(seqid))
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_TABLE),
 				 errmsg("sequence mlcache.fence_seq does not exist"),
 				 errhint("Create the extension anew.")));
-
-	/* what a read-only transaction must not change is the user's data */
-	XactReadOnly = false;
-	PG_TRY();
-	{
-		value = mlc_sequence_advance(seqid, STEP);
-	}
-	PG_FINALLY();
-	{
-		XactReadOnly = read_only;
-	}
-	PG_END_TRY();
+	value = mlc_sequence_advance(seqid, STEP);
 	XLogFlush(mlc_wal_insert_end());
 	return ((int64) GetWALInsertionTimeLine() << MLC_TOKEN_COUNTER_BITS) +
 		MLC_TOKEN_HAS_MODE + value * UNIT;
