@@ -19,15 +19,14 @@
 #include "lock/barrier.h"
 #include "lock/held.h"
 #include "lock/manager.h"
-#include "lock/orphan.h"
+#include "lock/owner.h"
 #include "lock/remote.h"
-#include "miscadmin.h"
 #include "storage/ipc.h"
 #include "utils/memutils.h"
 
 HTAB	   *mlc_held = NULL;
 
-static char owner[MLC_LOCK_OWNER_LEN];	/* what Redis knows this session by */
+static const char *owner = NULL;	/* what Redis knows this session by */
 static int64 last_serial = 0;
 static dlist_head of_session = DLIST_STATIC_INIT(of_session);
 
@@ -55,8 +54,7 @@ mlc_held_begin(void)
 	ctl.keysize = MLC_LOCK_NAME_LEN;
 	ctl.entrysize = sizeof(MlcHeld);
 	ctl.hcxt = TopMemoryContext;
-	snprintf(owner, sizeof(owner), "pg-%d-%llx%s", MyProcPid,
-			 (unsigned long long) MyStartTimestamp, mlc_orphan_mark());
+	owner = mlc_owner_name();
 	mlc_held = hash_create("mlcache locks", 16, &ctl,
 						   HASH_ELEM | HASH_STRINGS | HASH_CONTEXT);
 	before_shmem_exit(leave_all, (Datum) 0);

@@ -8,7 +8,7 @@
  * Redis, so a lock that is seen in Redis first and has no cell afterwards is
  * over.  That holds for this server's sessions only.  A copy of the server, or
  * the primary that it has replaced, may be alive and use the same namespace, so
- * owner names carry a mark of their server, and others are left to their ttl.
+ * the locks of other servers (lock/owner.c) are left to their ttl.
  *
  * Locks: MlcLockShared.lock, never while Redis is asked.
  *
@@ -16,35 +16,14 @@
  */
 #include "postgres.h"
 
-#include "access/xlog.h"
-#include "common/hashfn.h"
-#include "common/string.h"
 #include "lock/orphan.h"
+#include "lock/owner.h"
 #include "lock/remote.h"
-#include "miscadmin.h"
-#include "postmaster/postmaster.h"
-#include "redis/claim.h"
-
-const char *
-mlc_orphan_mark(void)
-{
-	static char mark[9];
-	char	   *server;
-
-	if (mark[0] != '\0')
-		return mark;
-	server = psprintf(UINT64_FORMAT " %u %u %s %d %s", GetSystemIdentifier(),
-					  GetWALInsertionTimeLine(), MyDatabaseId, mlc_claim_host(),
-					  PostPortNumber, DataDir);
-	snprintf(mark, sizeof(mark), "%08x",
-			 hash_bytes((const unsigned char *) server, strlen(server)));
-	return mark;
-}
 
 static bool
 is_orphan(const MlcLockErrand *errand)
 {
-	bool		orphan = pg_str_endswith(errand->owner, mlc_orphan_mark());
+	bool		orphan = mlc_owner_is_local(errand->owner);
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
 	for (int i = 0; i < mlc_lock_shared->nused && orphan; i++)

@@ -10,9 +10,6 @@
 
 #include "postgres.h"
 
-/* What the owner names of this database's sessions end with, on this server. */
-extern const char *mlc_orphan_mark(void);
-
 /* False: Redis did not answer.  In a transaction. */
 extern bool mlc_orphan_release_all(void);
 

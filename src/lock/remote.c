@@ -15,6 +15,7 @@
 
 #include "base/clock.h"
 #include "base/list.h"
+#include "lock/owner.h"
 #include "lock/remote.h"
 #include "lock/servers.h"
 #include "mb/pg_wchar.h"
@@ -645,7 +646,7 @@ mlc_remote_holders(const char *name)
 				wrong_reply();
 
 			/* What the others have of sessions are copies. */
-			if (link == servers.own || rest.elements[4]->str[0] != 'i')
+			if (rest.elements[4]->str[0] != 'i' || (link == servers.own && !mlc_owner_is_stranger(rest.elements[0]->str)))
 				holders = lappend(holders, rest.elements);
 		}
 	}

@@ -186,6 +186,19 @@ class Lock(LibraryTest):
         self.assertEqual([self.wait("b", one), self.wait("a", two)], ["ok", "ok"])
         self.assertEqual(self.lock("c", two, "X", 60000, 60000, 2), "deadlock")
 
+    def test_sessions_of_two_databases(self):
+        shop, successor, test = (f"pg-1-306f012345678.0000000{database}0000000{server}"
+                                 for database, server in ("aa", "ab", "cc"))
+        self.assertEqual([self.lock("a:1", owner, "X", 60000, 0, 1) for owner in (shop, test)], ["ok", "ok"])
+        self.assertEqual(self.lock("a", test, "X", 60000, 0, 2), "ok")
+        self.assertEqual(self.lock("a", successor, "X", 60000, 0, 1), "busy")
+        self.assertEqual(self.lock("a", "pg-1-306f0123456780000000d", "X", 60000, 0, 1), "busy")
+        self.assertEqual(self.lock("a", "program"), "busy")
+        # a waiter of one database is not ahead of the other's sessions
+        self.lock("b", "program", "S")
+        self.assertEqual(self.lock("b", test, "X", 60000, 60000, 3), "busy")
+        self.assertEqual(self.lock("b", shop, "S", 60000, 0, 2), "ok")
+
     def test_programs_and_sessions_take_turns(self):
         self.lock("a", "pg-1", "X", 60000, 0, 1)
         self.lock("a", "o1", "X", 60000, 60000)

@@ -134,6 +134,18 @@ SKIP:
 	eventually('another keeper follows one that could not be forked', sub { in_redis('unkept') == 0 });
 }
 
+# ---------- another database with the same namespace ----------
+
+$t->sql('CREATE DATABASE test');
+$node->safe_psql('test', "CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache"
+	  . " OPTIONS (url '" . $redis->url . "', namespace '$ns', $TIMEOUTS)");
+$holder = session("SELECT mlcache.lock_acquire('scheduler', '1 h')");
+is( $node->safe_psql('test', "SELECT mlcache.lock_acquire('scheduler', wait => '0') > 0;"
+		  . "SELECT pid = pg_backend_pid() FROM mlcache.lock_holders('scheduler')"),
+	"t\nt", 'another database has its own locks, and sees only those');
+$holder->quit;
+$t->sql('DROP DATABASE test (FORCE)');
+
 # ---------- a restart of PostgreSQL ----------
 
 $holder = session("SELECT mlcache.lock_acquire('dead:1', '1 h')");

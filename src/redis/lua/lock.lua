@@ -13,6 +13,8 @@
 -- has settled who comes first among the sessions of one server, so here they never stand in
 -- each other's way: one may take over before its predecessor's release is in.
 -- serial tells such a late release from one of the present holder.
+-- Nor do the sessions of two databases that share a namespace.  A program does not say
+-- which database it works for, so it conflicts with the sessions of all.
 --
 -- The empty path lies above all names, so its hash lists every holder:
 --
@@ -93,12 +95,19 @@ local function parse_holder(text)
 	return mode and {mode = mode, deadline = tonumber(deadline), serial = serial, side = side}
 end
 
--- Where a request comes from: 'program', or the mark of a session's server (lock/orphan.c).
+-- Where a request comes from: 'program', or the mark of a session's server (lock/owner.c).
 function held.origin(owner, inside)
 	if not inside then
 		return 'program'
 	end
 	return #owner >= 26 and sub(owner, -8) or ''		-- the names of release 1.0 have no mark
+end
+
+-- Are these the sessions of two databases?  The names of release 1.6 do not tell.
+function held.are_strangers(one, other)
+	local MARK = '^pg%-%d+%-%x+%.(%x%x%x%x%x%x%x%x)%x+$'
+	local ours, theirs = match(one, MARK), match(other, MARK)
+	return ours and theirs and ours ~= theirs
 end
 
 -- The answers to the latest releases of sessions, in two generations.  A session repeats a release
@@ -187,6 +196,7 @@ local function add_blockers(list, key, mode, owner, inside, now)
 		else
 			holder.owner = match(hash[i], '|([^|]*)$') or hash[i]
 			if holder.owner ~= owner and find(CLASH[mode], holder.mode, 1, true) and
+				not held.are_strangers(holder.owner, owner) and
 				not (inside and held.origin(holder.owner, holder.side == 'i') == held.origin(owner, true)) then
 				list[#list + 1] = holder
 			end
@@ -231,7 +241,7 @@ local function read_waits(ns, now)
 		if not mode or tonumber(deadline) <= now then
 			redis.call('HDEL', key, hash[i])
 		else
-			waits[hash[i]] = {mode = mode, since = tonumber(since), kind = kind, name = name,
+			waits[hash[i]] = {owner = hash[i], mode = mode, since = tonumber(since), kind = kind, name = name,
 				asked = tonumber(asked) or 0, origin = held.origin(hash[i], kind ~= 'o')}
 		end
 	end
@@ -345,7 +355,8 @@ local function must_yield(ns, name, mode, owner, origin, now)
 	local TURN = 50				-- ms; the lock is idle until a waiter asks again, so do not yield at once
 	local waits, seen = read_waits(ns, now), {}
 	local queued = waits[owner] and waits[owner].name == name and waits[owner].mode == mode
-	local request = queued and waits[owner] or {name = name, mode = mode, since = math.huge, origin = origin}
+	local request = queued and waits[owner] or
+		{owner = owner, name = name, mode = mode, since = math.huge, origin = origin}
 
 	local function has_turn(first, second)
 		return first.origin ~= second.origin and first.since / 1000 + TURN <= now
@@ -354,7 +365,7 @@ local function must_yield(ns, name, mode, owner, origin, now)
 	local function goes_before(first, second)
 		return first.kind ~= 'm' and first.since < second.since and first.asked + SILENCE > now and
 			(second.mode == 'S' or #first.name < #second.name or has_turn(first, second)) and
-			requests_clash(first, second)
+			requests_clash(first, second) and not held.are_strangers(first.owner, second.owner)
 	end
 
 	-- To yield to somebody who waits for us, however indirectly, is a deadlock.
