@@ -21,6 +21,7 @@
 #include "lock/manager.h"
 #include "lock/owner.h"
 #include "lock/remote.h"
+#include "lock/shutdown.h"
 #include "storage/ipc.h"
 #include "utils/memutils.h"
 
@@ -40,6 +41,7 @@ leave_all(int code, Datum arg)
 	hash_seq_init(&status, mlc_held);
 	while ((lock = hash_seq_search(&status)) != NULL)
 		mlc_held_drop(lock);
+	mlc_shutdown_release(false);
 }
 
 void

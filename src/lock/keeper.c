@@ -32,6 +32,7 @@
 #include "lock/orphan.h"
 #include "lock/remote.h"
 #include "lock/servers.h"
+#include "lock/shutdown.h"
 #include "miscadmin.h"
 #include "shm/segment.h"
 #include "storage/ipc.h"
@@ -474,6 +475,12 @@ forget_me(int code, Datum arg)
 	mlc_segment_wake_launcher();
 }
 
+static void
+release_at_shutdown(int code, Datum arg)
+{
+	mlc_shutdown_release(true);
+}
+
 /* Resigns, unless has_cells() says that there is work. */
 static bool
 leave(bool ended)
@@ -496,6 +503,7 @@ mlc_keeper_main(Datum arg)
 		return;
 	on_shmem_exit(forget_me, (Datum) 0);
 	mlc_process_connect(dbid);
+	before_shmem_exit(release_at_shutdown, (Datum) 0);
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	me->latch = MyLatch;

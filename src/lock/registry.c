@@ -234,7 +234,7 @@ mlc_registry_shortest_ttl(void)
 }
 
 List *
-mlc_registry_ended(void)
+mlc_registry_ended(bool of_all)
 {
 	List	   *errands = NIL;
 
@@ -243,7 +243,9 @@ mlc_registry_ended(void)
 	{
 		MlcLockCell *cell = &mlc_lock_shared->cells[i];
 
-		if (cell->pid != MyProcPid || pg_atomic_read_u32(&cell->state) != MLC_LOCK_RELEASE)
+		if (cell->dbid != MyDatabaseId || pg_atomic_read_u32(&cell->state) != MLC_LOCK_RELEASE)
+			continue;
+		if (!of_all && cell->pid != MyProcPid)
 			continue;
 		errands = lappend(errands, palloc(sizeof(MlcLockErrand)));
 		mlc_registry_errand(cell, 0, llast(errands));

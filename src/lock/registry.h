@@ -168,8 +168,8 @@ extern void mlc_registry_vacate_locked(MlcLockCell *cell);
 /* The shortest ttl of a lock that is held in this database, in ms; INT_MAX if there is none. */
 extern int64 mlc_registry_shortest_ttl(void);
 
-/* Errands for this session's locks that the keeper has yet to release. */
-extern List *mlc_registry_ended(void);
+/* Errands for the locks that the keeper has yet to release: this session's, or all of its database. */
+extern List *mlc_registry_ended(bool of_all);
 
 /* Vacates it, or hands it to the keeper if a Redis may have the lock.  Never throws. */
 extern void mlc_registry_abandon(MlcLockCell *cell);

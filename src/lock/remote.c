@@ -157,7 +157,7 @@ static List *
 exchange(const MlcLockServers *servers, MlcLink *link, List *calls)
 {
 	LockPace   *pace = find_pace(servers, link);
-	int			patience = pace ? patience_with(servers, pace) : INT_MAX;
+	int			patience = pace ? Min(patience_with(servers, pace), servers->patience) : servers->patience;
 	List	   *replies = NIL;
 
 	for (int tries = 0; tries < TRIES && calls != NIL; tries++)
@@ -272,7 +272,7 @@ releases_before_wait(const char *ns)
 {
 	List	   *calls = NIL;
 
-	foreach_ptr(MlcLockErrand, errand, mlc_registry_ended())
+	foreach_ptr(MlcLockErrand, errand, mlc_registry_ended(false))
 		calls = lappend(calls, mlc_call_unlock(ns, errand->name, errand->owner, errand->serial));
 	return calls;
 }
@@ -470,8 +470,15 @@ run(const MlcLockServers *servers, MlcLockErrand *errands, int n)
 void
 mlc_remote_run(MlcLockErrand *errands, int n)
 {
+	mlc_remote_run_within(errands, n, INT_MAX);
+}
+
+void
+mlc_remote_run_within(MlcLockErrand *errands, int n, int patience)
+{
 	MlcLockServers servers = mlc_servers_find();
 
+	servers.patience = patience;
 	(void) run(&servers, errands, n);
 }
 

@@ -57,6 +57,9 @@ extern List *mlc_remote_holders(const char *name);
 /* Renews and releases locks in one pipeline, and fills in the answers. */
 extern void mlc_remote_run(MlcLockErrand *errands, int n);
 
+/* The same, but waits no longer than patience ms for any answer. */
+extern void mlc_remote_run_within(MlcLockErrand *errands, int n, int patience);
+
 /* Loads the function library where it is missing, and removes dead holders.  False: there is no server. */
 extern bool mlc_remote_provide(void);
 

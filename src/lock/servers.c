@@ -115,7 +115,7 @@ gets_copies(MlcLink *server, MlcLink *own)
 MlcLockServers
 mlc_servers_find(void)
 {
-	MlcLockServers found = {0};
+	MlcLockServers found = {.patience = INT_MAX};
 	List	   *servers;
 	MlcLink    *own;
 

@@ -17,6 +17,8 @@ typedef struct MlcLockServers
 	MlcLink    *own;			/* the lock server; NULL: there is none */
 	List	   *others;			/* of MlcLink: where else programs may lock */
 	const char *ns;				/* of the locks, in all of them */
+	int			patience;		/* ms for an answer, if less than a server's
+								 * timeout */
 } MlcLockServers;
 
 /* In the current context.  Of a cluster, the link is that of the master with the locks. */

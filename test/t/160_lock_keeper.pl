@@ -146,6 +146,21 @@ is( $node->safe_psql('test', "SELECT mlcache.lock_acquire('scheduler', wait => '
 $holder->quit;
 $t->sql('DROP DATABASE test (FORCE)');
 
+# ---------- a clean shutdown ----------
+
+$t->set_fault('keeper-before-redis=wait');
+$gate = $t->hold('keeper-before-redis');
+$t->wait_for('the keeper to stop', sub { in_a_row(1); $t->is_held('keeper-before-redis') });
+$t->sql("SELECT mlcache.lock_acquire('down:ended', '1 h')");
+$holder = session("SELECT mlcache.lock_acquire('down:session', '1 h'); BEGIN; SELECT mlcache.lock_acquire_xact('down:xact', '1 h')");
+$t->wait_for('a session to end', sub { $t->sql("SELECT count(*) FROM mlcache.locks WHERE name = 'down:ended'") == 0 });
+is(in_redis('down:*'), 3, 'Redis has the locks of a live session, and of one that has ended');
+$node->stop('fast');
+is(in_redis('down:*'), 0, 'a clean shutdown releases them');
+eval { $_->quit } for $holder, $gate;
+$node->start;
+$t->clear_fault;
+
 # ---------- a restart of PostgreSQL ----------
 
 $holder = session("SELECT mlcache.lock_acquire('dead:1', '1 h')");
