@@ -23,6 +23,7 @@
 #include "redis/calls_lock.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
+#include "redis/switchover.h"
 #include "shm/delivery.h"
 #include "utils/memutils.h"
 
@@ -160,6 +161,7 @@ exchange(const MlcLockServers *servers, MlcLink *link, List *calls)
 	int			patience = pace ? Min(patience_with(servers, pace), servers->patience) : servers->patience;
 	List	   *replies = NIL;
 
+	mlc_switchover_check(link->conn);
 	for (int tries = 0; tries < TRIES && calls != NIL; tries++)
 	{
 		bool		was_used = mlc_link_is_used(link);

@@ -30,9 +30,8 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
-/* Raises the epoch; false: somebody has heard of a newer one. */
-static bool
-raise_epoch(pg_atomic_uint64 *epoch, uint64 heard)
+bool
+mlc_sentinel_raise_epoch(pg_atomic_uint64 *epoch, uint64 heard)
 {
 	uint64		known = epoch ? pg_atomic_read_u64(epoch) : heard;
 
@@ -42,26 +41,31 @@ raise_epoch(pg_atomic_uint64 *epoch, uint64 heard)
 	return known == heard;
 }
 
-/* Begins with the next sentinel, if one is left. */
-static void
-try_next(MlcSearch *search)
+MlcConn *
+mlc_sentinel_create(MemoryContext context, const MlcRedisOptions *options, int number)
 {
-	MlcRedisOptions own = *search->options;
+	MlcRedisOptions own = *options;
 
-	if (search->conn)
-		mlc_conn_close(search->conn);
-	search->conn = NULL;
-	search->asked = false;
-	if (++search->number >= own.nsentinels)
-		return;
 	own.sentinel = NULL;
-	own.host = own.sentinels[search->number].host;
-	own.port = own.sentinels[search->number].port;
+	own.host = own.sentinels[number].host;
+	own.port = own.sentinels[number].port;
 	own.database = 0;
 	own.login = NULL;
 	own.username = own.sentinel_username;
 	own.password = own.sentinel_password;
-	search->conn = mlc_conn_create(search->context, &own);
+	return mlc_conn_create(context, &own);
+}
+
+/* Begins with the next sentinel, if one is left. */
+static void
+try_next(MlcSearch *search)
+{
+	if (search->conn)
+		mlc_conn_close(search->conn);
+	search->conn = NULL;
+	search->asked = false;
+	if (++search->number < search->options->nsentinels)
+		search->conn = mlc_sentinel_create(search->context, search->options, search->number);
 }
 
 void
@@ -212,7 +216,7 @@ mlc_sentinel_go_on(MlcConn *conn)
 				conn->awaits = search->asked ? WL_SOCKET_READABLE : search->conn->awaits;
 				return true;
 			case MLC_CONN_OPENED:
-				if (raise_epoch(conn->epoch_now, heard.epoch))
+				if (mlc_sentinel_raise_epoch(conn->epoch_now, heard.epoch))
 				{
 					move_to_front(search);
 					return follow(conn, &heard);

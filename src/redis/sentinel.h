@@ -8,6 +8,7 @@
 #ifndef MLC_REDIS_SENTINEL_H
 #define MLC_REDIS_SENTINEL_H
 
+#include "port/atomics.h"
 #include "redis/conn.h"
 
 /*
@@ -21,5 +22,11 @@ extern void mlc_sentinel_begin(MlcConn *conn);
  * connecting to the master begins.  Returns false on failure.
  */
 extern bool mlc_sentinel_go_on(MlcConn *conn);
+
+/* A closed connection to the sentinel of this number in a master's options. */
+extern MlcConn *mlc_sentinel_create(MemoryContext context, const MlcRedisOptions *options, int number);
+
+/* Raises the epoch, which may be NULL.  False: somebody has heard of a newer one. */
+extern bool mlc_sentinel_raise_epoch(pg_atomic_uint64 *epoch, uint64 heard);
 
 #endif							/* MLC_REDIS_SENTINEL_H */

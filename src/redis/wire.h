@@ -115,6 +115,8 @@ struct MlcConn
 	int			trust;			/* that mlc_wire_look() pays; 0: it does not */
 	unsigned int slept;			/* replies that it was not asked for since */
 	MlcSearch  *search;			/* for the master; NULL but in its phase */
+	struct MlcConn *announcer;	/* of redis/switchover.c; NULL: none */
+	int64		subscribe_at;	/* mlc_clock_ms() before which none is sought */
 	pgsocket	resolver;		/* in MLC_PHASE_RESOLVE: see redis/resolve.h */
 	char		untried[MLC_ADDRESSES_LEN]; /* addresses of the host's name */
 	pg_atomic_uint64 *epoch_now;	/* Sentinel's or the address's; or NULL */

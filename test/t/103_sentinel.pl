@@ -6,10 +6,11 @@ use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcRedis;
 use MlcSentinel;
+use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $set = MlcSentinel->new('set')->start(5);		# each failover uses one up
+my $set = MlcSentinel->new('set')->start(6);		# each failover uses one up
 my $t = MlcTest->new('sentinel', server => "timeout '1000'", cold => 1000, sentinel => $set, terms => 1);
 
 $t->sql(<<'SQL');
@@ -43,6 +44,26 @@ is($t->sql("UPDATE s SET n = n + 1 WHERE id = 1; SELECT mlcache.get('s:1')::json
 	'1', 'strong writers and readers have found the new master');
 is($t->sql("SELECT mlcache.lock_acquire('a') IS NOT NULL; SELECT mlcache.lock_release('a')"),
 	"t\n", 'and so have locks');
+
+# ---------- a planned failover, after which the old master still takes locks ----------
+
+my $locker = MlcSession->new($t);
+my $try = "SELECT mlcache.lock_acquire_xact('planned', wait => '0') IS NOT NULL";
+my ($leader) = $set->sentinels;
+
+# The session must hear of it by itself, and not from the keeper.
+$t->set_fault('lock-switchover=skip');
+$locker->ask("SET mlcache.fault_points = ''");
+is($locker->ask($try), 't', 'a session locks');
+$t->is_soon(sub { scalar @{ $t->redis->command('KEYS', 'mlc:lock:*') } }, 0, 'and the keeper releases');
+$old = $set->master;
+$t->wait_for('the failover to begin', sub { eval { $leader->command(qw(SENTINEL FAILOVER mymaster)) } });
+$t->wait_for('the promotion', sub { $leader->command(qw(SENTINEL GET-MASTER-ADDR-BY-NAME mymaster))->[1] != $old->{port} });
+$new = $t->{redis} = $set->wait_master_is_not($old);
+$new->command('FCALL', 'mlc_lock', 0, $locker->ask('SELECT mlcache.lock_namespace()'), 'planned', 'program', 'X', 3_600_000, 0);
+is($locker->ask($try), 'f', 'a program in the new master excludes a session at once');
+$locker->quit;
+$t->clear_fault;
 
 # ---------- a master that has been replaced, and does not know ----------
 
