@@ -77,7 +77,13 @@ enter_wait(void *arg)
 		mlc_remote_wait(attempt->cell, time_left(attempt) + 1);
 }
 
-/* Asks Redis until the lock is not busy, or the time is up. */
+static bool
+is_worth_asking_again(MlcRemoteAnswer answer)
+{
+	return answer == MLC_REMOTE_BUSY || answer == MLC_REMOTE_UNKNOWN;
+}
+
+/* Asks Redis until the lock is known to be free, or the time is up. */
 static MlcRemoteAnswer
 ask_redis(Attempt *attempt)
 {
@@ -86,20 +92,24 @@ ask_redis(Attempt *attempt)
 	MemoryContext context;
 	MemoryContext old;
 
-	if (answer != MLC_REMOTE_BUSY)
+	if (!is_worth_asking_again(answer))
 		return answer;
 	context = AllocSetContextCreate(CurrentMemoryContext, "mlcache lock wait", ALLOCSET_DEFAULT_SIZES);
 	old = MemoryContextSwitchTo(context);
-	for (int64 pause = 0; answer == MLC_REMOTE_BUSY && time_left(attempt) > 0; pause = Min(2 * pause + 1, POLL_MAX))
+	for (int64 pause = 0; is_worth_asking_again(answer) && time_left(attempt) > 0; pause = Min(2 * pause + 1, POLL_MAX))
 	{
 		int64		left = time_left(attempt);
 
 		if (LockTimeout > 0 && mlc_clock_ms_since(began) >= LockTimeout)
+		{
+			if (answer == MLC_REMOTE_UNKNOWN)
+				break;
 			ereport(ERROR,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 					 errmsg("canceling statement due to lock timeout"),
-					 errdetail("A program outside PostgreSQL is in the way of lock \"%s\", or a second Redis does not answer.",
+					 errdetail("A program or another PostgreSQL server is in the way of lock \"%s\".",
 							   attempt->cell->name)));
+		}
 		if (pause > 0)
 			mlc_process_nap(Min(pause, left));
 		MemoryContextReset(context);
@@ -119,9 +129,9 @@ tell_keeper(MlcLockCell *cell)
 		mlc_registry_wake();
 }
 
-/* The lock manager and Redis have given the lock.  Returns its token. */
-static int64
-finish_taking(MlcHeld *lock, bool xact)
+/* Redis has given the lock, so the keeper is to renew it. */
+static void
+begin_renewals(MlcHeld *lock)
 {
 	pg_write_barrier();
 	pg_atomic_write_u32(&lock->cell->state, MLC_LOCK_HELD);
@@ -130,6 +140,44 @@ finish_taking(MlcHeld *lock, bool xact)
 	/* A server that was armed meanwhile lacks its copy. */
 	if (lock->cell->armings != pg_atomic_read_u32(&mlc_registry_keeper()->armings))
 		mlc_held_check(lock);
+}
+
+/* Takes a lock that this session does not hold, all but its token.  NULL: not in time, and *answer says why. */
+static MlcHeld *
+take(const MlcLockRequest *request, MlcRemoteAnswer *answer)
+{
+	Attempt		attempt = {NULL, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), request->wait)};
+
+	do
+	{
+		bool		start = false;
+		MlcHeld    *lock = mlc_held_add(request->name, request->shared, request->ttl, &start);
+
+		if (start && !mlc_keeper_start(mlc_registry_keeper()))
+			mlc_process_report_lack(ERROR, MLC_KEEPER_TYPE, MyDatabaseId, "Nobody could renew the lock.", mlc_process_advice(0));
+		attempt.cell = lock->cell;
+		*answer = MLC_REMOTE_BUSY;
+		if (mlc_manager_lock(request->name, request->shared, attempt.until, enter_wait, &attempt))
+		{
+			lock->cell->armings = pg_atomic_read_u32(&mlc_registry_keeper()->armings);
+			*answer = ask_redis(&attempt);
+			if (*answer == MLC_REMOTE_OK)
+			{
+				begin_renewals(lock);
+				return lock;
+			}
+			mlc_manager_unlock(request->name, request->shared, true);
+		}
+		mlc_remote_forget_wait(lock->cell->owner, true);
+		mlc_held_drop(lock);
+	} while (*answer == MLC_REMOTE_STEP_BACK);
+	return NULL;
+}
+
+/* Completes a lock that has been taken.  Returns its token. */
+static int64
+finish_taking(MlcHeld *lock, bool xact)
+{
 	mlc_followers_await(mlc_barrier_acquire(lock->name, lock->shared));
 	MLC_FAULT("lock-before-token");
 	last_token = mlc_fence_next(lock->shared);
@@ -142,34 +190,16 @@ finish_taking(MlcHeld *lock, bool xact)
 	return last_token;
 }
 
-/* Takes a lock that this session does not hold; 0: not in time. */
+/* Returns the token of a lock that this session did not hold; 0: somebody else has it. */
 static int64
 acquire_new(const MlcLockRequest *request)
 {
-	Attempt		attempt = {NULL, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), request->wait)};
 	MlcRemoteAnswer answer;
+	MlcHeld    *lock = take(request, &answer);
 
-	do
-	{
-		bool		start = false;
-		MlcHeld    *lock = mlc_held_add(request->name, request->shared, request->ttl, &start);
-
-		if (start && !mlc_keeper_start(mlc_registry_keeper()))
-			mlc_process_report_lack(ERROR, MLC_KEEPER_TYPE, MyDatabaseId, "Nobody could renew the lock.", mlc_process_advice(0));
-		attempt.cell = lock->cell;
-		answer = MLC_REMOTE_BUSY;
-		if (mlc_manager_lock(request->name, request->shared, attempt.until, enter_wait, &attempt))
-		{
-			lock->cell->armings = pg_atomic_read_u32(&mlc_registry_keeper()->armings);
-			answer = ask_redis(&attempt);
-			if (answer == MLC_REMOTE_OK)
-				return finish_taking(lock, request->xact);
-			mlc_manager_unlock(request->name, request->shared, true);
-		}
-		mlc_remote_forget_wait(lock->cell->owner, true);
-		mlc_held_drop(lock);
-	} while (answer == MLC_REMOTE_STEP_BACK);
-	return 0;
+	if (answer == MLC_REMOTE_UNKNOWN)
+		mlc_remote_report_unknown();
+	return lock ? finish_taking(lock, request->xact) : 0;
 }
 
 /* Takes once more what this session holds. */
@@ -216,6 +246,7 @@ escalate(const MlcLockRequest *request)
 	MlcHeld    *cover;
 	List	   *below = NIL;
 	ListCell   *lc;
+	MlcRemoteAnswer answer;
 	int64		token;
 
 	if (colon == NULL || mlc_lock_escalation_threshold == 0 ||
@@ -234,10 +265,10 @@ escalate(const MlcLockRequest *request)
 
 	above.name = path;
 	above.wait = 0;
-	token = acquire_new(&above);
-	if (token == 0)
+	cover = take(&above, &answer);
+	if (cover == NULL)
 		return 0;
-	cover = mlc_held_find(path);
+	token = finish_taking(cover, request->xact);
 	if (!request->xact)
 		mlc_members_add(cover, request->name, 1);
 	mlc_held_verify(below);

@@ -26,7 +26,7 @@ typedef struct MlcLockRequest
 extern void mlc_lock_check_name(const char *name);
 
 /*
- * The fencing token, or 0 when the lock was not to be had within wait.
+ * The fencing token, or 0 when somebody else was in the way for all of the wait.
  * ERROR: 40P01 deadlock, ML001 this session has lost it, 55000 held in a
  * weaker mode or no server, 53400 too many, 08xxx Redis out of reach, 55P03
  * lock_timeout.

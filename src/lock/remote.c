@@ -43,6 +43,10 @@ typedef struct LockPace
 static List *waiting_links = NIL;
 static char waiting_ns[2 * NAMEDATALEN];
 
+/* The last failure of a live server other than the lock server. */
+static int	failure_code;
+static char failure_detail[NAMEDATALEN + MLC_ERROR_LEN];
+
 /* ---------- calls ---------- */
 
 /* The replies to the calls, or NIL if the connection fails or the patience ends.  pace may be NULL. */
@@ -244,6 +248,24 @@ wrong_reply(void)
 			 errmsg("unexpected answer of a lock function of Redis")));
 }
 
+static void
+note_failure(MlcLink *link, const MlcReply *reply)
+{
+	failure_code = reply ? ERRCODE_SYSTEM_ERROR : mlc_link_sqlstate(link);
+	snprintf(failure_detail, sizeof(failure_detail), "Server \"%s\": %s", link->label,
+			 reply == NULL ? mlc_link_error(link) : reply->type == MLC_REPLY_ERROR ? reply->str : "unexpected answer");
+}
+
+void
+mlc_remote_report_unknown(void)
+{
+	ereport(ERROR,
+			(errcode(failure_code),
+			 errmsg("could not ask every Redis in which a program may hold the lock"),
+			 errdetail("%s.", failure_detail),
+			 errhint("Try again, or SELECT * FROM mlcache.health();")));
+}
+
 /* The answer to the last call.  Without one, the lock server raises an error, and another gives NULL. */
 static MlcReply *
 last_answer(const MlcLockServers *servers, MlcLink *link, List *replies, const char *shape)
@@ -257,6 +279,7 @@ last_answer(const MlcLockServers *servers, MlcLink *link, List *replies, const c
 		mlc_remote_need(link, reply);
 		wrong_reply();
 	}
+	note_failure(link, reply);
 	return NULL;
 }
 
@@ -327,7 +350,7 @@ answer_after_failure(const MlcLockServers *servers, MlcLink *link, MlcLockCell *
 	 * It may have given the lock to a program, unless the relay finds it
 	 * down.
 	 */
-	return mlc_servers_is_live(link->serverid) ? MLC_REMOTE_BUSY : MLC_REMOTE_OK;
+	return mlc_servers_is_live(link->serverid) ? MLC_REMOTE_UNKNOWN : MLC_REMOTE_OK;
 }
 
 MlcRemoteAnswer
@@ -647,6 +670,8 @@ mlc_remote_holders(const char *name)
 	{
 		MlcReply   *reply = last_answer(&servers, link, exchange(&servers, link, calls), "[");
 
+		if (reply == NULL && mlc_servers_is_live(link->serverid))
+			mlc_remote_report_unknown();
 		for (size_t i = 0; reply && i < reply->nelements; i += 5)
 		{
 			MlcReply	rest = {.type = MLC_REPLY_ARRAY,.elements = reply->elements + i,.nelements = reply->nelements - i};

@@ -21,6 +21,8 @@ typedef enum MlcRemoteAnswer
 {
 	MLC_REMOTE_OK,
 	MLC_REMOTE_BUSY,
+	MLC_REMOTE_UNKNOWN,			/* another server, in which a program may hold
+								 * it, has not answered */
 	MLC_REMOTE_STEP_BACK		/* busy, until the sessions that are queued
 								 * behind this one may pass */
 } MlcRemoteAnswer;
@@ -37,6 +39,9 @@ extern void mlc_remote_need(MlcLink *link, const MlcReply *reply);
  */
 extern MlcRemoteAnswer mlc_remote_lock(MlcLockCell *cell, int64 wait);
 
+/* Throws what has caused the last MLC_REMOTE_UNKNOWN. */
+extern void mlc_remote_report_unknown(void);
+
 /*
  * Renews the lock for ttl ms, or releases it if that is 0.  False: it had been lost.
  * A release that has reached all servers clears the cell's deadline.
@@ -49,7 +54,7 @@ extern void mlc_remote_wait(MlcLockCell *cell, int64 wait);
 /* It waits no more, if it did.  Unless it is to await the answer, it neither waits nor throws. */
 extern void mlc_remote_forget_wait(const char *owner, bool await);
 
-/* The holders in all servers.  Each is the five MlcReply pointers that mlc_holders has for it. */
+/* The holders in all live servers.  Each is the five MlcReply pointers that mlc_holders has for it. */
 extern List *mlc_remote_holders(const char *name);
 
 /* The rest does not throw for trouble with Redis, or without a server. */

@@ -151,7 +151,14 @@ my $keeper = $t->sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'mlc
 
 $one->ask("BEGIN; SELECT mlcache.lock_acquire_xact('ended', '1 h')");
 rename $new->socket, $new->socket . '.away' or die $!;
-is($t->sql(lock_sql('late', '0')), 'f', 'a failure to connect to an armed server is no grant');
+my $newcomer = MlcSession->new($t);
+
+$newcomer->ask('\set VERBOSITY verbose');
+like($newcomer->ask(lock_sql('unheld', '0')), qr/08001: could not ask every Redis.*Server "new"/s,
+	'a failure to connect to an armed server is neither a grant nor a lock that is taken');
+like($newcomer->ask("SET lock_timeout = 50;" . lock_sql('unheld')), qr/08001/, 'also when lock_timeout ends the wait');
+like($newcomer->ask("SELECT mlcache.lock_holders('late')"), qr/08001/, 'nor are its holders left out');
+$newcomer->quit;
 $t->sql("SELECT pg_terminate_backend($keeper, 1000 * $PATIENCE)");
 $one->ask('COMMIT');
 $two->ask("SELECT mlcache.lock_renew('full', '2 s')");
@@ -161,7 +168,7 @@ rename $new->socket . '.away', $new->socket or die $!;
 $t->is_soon(sub { take($new, 'ended') }, 'ok', 'a release that did not get there is repeated');
 
 $new->command(qw(ACL SETUSER default -exists -hgetall));
-is($two->ask(lock_sql('late', '0')), 'f', 'an error of an armed server is no grant');
+like($two->ask(lock_sql('late', '0')), qr/could not ask every Redis.*Server "new"/s, 'an error of an armed server is no grant');
 like($two->ask("ALTER SERVER new OPTIONS (locks 'true')"), qr/cannot both keep/, 'there is one lock server');
 
 $new->kill9;
@@ -211,7 +218,7 @@ my $expiry = expiry('early');
 rename $way, "$way.away" or die $!;
 $gate->quit;
 $t->wait_for('the keeper to try', sub { expiry('early') ne $expiry });
-is($two->ask(lock_sql('unseen', '0')), 'f', 'no lock is granted past it meanwhile');
+like($two->ask(lock_sql('unseen', '0')), qr/could not ask every Redis/, 'no lock is granted past it meanwhile');
 is($t->count_log(qr/server "third" is armed/), 0, 'nor is it armed while the keeper cannot reach it');
 rename "$way.away", $way or die $!;
 $t->wait_log(qr/server "third" is armed/);
