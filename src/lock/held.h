@@ -29,6 +29,10 @@ typedef struct MlcHeld
 	dlist_node	node;			/* among the session's, while sessions > 0 */
 	HTAB	   *members;		/* of lock/members.c; NULL: it comes from no
 								 * escalation */
+	int			released;		/* members, since it tried to give the path
+								 * back */
+	int			former_path;	/* length of the path that has stood for it;
+								 * 0: none */
 	int			level;			/* nest level of the transaction's; 0: none */
 	int64		first_token;	/* its own, or the oldest that it took over */
 	TimestampTz asked_in;		/* start of the statement that last asked

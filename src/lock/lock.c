@@ -15,7 +15,7 @@
  *
  * Escalation: a session that holds more locks below one path than
  * mlcache.lock_escalation_threshold tries, without waiting, to take the path
- * itself, and gives the many back.
+ * itself, and gives the many back.  When few are left, it takes those again and gives the path back.
  *
  * Locks: none of its own.
  *
@@ -28,7 +28,9 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "base/process.h"
+#include "base/subxact.h"
 #include "lock/barrier.h"
 #include "lock/fence.h"
 #include "lock/followers.h"
@@ -47,6 +49,8 @@
 #define POLL_MAX 20				/* ms between two questions to Redis */
 #define POLL_GRACE 2000			/* a waiter that does not ask again is gone */
 #define JUST_TAKEN 10			/* ms for which Redis' grant answers a check */
+#define MEMBER_WAIT 500			/* ms; only a request that may wait passes
+								 * those who wait for its path */
 
 static int64 last_token = 0;
 static int64 last_token_at = 0; /* mlc_clock_ms() */
@@ -219,13 +223,19 @@ acquire_again(const MlcLockRequest *request, MlcHeld *lock)
 
 /* ---------- escalation ---------- */
 
+static bool
+is_in_path(const char *name, const char *path)
+{
+	size_t		len = strlen(path);
+
+	return strncmp(name, path, len) == 0 && name[len] == ':';
+}
+
 /* Is this lock below the path, and could a lock on the path stand for it? */
 static bool
 is_below(MlcHeld *lock, const char *path, const MlcLockRequest *request)
 {
-	size_t		len = strlen(path);
-
-	return strncmp(lock->name, path, len) == 0 && lock->name[len] == ':' &&
+	return is_in_path(lock->name, path) &&
 		(lock->sessions > 0) == !request->xact &&
 		(lock->level > 0) == request->xact &&
 		lock->shared == request->shared;
@@ -286,6 +296,99 @@ escalate(const MlcLockRequest *request)
 		mlc_held_drop(lock);
 	}
 	return token;
+}
+
+/* Has the session hold each member of the path by its own name, under the path's token.  All or none. */
+static void
+take_members(void *arg)
+{
+	MlcHeld    *path = arg;
+	List	   *members = mlc_members_list(path);
+
+	foreach_ptr(MlcLockMember, member, members)
+	{
+		MlcLockRequest request = {.name = member->name,.ttl = path->cell->ttl,.wait = MEMBER_WAIT,.shared = path->shared};
+		MlcRemoteAnswer answer;
+
+		if (mlc_held_find(member->name) == NULL && take(&request, &answer) == NULL)
+			ereport(ERROR,
+					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+					 errmsg("could not take lock \"%s\"", member->name)));
+	}
+
+	/* If the path is still held, nobody has come between. */
+	mlc_held_check(path);
+	foreach_ptr(MlcLockMember, member, members)
+	{
+		MlcHeld    *lock = mlc_held_find(member->name);
+		int			count = member->count;
+
+		if (!lock->granted)
+		{
+			mlc_held_grant(lock, (int64) pg_atomic_read_u64(&path->cell->token), false);
+			lock->first_token = path->first_token;
+			count--;
+		}
+		while (count-- > 0)
+			mlc_held_enter(lock, false);
+		lock->former_path = (int) strlen(path->name);
+	}
+}
+
+/*
+ * Takes the members of the path instead, if few are left.  True: the path is to be released.
+ * Each costs a round trip, so as many must have been released first.
+ */
+static bool
+deescalate(MlcHeld *path)
+{
+	int			left = (int) hash_get_num_entries(path->members);
+	ErrorData  *error;
+
+	if (left >= mlc_lock_escalation_threshold || left > path->released)
+		return false;
+	if (path->sessions > 1)
+		return false;			/* the application has taken the path, too */
+	path->released = 0;
+	error = mlc_subxact_try(take_members, path);
+	if (error)
+		ereport(LOG,
+				(errmsg("mlcache lock \"%s\" goes on standing for the names below it", path->name),
+				 errdetail("%s.", error->message)));
+	return error == NULL;
+}
+
+/*
+ * Whoever releases an escalated path means all that it stands for, and cannot know
+ * that it has been given back.  False: the session has no lock from such a path.
+ */
+static bool
+release_former_members(const char *path)
+{
+	int			len = (int) strlen(path);
+	HASH_SEQ_STATUS status;
+	MlcHeld    *lock;
+	List	   *below = NIL;
+	bool		was_escalated = false;
+
+	if (mlc_held == NULL)
+		return false;
+	hash_seq_init(&status, mlc_held);
+	while ((lock = hash_seq_search(&status)) != NULL)
+	{
+		if (lock->sessions == 0 || !is_in_path(lock->name, path))
+			continue;
+		below = lappend(below, lock);
+		was_escalated |= lock->former_path == len;
+	}
+	if (!was_escalated)
+		return false;
+	foreach_ptr(MlcHeld, member, below)
+	{
+		for (int count = member->sessions; count > 0; count--)
+			mlc_held_leave(member);
+	}
+	return true;
 }
 
 int64
@@ -356,9 +459,9 @@ report_not_held(const char *name)
 			 pid ? errdetail("It is held by the session with PID %d.", pid) : 0));
 }
 
-/* The lock, or the escalated one that stands for it, which must be this session's. */
+/* The session's lock of this name, or the escalated one that stands for it; NULL: there is none. */
 static MlcHeld *
-need_held(const char *name)
+find_held(const char *name)
 {
 	MlcHeld    *lock;
 
@@ -366,24 +469,24 @@ need_held(const char *name)
 	mlc_lock_check_name(name);
 	mlc_held_reconcile();
 	lock = mlc_members_find(name);
-	if (lock == NULL)
-		lock = mlc_held_find(name);
-	if (lock == NULL)
-		report_not_held(name);
-	return lock;
+	return lock ? lock : mlc_held_find(name);
 }
 
 void
 mlc_lock_release(const char *name)
 {
-	MlcHeld    *lock = need_held(name);
+	MlcHeld    *lock = find_held(name);
 
+	if (lock == NULL && release_former_members(name))
+		return;
+	if (lock == NULL)
+		report_not_held(name);
 	if (lock->sessions == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot release \"%s\" before the transaction ends", name),
 				 errdetail("It was taken with mlcache.lock_acquire_xact().")));
-	if (strcmp(lock->name, name) == 0 || mlc_members_remove(lock, name))
+	if (strcmp(lock->name, name) == 0 || mlc_members_remove(lock, name) || deescalate(lock))
 		mlc_held_leave(lock);
 	else
 		mlc_held_check_once(lock);
@@ -392,11 +495,16 @@ mlc_lock_release(const char *name)
 TimestampTz
 mlc_lock_renew(const char *name, int64 ttl)
 {
-	MlcHeld    *lock = need_held(name);
-	MlcLockCell *cell = lock->cell;
+	MlcHeld    *lock = find_held(name);
+	MlcLockCell *cell;
 	TimestampTz start = GetCurrentTimestamp();
 	TimestampTz deadline;
 
+	if (lock == NULL)
+		lock = mlc_held_cover(name);
+	if (lock == NULL)
+		report_not_held(name);
+	cell = lock->cell;
 	if (ttl == 0)
 		ttl = cell->ttl;
 	if (mlc_registry_is_lost(cell) || !mlc_remote_tell(cell, ttl))

@@ -36,7 +36,7 @@ extern int64 mlc_lock_acquire(const MlcLockRequest *request);
 /* ERROR 55000 when not held, ML001 when it had been lost: it is gone then. */
 extern void mlc_lock_release(const char *name);
 
-/* Prolongs it by ttl ms (0: by its own).  Until when it is held. */
+/* Prolongs it, or the path that holds it, by ttl ms (0: by its own).  Until when it is held. */
 extern TimestampTz mlc_lock_renew(const char *name, int64 ttl);
 
 /*

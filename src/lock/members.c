@@ -10,25 +10,33 @@
  */
 #include "postgres.h"
 
+#include "base/list.h"
 #include "lock/members.h"
-
-typedef struct LockMember
-{
-	char		name[MLC_LOCK_NAME_LEN];	/* hash key */
-	int			count;
-} LockMember;
 
 void
 mlc_members_add(MlcHeld *path, const char *name, int count)
 {
-	HASHCTL		ctl = {.keysize = MLC_LOCK_NAME_LEN,.entrysize = sizeof(LockMember)};
-	LockMember *member;
+	HASHCTL		ctl = {.keysize = MLC_LOCK_NAME_LEN,.entrysize = sizeof(MlcLockMember)};
+	MlcLockMember *member;
 	bool		found;
 
 	if (path->members == NULL)
 		path->members = hash_create("mlcache escalated locks", 16, &ctl, HASH_ELEM | HASH_STRINGS);
 	member = hash_search(path->members, name, HASH_ENTER, &found);
 	member->count = (found ? member->count : 0) + count;
+}
+
+List *
+mlc_members_list(MlcHeld *path)
+{
+	HASH_SEQ_STATUS status;
+	MlcLockMember *member;
+	List	   *members = NIL;
+
+	hash_seq_init(&status, path->members);
+	while ((member = hash_seq_search(&status)) != NULL)
+		members = lappend(members, member);
+	return members;
 }
 
 void
@@ -38,11 +46,7 @@ mlc_members_take_over(MlcHeld *path, MlcHeld *below)
 
 	if (below->members)
 	{
-		HASH_SEQ_STATUS status;
-		LockMember *member;
-
-		hash_seq_init(&status, below->members);
-		while ((member = hash_seq_search(&status)) != NULL)
+		foreach_ptr(MlcLockMember, member, mlc_members_list(below))
 			mlc_members_add(path, member->name, member->count);
 		by_name--;
 	}
@@ -66,8 +70,9 @@ mlc_members_find(const char *name)
 bool
 mlc_members_remove(MlcHeld *path, const char *name)
 {
-	LockMember *member = hash_search(path->members, name, HASH_FIND, NULL);
+	MlcLockMember *member = hash_search(path->members, name, HASH_FIND, NULL);
 
+	path->released++;
 	if (--member->count == 0)
 		(void) hash_search(path->members, name, HASH_REMOVE, NULL);
 	if (hash_get_num_entries(path->members) > 0)

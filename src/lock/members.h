@@ -12,6 +12,12 @@
 
 #include "lock/held.h"
 
+typedef struct MlcLockMember
+{
+	char		name[MLC_LOCK_NAME_LEN];	/* hash key */
+	int			count;			/* how often the session has acquired it */
+} MlcLockMember;
+
 /* The path takes over all that the session holds by a lock below it. */
 extern void mlc_members_take_over(MlcHeld *path, MlcHeld *below);
 
@@ -23,5 +29,8 @@ extern MlcHeld *mlc_members_find(const char *name);
 
 /* The session releases the name once.  True: that was the last of all, so the path is to be released. */
 extern bool mlc_members_remove(MlcHeld *path, const char *name);
+
+/* Its members, of MlcLockMember. */
+extern List *mlc_members_list(MlcHeld *path);
 
 #endif							/* MLC_LOCK_MEMBERS_H */

@@ -131,9 +131,28 @@ $holder->ask("SELECT mlcache.lock_acquire('job:last'), mlcache.lock_acquire('job
 is($holder->ask("SELECT count(mlcache.lock_release('job:' || i / 5 || ':' || i)) FROM generate_series(0, 19) i"),
 	20, 'escalated locks are released by their own names');
 $holder->ask("SELECT mlcache.lock_release('job:last')");
-is($t->sql('SELECT name FROM mlcache.locks'), 'job', 'the path is held while one of them is');
+is($t->sql('SELECT name FROM mlcache.locks'), 'job:0:0', 'the path is given back when few are left');
+is(program('mlc_lock', 'job:0:0', 'program', 'X', 1000, 0)->[0], 'busy', 'and those stay locked');
 $holder->ask("SELECT mlcache.lock_release('job:0:0')");
 all_is_free('the last of them');
+
+my @tokens = split /\n/, $holder->ask("SELECT mlcache.lock_acquire('job:' || i) FROM generate_series(1, 4) i");
+
+$waiter->begin("SELECT mlcache.lock_acquire_xact('job', wait => '1 h') > 0");
+$t->wait_for('the wait', sub { activity('wait_event') eq 'userlock' });
+$t->redis->command(qw(ACL SETUSER default -exists));
+is($holder->ask("SELECT count(mlcache.lock_release('job:' || i)) FROM generate_series(2, 3) i; SELECT name FROM mlcache.locks"),
+	"2\njob", 'the path stays if Redis refuses its members');
+$t->redis->command(qw(ACL SETUSER default +exists));
+is($holder->ask("SELECT count(mlcache.lock_release('job:4')); SELECT name FROM mlcache.locks"), "1\njob:1",
+	'a later release gives it back, also while somebody waits for it');
+is($holder->ask("SELECT mlcache.fence_check('job:1', $tokens[3]), mlcache.fence_check('job:1', $tokens[0])"), 't|t',
+	'the tokens of a member stay good');
+is($holder->ask("SELECT count(mlcache.lock_release('job'))") . $waiter->ask(''), '1t', 'and releasing the path still releases it');
+is($holder->ask("BEGIN; SELECT count(mlcache.lock_acquire_xact('job:' || i)) FROM generate_series(1, 4) i;"
+	  . "SELECT mlcache.lock_renew('job:1', '1 h') > now(); SELECT name, ttl FROM mlcache.locks; END"),
+	"4\nt\njob|01:00:00", 'a name under an escalated lock of the transaction can be renewed');
+all_is_free('after a backlog');
 
 # ---------- PREPARE ----------
 
