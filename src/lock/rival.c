@@ -14,7 +14,8 @@
  * and the newer one waits.
  *
  * A check that passes deletes the rows that its own row makes redundant, so
- * shared tokens do not pile up and the names below a path are walked once.
+ * shared tokens do not pile up and the names below a path are walked once.  While an old
+ * snapshot keeps the deleted rows, a sharer looks only among the newest.
  *
  * Locks: waits for transactions, with no scan open.
  *
@@ -48,10 +49,12 @@
 #define COLUMN_NAME 1
 #define COLUMN_TOKEN 2
 
+#define MAX_DEAD_ROWS 16		/* that a search for redundant rows passes */
+
 typedef struct FenceTable
 {
 	Relation	relation;
-	Oid			index;			/* on the name, in the order of bytes */
+	Relation	index;			/* on the name, in the order of bytes */
 	bool		shared;
 	List	   *redundant;		/* of ItemPointer */
 } FenceTable;
@@ -70,7 +73,7 @@ open_table(FenceTable *table, const char *name, bool shared)
 	Oid			nsp = get_namespace_oid("mlcache", false);
 
 	table->relation = table_open(get_relname_relid(name, nsp), RowExclusiveLock);
-	table->index = get_relname_relid(psprintf("%s_path_idx", name), nsp);
+	table->index = index_open(get_relname_relid(psprintf("%s_path_idx", name), nsp), AccessShareLock);
 	table->shared = shared;
 }
 
@@ -104,7 +107,10 @@ look_at(RivalSearch *search, FenceTable *table, int len, bool below)
 	bool		shared = mlc_fence_is_shared(search->token);
 	bool		rivals = !(shared && table->shared);
 	bool		covered = search->name[len] == '\0' && (!shared || table->shared);
+	ScanDirection direction = rivals ? ForwardScanDirection : BackwardScanDirection;
+	int			dead = 0;
 	SnapshotData dirty;
+	SnapshotData unpruned;
 	ScanKeyData keys[2];
 	SysScanDesc scan;
 	HeapTuple	tuple;
@@ -123,16 +129,23 @@ look_at(RivalSearch *search, FenceTable *table, int len, bool below)
 		ScanKeyInit(&keys[0], COLUMN_NAME, BTEqualStrategyNumber, F_TEXTEQ,
 					PointerGetDatum(cstring_to_text_with_len(search->name, len)));
 	InitDirtySnapshot(dirty);
-	scan = systable_beginscan(table->relation, table->index, true, &dirty,
-							  below ? 2 : 1, keys);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	InitNonVacuumableSnapshot(unpruned, GlobalVisTestFor(table->relation));
+	scan = systable_beginscan_ordered(table->relation, table->index, rivals ? &dirty : &unpruned,
+									  below ? 2 : 1, keys);
+	while (dead < MAX_DEAD_ROWS && HeapTupleIsValid(tuple = systable_getnext_ordered(scan, direction)))
 	{
 		bool		isnull;
 		int64		token = DatumGetInt64(slot_getattr(scan->slot, COLUMN_TOKEN, &isnull));
-		TransactionId user = user_of(scan, tuple, &dirty);
+		TransactionId user;
 		bool		repeated;
 
 		CHECK_FOR_INTERRUPTS();
+		if (!rivals && !table_tuple_satisfies_snapshot(table->relation, scan->slot, &dirty))
+		{
+			dead++;
+			continue;
+		}
+		user = user_of(scan, tuple, &dirty);
 		if (rivals)
 			search->newest = Max(search->newest, token);
 		if (rivals && token < search->token && TransactionIdIsValid(user))
@@ -149,7 +162,7 @@ look_at(RivalSearch *search, FenceTable *table, int len, bool below)
 			table->redundant = lappend(table->redundant, tid);
 		}
 	}
-	systable_endscan(scan);
+	systable_endscan_ordered(scan);
 }
 
 static void
@@ -180,7 +193,7 @@ delete_redundant(FenceTable *table)
 static void
 check_forgotten(FenceTable *table, const char *name, int64 token)
 {
-	int64		mark = mlc_forget_mark(table->relation, table->index, name, token);
+	int64		mark = mlc_forget_mark(table->relation, RelationGetRelid(table->index), name, token);
 
 	if (token < mark && !mlc_lock_lasts(name, token) && !MLC_FAULT_SKIP("fence-mark"))
 		ereport(ERROR,
@@ -226,6 +239,7 @@ mlc_rival_find(const char *name, int64 token)
 	{
 		if (!refused)
 			delete_redundant(&tables[i]);
+		index_close(tables[i].index, AccessShareLock);
 		table_close(tables[i].relation, NoLock);
 	}
 	if (refused)

@@ -61,6 +61,16 @@ is(error_of("SET lock_timeout = '1 min';" . check('a:2', 4) . check('s', 2)), ''
 like(error_of(check('a', 0)), qr/held by somebody else/, 'an older token is refused at once');
 $holder->quit;
 
+# Deleted rows stay in the index for the sake of this snapshot.
+$holder = session('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+my $share = "mlcache.fence_check('report', mlcache.lock_token(shared => true))";
+
+$t->sql("DO \$\$ BEGIN FOR i IN 1 .. 200 LOOP PERFORM $share; COMMIT; END LOOP; END \$\$");
+cmp_ok($t->sql("SELECT pg_stat_get_xact_tuples_returned('mlcache.fence_shared_path_idx'::regclass) FROM $share"),
+	'<', 50, 'beside an old snapshot a sharer does not read the rows of all earlier checks');
+is($t->sql("SELECT count(*) FROM mlcache.fence_shared WHERE name = 'report'"), 1, 'and leaves one row');
+$holder->quit;
+
 # ---------- ended locks give up their slots ----------
 
 sub in_a_row
