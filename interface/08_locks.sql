@@ -100,7 +100,6 @@ CREATE FUNCTION mlcache.fence_check(name text, token bigint) RETURNS boolean
 LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
 AS $$
-#variable_conflict use_column
 DECLARE
 	seen bigint;
 BEGIN
@@ -110,14 +109,7 @@ BEGIN
 				  HINT = 'The token is what mlcache.lock_acquire() returned. It is NULL if the lock was not free in time.';
 	END IF;
 	PERFORM mlcache.lock_check($2);
-	IF mlcache.fence_is_shared($2) THEN
-		INSERT INTO mlcache.fence_shared VALUES ($1, $2);
-	ELSE
-		-- the row stays locked until the transaction ends, changed or not
-		INSERT INTO mlcache.fence AS f VALUES ($1, $2)
-			ON CONFLICT (name) DO UPDATE SET token = excluded.token
-			WHERE f.token OPERATOR(pg_catalog.<) excluded.token;
-	END IF;
+	PERFORM mlcache.fence_record($1, $2);
 	seen := mlcache.fence_rival($1, $2);
 	IF seen OPERATOR(pg_catalog.>) $2 THEN
 		RAISE EXCEPTION 'mlcache fencing: lock "%" has been held by somebody else since', $1
@@ -182,6 +174,13 @@ LANGUAGE C STRICT IMMUTABLE PARALLEL SAFE;
 COMMENT ON FUNCTION mlcache.fence_is_shared(bigint)
 IS 'internal: part of fence_check(): is it the token of a shared lock?';
 REVOKE ALL ON FUNCTION mlcache.fence_is_shared(bigint) FROM PUBLIC;
+
+CREATE FUNCTION mlcache.fence_record(name text, token bigint) RETURNS void
+AS 'MODULE_PATHNAME', 'mlc_sql_fence_record'
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.fence_record(text, bigint)
+IS 'internal: part of fence_check(): stores the token, also in a read-only transaction';
+REVOKE ALL ON FUNCTION mlcache.fence_record(text, bigint) FROM PUBLIC;
 
 CREATE FUNCTION mlcache.fence_rival(name text, token bigint) RETURNS bigint
 AS 'MODULE_PATHNAME', 'mlc_sql_fence_rival'

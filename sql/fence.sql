@@ -35,6 +35,21 @@ SELECT mlcache.fence_check('s:2', :x1);
 SELECT mlcache.fence_check('s:2', :x2);
 SELECT mlcache.fence_check('s', :s2);
 
+-- a check in a read-only transaction counts, and the transaction stays read-only
+SELECT mlcache.lock_token() AS before \gset
+BEGIN READ ONLY;
+SELECT mlcache.fence_check('ro:1', mlcache.lock_acquire_xact('ro:1'));
+SAVEPOINT s;
+DELETE FROM mlcache.fence;
+ROLLBACK TO s;
+COMMIT;
+BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY DEFERRABLE;
+SELECT mlcache.fence_check('ro:2', mlcache.lock_acquire_xact('ro:2', shared => true));
+SHOW transaction_read_only;
+COMMIT;
+SELECT mlcache.fence_check('ro:1', :before);
+SELECT mlcache.fence_check('ro:2', :before);
+
 -- a session is not its own rival
 BEGIN;
 SELECT mlcache.lock_acquire_xact('o:1') AS below, mlcache.lock_acquire_xact('o') AS above \gset

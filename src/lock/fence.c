@@ -52,16 +52,22 @@ draw_range(void)
 		MLC_TOKEN_HAS_MODE + value * UNIT;
 }
 
-int64
-mlc_fence_next(bool shared)
+void
+mlc_fence_need_primary(void)
 {
-	MlcKeeper  *keeper = mlc_registry_keeper();
-
 	if (RecoveryInProgress())
 		ereport(ERROR,
 				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
 				 errmsg("there are no locks during recovery"),
 				 errhint("Ask the primary.")));
+}
+
+int64
+mlc_fence_next(bool shared)
+{
+	MlcKeeper  *keeper = mlc_registry_keeper();
+
+	mlc_fence_need_primary();
 	for (;;)
 	{
 		int64		token = 0;

@@ -28,6 +28,9 @@ mlc_fence_is_shared(int64 token)
 	return (token & MLC_TOKEN_HAS_MODE) != 0 && (token & 1) != 0;
 }
 
+/* ERROR 25006 during recovery. */
+extern void mlc_fence_need_primary(void);
+
 /*
  * The next fencing token of this database: greater than every one that was
  * returned before, by any session, before or after a restart, a crash or a

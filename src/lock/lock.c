@@ -399,11 +399,7 @@ mlc_lock_acquire(const MlcLockRequest *request)
 
 	mlc_segment_require();
 	mlc_lock_check_name(request->name);
-	if (RecoveryInProgress())
-		ereport(ERROR,
-				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
-				 errmsg("there are no locks during recovery"),
-				 errhint("Ask the primary.")));
+	mlc_fence_need_primary();
 	mlc_held_begin();
 	lock = mlc_held_find(request->name);
 	if (lock)

@@ -31,11 +31,13 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_type.h"
 #include "lock/fence.h"
 #include "lock/forget.h"
 #include "lock/lock.h"
 #include "lock/rival.h"
 #include "miscadmin.h"
+#include "rule/spi.h"
 #include "storage/bufmgr.h"
 #include "storage/lmgr.h"
 #include "storage/procarray.h"
@@ -66,6 +68,42 @@ typedef struct RivalSearch
 	int64		newest;			/* of the rivals */
 	TransactionId running;		/* one that has checked an older token */
 } RivalSearch;
+
+void
+mlc_rival_record(const char *name, int64 token)
+{
+	static const char *const of_sharer = "INSERT INTO mlcache.fence_shared VALUES ($1, $2)";
+
+	/* The row stays locked until the transaction ends, changed or not. */
+	static const char *const of_other = "INSERT INTO mlcache.fence AS f VALUES ($1, $2)"
+	" ON CONFLICT (name) DO UPDATE SET token = excluded.token WHERE f.token < excluded.token";
+
+	Oid			types[] = {TEXTOID, INT8OID};
+	Datum		values[] = {CStringGetTextDatum(name), Int64GetDatum(token)};
+	bool		read_only = XactReadOnly;
+
+	mlc_fence_need_primary();
+	SPI_connect();
+
+	/*
+	 * A reader must shut out older holders too, or one of them could change
+	 * what it has read.  Read-only is a promise about the user's data.
+	 */
+	XactReadOnly = false;
+	PG_TRY();
+	{
+		SPIPlanPtr	plan = mlc_spi_plan(mlc_fence_is_shared(token) ? of_sharer : of_other, lengthof(types), types);
+
+		if (SPI_execute_plan(plan, values, NULL, false, 0) != SPI_OK_INSERT)
+			elog(ERROR, "could not record a fencing token");
+	}
+	PG_FINALLY();
+	{
+		XactReadOnly = read_only;
+	}
+	PG_END_TRY();
+	SPI_finish();
+}
 
 static void
 open_table(FenceTable *table, const char *name, bool shared)

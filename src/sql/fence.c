@@ -31,6 +31,7 @@
 
 PG_FUNCTION_INFO_V1(mlc_sql_fence_guard);
 PG_FUNCTION_INFO_V1(mlc_sql_fence_is_shared);
+PG_FUNCTION_INFO_V1(mlc_sql_fence_record);
 PG_FUNCTION_INFO_V1(mlc_sql_fence_rival);
 
 /* mlcache.fence_is_shared(token) */
@@ -38,6 +39,14 @@ Datum
 mlc_sql_fence_is_shared(PG_FUNCTION_ARGS)
 {
 	PG_RETURN_BOOL(mlc_fence_is_shared(PG_GETARG_INT64(0)));
+}
+
+/* mlcache.fence_record(name, token) */
+Datum
+mlc_sql_fence_record(PG_FUNCTION_ARGS)
+{
+	mlc_rival_record(text_to_cstring(PG_GETARG_TEXT_PP(0)), PG_GETARG_INT64(1));
+	PG_RETURN_VOID();
 }
 
 /* mlcache.fence_rival(name, token) */
