@@ -1,4 +1,4 @@
--- The schema and the three roles.  Roles belong to the whole cluster, so they may exist.
+-- The schema and the four roles.  Roles belong to the whole cluster, so they may exist.
 
 -- complain if script is sourced in psql, rather than via CREATE EXTENSION
 \echo Use "CREATE EXTENSION mlcache" to load this file. \quit
@@ -10,7 +10,7 @@ DO $$
 DECLARE
 	wanted pg_catalog.name;
 BEGIN
-	FOREACH wanted IN ARRAY '{mlcache_admin,mlcache_reader,mlcache_writer}'::pg_catalog.name[] LOOP
+	FOREACH wanted IN ARRAY '{mlcache_admin,mlcache_locker,mlcache_reader,mlcache_writer}'::pg_catalog.name[] LOOP
 		CONTINUE WHEN EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) wanted);
 		BEGIN
 			EXECUTE pg_catalog.format('CREATE ROLE %I NOLOGIN', wanted);

@@ -8,7 +8,7 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_acquire(text, interval, interval, boolean)
 IS 'takes a lock, and holds it until you release it or the session ends. Returns its fencing token, or NULL if the wait timed out';
 REVOKE ALL ON FUNCTION mlcache.lock_acquire(text, interval, interval, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mlcache.lock_acquire(text, interval, interval, boolean) TO mlcache_admin;
+GRANT EXECUTE ON FUNCTION mlcache.lock_acquire(text, interval, interval, boolean) TO mlcache_admin, mlcache_locker;
 
 CREATE FUNCTION mlcache.lock_acquire_xact(name text, ttl interval DEFAULT '30 s',
 	wait interval DEFAULT '10 s', shared boolean DEFAULT false)
@@ -18,7 +18,7 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_acquire_xact(text, interval, interval, boolean)
 IS 'like lock_acquire(), but holds the lock until the transaction ends or rolls back to an earlier savepoint';
 REVOKE ALL ON FUNCTION mlcache.lock_acquire_xact(text, interval, interval, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mlcache.lock_acquire_xact(text, interval, interval, boolean) TO mlcache_admin;
+GRANT EXECUTE ON FUNCTION mlcache.lock_acquire_xact(text, interval, interval, boolean) TO mlcache_admin, mlcache_locker;
 
 CREATE FUNCTION mlcache.lock_release(name text) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_release'
@@ -26,7 +26,7 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_release(text)
 IS 'releases a lock that this session holds';
 REVOKE ALL ON FUNCTION mlcache.lock_release(text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mlcache.lock_release(text) TO mlcache_admin;
+GRANT EXECUTE ON FUNCTION mlcache.lock_release(text) TO mlcache_admin, mlcache_locker;
 
 CREATE FUNCTION mlcache.lock_renew(name text, ttl interval DEFAULT NULL)
 RETURNS timestamptz
@@ -35,7 +35,7 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_renew(text, interval)
 IS 'renews a lock now, optionally with a new ttl. Returns when it would expire without another renewal';
 REVOKE ALL ON FUNCTION mlcache.lock_renew(text, interval) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mlcache.lock_renew(text, interval) TO mlcache_admin;
+GRANT EXECUTE ON FUNCTION mlcache.lock_renew(text, interval) TO mlcache_admin, mlcache_locker;
 
 CREATE FUNCTION mlcache.lock_holders(name text,
 	OUT owner text, OUT mode text, OUT path text, OUT expires timestamptz,
@@ -46,7 +46,7 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_holders(text)
 IS 'asks Redis who holds a lock or any lock below its path. The answer includes programs outside PostgreSQL';
 REVOKE ALL ON FUNCTION mlcache.lock_holders(text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mlcache.lock_holders(text) TO mlcache_admin;
+GRANT EXECUTE ON FUNCTION mlcache.lock_holders(text) TO mlcache_admin, mlcache_locker;
 
 CREATE FUNCTION mlcache.lock_token() RETURNS bigint
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_token'
@@ -54,7 +54,7 @@ LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_token()
 IS 'returns a fencing token for a program that has taken a lock directly in Redis. Take the lock, call this, and renew the lock before you use the token';
 REVOKE ALL ON FUNCTION mlcache.lock_token() FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mlcache.lock_token() TO mlcache_admin;
+GRANT EXECUTE ON FUNCTION mlcache.lock_token() TO mlcache_admin, mlcache_locker;
 
 CREATE FUNCTION mlcache.lock_token(shared boolean) RETURNS bigint
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_token'
@@ -62,7 +62,7 @@ LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_token(boolean)
 IS 'like lock_token(), but can return a token for a shared lock. Shared tokens do not make each other fail fence_check()';
 REVOKE ALL ON FUNCTION mlcache.lock_token(boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mlcache.lock_token(boolean) TO mlcache_admin;
+GRANT EXECUTE ON FUNCTION mlcache.lock_token(boolean) TO mlcache_admin, mlcache_locker;
 
 CREATE FUNCTION mlcache.lock_namespace() RETURNS text
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_namespace'
@@ -70,7 +70,7 @@ LANGUAGE C STRICT STABLE PARALLEL RESTRICTED;
 COMMENT ON FUNCTION mlcache.lock_namespace()
 IS 'the namespace of this database''s locks: first argument of mlc_lock, mlc_unlock and mlc_renew';
 REVOKE ALL ON FUNCTION mlcache.lock_namespace() FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mlcache.lock_namespace() TO mlcache_admin;
+GRANT EXECUTE ON FUNCTION mlcache.lock_namespace() TO mlcache_admin, mlcache_locker;
 
 CREATE FUNCTION mlcache.stat_get_locks(
 	OUT name text, OUT mode text, OUT scope text, OUT pid int,
@@ -123,7 +123,7 @@ $$;
 COMMENT ON FUNCTION mlcache.fence_check(text, bigint)
 IS 'raises SQLSTATE ML002 if a newer token has been checked for a conflicting lock, and otherwise returns true. Conflicting checks then wait until this transaction ends';
 REVOKE ALL ON FUNCTION mlcache.fence_check(text, bigint) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mlcache.fence_check(text, bigint) TO mlcache_admin;
+GRANT EXECUTE ON FUNCTION mlcache.fence_check(text, bigint) TO mlcache_admin, mlcache_locker;
 
 CREATE FUNCTION mlcache.fence_guard() RETURNS trigger
 AS 'MODULE_PATHNAME', 'mlc_sql_fence_guard'
@@ -131,7 +131,7 @@ LANGUAGE C SECURITY INVOKER;
 COMMENT ON FUNCTION mlcache.fence_guard()
 IS 'a BEFORE trigger that calls fence_check(). It builds the lock''s name from the row, and takes the token from a column';
 REVOKE ALL ON FUNCTION mlcache.fence_guard() FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mlcache.fence_guard() TO mlcache_admin;
+GRANT EXECUTE ON FUNCTION mlcache.fence_guard() TO mlcache_admin, mlcache_locker;
 
 CREATE SEQUENCE mlcache.fence_seq;
 COMMENT ON SEQUENCE mlcache.fence_seq

@@ -186,6 +186,15 @@ SELECT mlcache.fence_check('f', NULL);
 SELECT mlcache.fence_check(NULL, 1);
 SET SESSION AUTHORIZATION pg_database_owner;
 SELECT mlcache.lock_acquire('a');
+DO $$ DECLARE token bigint := mlcache.lock_token(); BEGIN END $$;
+RESET SESSION AUTHORIZATION;
+
+-- the role that the hint names is enough for locks, and for nothing else
+SET SESSION AUTHORIZATION mlcache_locker;
+SELECT mlcache.fence_check('app', mlcache.lock_acquire('app')), mlcache.lock_renew('app') > now() AS renewed;
+SELECT mode FROM mlcache.lock_holders('app');
+SELECT mlcache.lock_release('app'), mlcache.lock_token() > 0 AS token, mlcache.lock_namespace() = :'ns' AS namespace;
+SELECT mlcache.disable();
 RESET SESSION AUTHORIZATION;
 
 -- without a server

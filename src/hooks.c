@@ -47,6 +47,7 @@
 #include "hooks.h"
 #include "http/listing.h"
 #include "launch/continuity.h"
+#include "lock/denial.h"
 #include "lock/held.h"
 #include "writeback/merge/removal.h"
 #include "writeback/merge/stamp.h"
@@ -114,6 +115,7 @@ static ProcessUtility_hook_type next_utility;
 static object_access_hook_type next_object_access;
 static needs_fmgr_hook_type next_needs_call_hook;
 static fmgr_hook_type next_call_hook;
+static emit_log_hook_type next_emit;
 
 /* ---- transactions ---- */
 
@@ -676,6 +678,16 @@ call_hook(FmgrHookEventType event, FmgrInfo *function, Datum *arg)
 		next_call_hook(event, function, arg);
 }
 
+/* ---- errors ---- */
+
+static void
+emit(ErrorData *error)
+{
+	mlc_denial_add_hint(error);
+	if (next_emit)
+		next_emit(error);
+}
+
 #define INSTALL(hook, ours, next, standard) ((next) = (hook) ? (hook) : (standard), (hook) = (ours))
 
 void
@@ -704,5 +716,6 @@ mlc_hooks_install(void)
 	INSTALL(ExecutorFinish_hook, executor_finish, next_finish, standard_ExecutorFinish);
 	INSTALL(ExecutorEnd_hook, executor_end, next_end, standard_ExecutorEnd);
 	INSTALL(ProcessUtility_hook, utility, next_utility, standard_ProcessUtility);
+	INSTALL(emit_log_hook, emit, next_emit, NULL);
 	mlc_record_all_init();
 }

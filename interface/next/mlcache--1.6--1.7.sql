@@ -36,3 +36,49 @@ BEGIN
 	RETURN true;
 END
 $$;
+
+-- The role for locks
+
+DO $$
+BEGIN
+	IF pg_catalog.to_regrole('mlcache_locker') IS NULL THEN
+		CREATE ROLE mlcache_locker NOLOGIN;
+	END IF;
+EXCEPTION WHEN unique_violation OR duplicate_object THEN
+	NULL;						-- another database has been updated meanwhile
+END
+$$;
+
+-- A GRANT in this script makes the function's whole ACL its initial one.  pg_dump would then
+-- leave out what users have granted or revoked, so the initial ACL is set right afterwards.
+DO $$
+DECLARE
+	granted regprocedure;
+	initial aclitem[];
+BEGIN
+	FOREACH granted IN ARRAY ARRAY[
+		'mlcache.lock_acquire(text, interval, interval, boolean)',
+		'mlcache.lock_acquire_xact(text, interval, interval, boolean)',
+		'mlcache.lock_release(text)',
+		'mlcache.lock_renew(text, interval)',
+		'mlcache.lock_holders(text)',
+		'mlcache.lock_token()',
+		'mlcache.lock_token(boolean)',
+		'mlcache.lock_namespace()',
+		'mlcache.fence_check(text, bigint)',
+		'mlcache.fence_guard()']
+	LOOP
+		SELECT i.initprivs || makeaclitem('mlcache_locker'::regrole, p.proowner, 'EXECUTE', false) INTO initial
+		FROM pg_proc p JOIN pg_init_privs i ON (i.classoid, i.objoid) = (p.tableoid, p.oid) WHERE p.oid = granted;
+		EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO mlcache_locker', granted);
+		CONTINUE WHEN initial IS NULL;
+		UPDATE pg_init_privs SET initprivs = initial WHERE classoid = 'pg_proc'::regclass AND objoid = granted;
+
+		-- PostgreSQL 17 and later note which roles an initial ACL names.
+		DELETE FROM pg_shdepend
+		WHERE dbid = (SELECT oid FROM pg_database WHERE datname = current_database())
+			AND classid = 'pg_proc'::regclass AND objid = granted AND deptype = 'i'
+			AND refobjid NOT IN (SELECT grantee FROM aclexplode(initial));
+	END LOOP;
+END
+$$;

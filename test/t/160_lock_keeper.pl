@@ -37,6 +37,9 @@ eventually('they come back after a restart of Redis', \&has_functions);
 # ---------- fencing ----------
 
 my $old = $t->sql('SELECT mlcache.lock_token()');
+$t->sql('CREATE ROLE app; GRANT EXECUTE ON FUNCTION mlcache.lock_acquire_xact TO app');
+like(error_of("SET ROLE app; SELECT mlcache.lock_release('a')"), qr/HINT:  GRANT EXECUTE ON FUNCTION mlcache.lock_release\(.*\) TO app;/,
+	'before the update, the hint does not name a role that would not help');
 $t->sql(<<'SQL');
 CREATE TABLE job (id int, token bigint);
 CREATE TRIGGER guard BEFORE INSERT ON job FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('job:{id}', 'token');
@@ -45,6 +48,10 @@ ALTER EXTENSION mlcache UPDATE;
 SQL
 like(error_of("INSERT INTO job VALUES (1, $old)"), qr/held by somebody else/,
 	'a guard and the tokens it has seen survive the update');
+like(error_of("SET ROLE app; SELECT mlcache.lock_acquire_xact('a'); SELECT mlcache.lock_acquire('a')"),
+	qr/^[^\n]*function lock_acquire\nHINT:  GRANT mlcache_locker TO app;/, 'a role keeps its grants, and gets no others');
+my ($dump) = PostgreSQL::Test::Utils::run_command([ 'pg_dump', '--schema-only', $node->connstr('postgres') ]);
+is(join('|', $dump =~ /^(?:GRANT|REVOKE) .* mlcache\.(lock_\w+).* (\w+);$/mg), 'lock_acquire_xact|app', 'and a dump still has them');
 
 my @token = split /\n/, $t->sql('SELECT mlcache.lock_token(i IN (1, 2)) FROM generate_series(0, 4) i');
 sub check { return "SELECT mlcache.fence_check('$_[0]', $token[$_[1]]);" }
