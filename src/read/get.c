@@ -143,7 +143,7 @@ read_free(MlcRead *read, bool l1, MlcBound *bound)
 		mlc_recording_refuse(MLC_WHY_FREE_KEY);
 	if (mlc_free_pending(read->key, read->keylen, &read->value))
 		return;
-	if (mlc_disabled_rule(MLC_RULE_FREE))
+	if (mlc_disabled_rule(MLC_RULE_FREE) && !mlc_read_is_for_holder(read->key, read->keylen))
 		return;
 	owed = mlc_read_owed(bound);
 	if (!mlc_read_young_enough(bound, mlc_link_default_server()))

@@ -204,6 +204,10 @@ my $hasty = 'SET LOCAL mlcache.synchronous_apply_timeout = 1';
 is($session->ask(q{BEGIN; SELECT mlcache.get('count', max_age => '0') FROM mlcache.lock_acquire_xact('count'); END;}),
 	0, 'a maximum age makes no free key NULL for a holder');
 $holder->quit;
+$t->sql('SELECT mlcache.disable()');
+$t->wait_applied;
+is($t->sql(q{SELECT mlcache.get('count') FROM mlcache.lock_acquire_xact('count')}), 0, 'nor does disable()');
+$t->sql('SELECT mlcache.enable()');
 $t->wait_applied;
 $t->redis->command(qw(ACL SETUSER default -mget));
 is($session->ask(q{SELECT mlcache.exists('unset');}), 'f', 'a reader without a lock takes that for a miss');
