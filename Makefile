@@ -54,7 +54,7 @@ endif
 
 PG_CPPFLAGS = -I$(srcdir:/=)/src $(hiredis_cflags) $(openssl_cflags) $(curl_cflags)
 PG_CFLAGS = -Wall -Wextra -Wno-unused-parameter $(clang_cflags) -MMD -MP
-SHLIB_LINK = $(hiredis_libs) $(openssl_libs) $(curl_libs) -pthread
+SHLIB_LINK = $(hiredis_libs) $(openssl_libs) $(curl_libs) $(libpq) -pthread
 
 # Calls within the library go straight to their function, and not through the PLT.
 symbolic = -Wl,-Bsymbolic-functions
@@ -91,6 +91,9 @@ $(error $(PG_CONFIG) not found: install postgresql-server-dev, or name it: make 
 endif
 include $(PGXS)
 
+# These talk to a primary that cannot load mlcache.
+src/delivery/remote/login.o src/delivery/remote/stream.o: override CPPFLAGS += -I$(libpq_srcdir)
+
 # Compared each time, since no timestamp shows that a file has left interface/.
 mlc_join = { echo '/* Generated from interface/ by the Makefile: do not edit. */'; \
 	  awk 'FNR == 1 { print "" } { print }' $(mlc_interface) </dev/null; }
@@ -117,6 +120,7 @@ $(OBJS): src/build.stamp
 src/build.stamp: mlc-always
 	@echo '$(mlc_stamp)' | cmp -s - $@ && exit; \
 	$(call mlc_need,hiredis/hiredis.h,hiredis,libhiredis-dev); \
+	$(call mlc_need,$(libpq_srcdir)/libpq-fe.h,libpq,libpq-dev); \
 	$(call mlc_need,openssl/ssl.h,OpenSSL 1.1.1 or later,libssl-dev); \
 	test -n '$(curl_cflags)' || echo 'Left out: the purging of HTTP caches, since $(PKG_CONFIG) finds no' \
 		'libcurl 7.87 or later. On Debian, apt-get install pkg-config libcurl4-openssl-dev'; \

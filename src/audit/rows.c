@@ -5,6 +5,7 @@
  *
  * A rule that caches the row is read by one join of the keys, as an array of
  * each column, with the table; a rule with a loader of its own key by key.
+ * The primary of a foreign table is only asked which keys have rows.
  *
  * A key is told apart by the text that its types write: one that they would
  * write otherwise, or cannot read at all, is of no row.  Where equal values
@@ -21,6 +22,7 @@
 #include "base/subxact.h"
 #include "catalog/pg_inherits.h"
 #include "ddl/unique.h"
+#include "delivery/remote/probe.h"
 #include "executor/spi.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
@@ -68,6 +70,7 @@ struct MlcRows
 	bool		is_sample;		/* no audit: its keys may be anybody's */
 	bool		hidden;			/* row security applies even to the owner */
 	SPIPlanPtr	plan;			/* of the join; NULL: key by key */
+	MlcRemoteProbe *remote;		/* takes the place of the join */
 	SPITupleTable *table;		/* of the last join: payloads lie in it */
 	Portal		portal;			/* of the walk */
 };
@@ -225,6 +228,11 @@ open_rows(MlcRule *rule, bool probes)
 	rows->hidden = rule->template->verbatim && mlc_access_hides_rows(rule, GetUserId());
 	if (rule->loader == NULL && rows->ncolumns > 0 && !rows->hidden)
 		prepare_join(rows);
+	if (rows->plan && rows->probes && rows->relation->rd_rel->relkind == RELKIND_FOREIGN_TABLE)
+	{
+		MemoryContextSwitchTo(context);
+		rows->remote = mlc_remote_probe_open(rule, rows->exact);
+	}
 	mlc_disguise_take_off(&disguise);
 	MemoryContextSwitchTo(old);
 	return rows;
@@ -286,6 +294,7 @@ typedef struct KeyBatch
 	int			nkeys;			/* that a row can have */
 	MlcCopy   **wanted;			/* their copies */
 	Datum	   *values[MLC_KEY_MAX_COLUMNS];	/* [column][key] */
+	List	   *texts;			/* of these values, an array for each key */
 } KeyBatch;
 
 static bool
@@ -356,6 +365,7 @@ read_keys(void *arg)
 		if (reading->copy->row.state == MLC_ROW_FOREIGN)
 			reading->copy->row.state = MLC_ROW_NONE;
 		keys->wanted[keys->nkeys++] = reading->copy;
+		keys->texts = lappend(keys->texts, reading->texts);
 	}
 }
 
@@ -442,6 +452,15 @@ join(MlcRows *rows, MlcCopy **copies, int n, Datum **values)
 }
 
 static void
+ask_primary(MlcRows *rows, const KeyBatch *keys)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_remote_probe_ask(rows->remote, keys->texts))
+		keys->wanted[lfirst_int(lc)]->row.state = MLC_ROW_MANY;
+}
+
+static void
 load_one(MlcRows *rows, MlcCopy *copy)
 {
 	char	   *payload;
@@ -523,7 +542,9 @@ mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 		if (class != ERRCODE_DATA_EXCEPTION && class != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION)
 			ReThrowError(error);
 	}
-	if (rows->plan && keys.nkeys > 0)
+	if (rows->remote && keys.nkeys > 0)
+		ask_primary(rows, &keys);
+	else if (rows->plan && keys.nkeys > 0)
 		join(rows, keys.wanted, keys.nkeys, keys.values);
 	mlc_disguise_take_off(&disguise);
 	for (keys.next = 0; !rows->plan && (error = mlc_subxact_try(load_keys, &keys)) != NULL; keys.next++)

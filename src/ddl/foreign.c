@@ -1,7 +1,9 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/foreign.c
- *	  The checks of attach() for a foreign table, here and on its primary.
+ *	  The checks of attach() for a foreign table.
+ *
+ * The primary is not asked.  The reader reports what that lacks, and goes on once it is there.
  *
  *-------------------------------------------------------------------------
  */
@@ -11,8 +13,7 @@
 #include "catalog/pg_class.h"
 #include "ddl/foreign.h"
 #include "foreign/foreign.h"
-#include "delivery/remote/stream.h"
-#include "delivery/remote/tables.h"
+#include "delivery/remote/login.h"
 #include "delivery/remote/upstream.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -62,48 +63,20 @@ require_off(const ForeignTable *table, const char *option)
 				 errhint("ALTER SERVER %s OPTIONS (ADD %s 'false');", quote_identifier(server->servername), option)));
 }
 
-static void
-check_primary(WalReceiverConn *conn, const MlcRule *rule, bool has_stream)
-{
-	MlcFollowed *followed = mlc_followed_make(rule);
-
-	(void) mlc_walstream_inspect(conn, "");
-	mlc_followed_look(conn, list_make1(followed));
-	if (followed->problem)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the keys '%s' cannot be followed on the primary", rule->key),
-				 errdetail("%s", followed->problem),
-				 errhint("%s", followed->fix)));
-	if (!has_stream)
-		mlc_walstream_try_slot(conn);
-}
-
 void
 mlc_foreign_check(const MlcRule *rule, const char *capture)
 {
 	ForeignTable *table = GetForeignTable(rule->relid);
 	Oid			owner = mlc_catalog_owner(rule->relid);
 	const char *unfit = unfit_option(rule, capture);
-	const char *conninfo;
-	WalReceiverConn *conn;
 
 	if (unfit)
 		ereport(ERROR,
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 				 errmsg("a rule of a foreign table takes no %s", unfit),
 				 errhint(MLC_FOREIGN_HINT)));
-	conninfo = mlc_login_conninfo(table->serverid, owner);
+	(void) mlc_login_conninfo(table->serverid, owner);
 	require_off(table, "updatable");
 	require_off(table, "truncatable");
-	conn = mlc_login_connect(conninfo, NULL);
-	PG_TRY();
-	{
-		check_primary(conn, rule, mlc_upstream_has_stream(table->serverid, owner));
-	}
-	PG_FINALLY();
-	{
-		walrcv_disconnect(conn);
-	}
-	PG_END_TRY();
+	mlc_upstream_check_room(table->serverid, owner);
 }

@@ -26,8 +26,8 @@
 #include "access/xlog.h"
 #include "base/clock.h"
 #include "base/subxact.h"
-#include "delivery/remote/login.h"
 #include "launch/continuity.h"
+#include "launch/primary.h"
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "replication/logicalworker.h"
@@ -163,7 +163,7 @@ boot_id(void)
 static List *
 ask_row(WalReceiverConn *conn, int columns, const char *query)
 {
-	List	   *rows = mlc_login_rows(conn, columns, query);
+	List	   *rows = mlc_primary_rows(conn, columns, query);
 
 	if (rows == NIL)
 		ereport(ERROR, (errcode(ERRCODE_PROTOCOL_VIOLATION), errmsg("the publisher does not tell its position")));

@@ -25,7 +25,6 @@
 #include "launch/coverage.h"
 #include "launch/primary.h"
 #include "miscadmin.h"
-#include "delivery/remote/login.h"
 #include "resultcache/invalidate/config.h"
 #include "rule/subscription.h"
 #include "storage/fd.h"
@@ -124,7 +123,7 @@ ask_publisher(HTAB *tables, const Subscription *subscription, WalReceiverConn *c
 
 	foreach_ptr(String, name, subscription->publications)
 		names = psprintf("%s, %s", names, quote_literal_cstr(strVal(name)));
-	rows = mlc_login_rows(conn, 4, psprintf(PUBLISHED, names, walrcv_server_version(conn) >= 150000 ? PUBLISHED_BY_SCHEMA : ""));
+	rows = mlc_primary_rows(conn, 4, psprintf(PUBLISHED, names, walrcv_server_version(conn) >= 150000 ? PUBLISHED_BY_SCHEMA : ""));
 	foreach_ptr(List, row, rows)
 	{
 		Oid			relid = mlc_primary_local_table(row);

@@ -10,8 +10,9 @@
 #include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_type.h"
+#include "executor/tuptable.h"
 #include "launch/primary.h"
-#include "delivery/remote/login.h"
 #include "rule/rule.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -29,6 +30,36 @@
 /* wal_status came with PostgreSQL 13. */
 #define SLOT "SELECT active::text FROM pg_replication_slots s WHERE slot_name = %s AND to_jsonb(s) ->> 'wal_status' IS DISTINCT FROM 'lost'"
 
+List *
+mlc_primary_rows(WalReceiverConn *conn, int columns, const char *query)
+{
+	static const Oid types[] = {TEXTOID, TEXTOID, TEXTOID, TEXTOID};
+	WalRcvExecResult *result;
+	List	   *rows = NIL;
+
+	Assert(columns <= (int) lengthof(types));
+	result = walrcv_exec(conn, query, columns, types);
+	if (result->status == WALRCV_ERROR)
+		ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s", result->err)));
+	if (result->status == WALRCV_OK_TUPLES)
+	{
+		TupleTableSlot *slot = MakeSingleTupleTableSlot(result->tupledesc, &TTSOpsMinimalTuple);
+
+		while (tuplestore_gettupleslot(result->tuplestore, true, false, slot))
+		{
+			List	   *row = NIL;
+
+			slot_getallattrs(slot);
+			for (int i = 0; i < columns; i++)
+				row = lappend(row, slot->tts_isnull[i] ? pstrdup("") : TextDatumGetCString(slot->tts_values[i]));
+			rows = lappend(rows, row);
+		}
+		ExecDropSingleTupleTableSlot(slot);
+	}
+	walrcv_clear_result(result);
+	return rows;
+}
+
 /* Tables are matched by name, as the apply worker does. */
 Oid
 mlc_primary_local_table(List *row)
@@ -42,7 +73,7 @@ mlc_primary_local_table(List *row)
 List *
 mlc_primary_namesakes(WalReceiverConn *conn)
 {
-	List	   *rows = mlc_login_rows(conn, 3, TABLES);
+	List	   *rows = mlc_primary_rows(conn, 3, TABLES);
 	List	   *relids = NIL;
 
 	foreach_ptr(List, row, rows)
@@ -58,7 +89,7 @@ mlc_primary_namesakes(WalReceiverConn *conn)
 bool
 mlc_primary_has_slot(WalReceiverConn *conn, const Subscription *subscription, bool *active)
 {
-	List	   *rows = mlc_login_rows(conn, 1, psprintf(SLOT, quote_literal_cstr(subscription->slotname ? subscription->slotname : "")));
+	List	   *rows = mlc_primary_rows(conn, 1, psprintf(SLOT, quote_literal_cstr(subscription->slotname ? subscription->slotname : "")));
 
 	*active = rows != NIL && strcmp(linitial((List *) linitial(rows)), "true") == 0;
 	return rows != NIL;

@@ -15,6 +15,9 @@
 #include "catalog/pg_subscription.h"
 #include "replication/walreceiver.h"
 
+/* Runs a query with up to four columns.  Returns its rows, each a list of strings with "" for NULL. */
+extern List *mlc_primary_rows(WalReceiverConn *conn, int columns, const char *query);
+
 /* The table here that a row names by its first two columns, or InvalidOid. */
 extern Oid	mlc_primary_local_table(List *row);
 

@@ -265,7 +265,7 @@ connect_to(Publisher *publisher, Subscription *subscription)
 static XLogRecPtr
 end_of_wal(Publisher *publisher)
 {
-	List	   *rows = mlc_login_rows(publisher->conn, 2, END_OF_WAL);
+	List	   *rows = mlc_primary_rows(publisher->conn, 2, END_OF_WAL);
 
 	if (rows == NIL)
 		ereport(ERROR, (errcode(ERRCODE_PROTOCOL_VIOLATION), errmsg("it does not tell its end of WAL")));

@@ -5,6 +5,7 @@ A scene that names a rule also runs without it, and must fail.
 import contextlib
 import os
 import re
+import signal
 import subprocess
 import unittest
 
@@ -71,10 +72,27 @@ def finding(name):
     )
 
 
+def sender():
+    return until(
+        lambda: primary.sql("SELECT pid FROM pg_stat_replication", user="postgres"), "a WAL sender"
+    )
+
+
+@contextlib.contextmanager
+def frozen_sender():
+    pid = sender()
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
 class Scenes(unittest.TestCase):
     def setUp(self):
         self.out = ()
         self.switch("remote-pause")
+        self.switch("remote-late")  # or a stall of the machine would take keys that must stay
         primary.sql(
             "CREATE SCHEMA s; CREATE TABLE s.t (id int PRIMARY KEY, n int); INSERT INTO s.t VALUES"
             " (1, 0), (2, 0)"
@@ -90,6 +108,10 @@ class Scenes(unittest.TestCase):
 
     def switch(self, name):
         self.out += (name,)
+        sidecar.switch(*self.out)
+
+    def allow_late_purges(self, *more):
+        self.out = (*(name for name in self.out if name != "remote-late"), *more)
         sidecar.switch(*self.out)
 
     def attach(self, table="s.t", columns="id int", template="k:{id}"):
@@ -303,11 +325,10 @@ class Scenes(unittest.TestCase):
             until(
                 lambda: primary.sql(
                     "SELECT bool_and(confirmed_flush_lsn >= %s) FROM pg_replication_slots", end
-                )
-                or "not visible" in finding("primary not followed"),
+                ),
                 "the change",
             )
-            sidecar.sql("SELECT mlcache.wait_applied(mlcache.fill_version(), '1 min')")
+            stream_passes()
             fill("k:1")
         self.expect(["k:1"])
 
@@ -386,8 +407,9 @@ class Scenes(unittest.TestCase):
     def test_limits(self):
         settle()
         self.switch("remote-low-limits")
-        with primary.waiting_commit("UPDATE tick SET n = 0"):
-            until(lambda: "not visible yet" in finding("primary not followed"), "the lag")
+        with frozen_sender():
+            primary.sql("UPDATE tick SET n = 0")
+            until(lambda: "stream is behind" in finding("primary not followed"), "the lag")
             primary.sql("INSERT INTO s.t SELECT generate_series(10, 20000)")
             until(lambda: "too far behind" in sidecar.log.read_text(), "a new start")
         with self.held_at("remote-look"):
@@ -397,6 +419,59 @@ class Scenes(unittest.TestCase):
             )
             sidecar.switch("remote-pause")
         self.reconnect()
+
+    def purges_go_on(self, words):
+        """The stream stands still, so only purges can take the key."""
+        self.allow_late_purges("remote-low-limits")
+        for _ in range(2):
+            fill("k:1")
+            primary.sql("UPDATE s.t SET n = n + 1 WHERE id = 1")
+            until(lambda: not cache.exists("k:1"), "a purge")
+        self.assertIn(words, finding("primary not followed"))
+
+    def test_purges_while_the_sender_stands_still(self):
+        self.attach()
+        with frozen_sender():
+            self.purges_go_on("Its WAL sender, process")
+        sidecar.healthy()
+
+    def test_purges_while_the_slot_waits(self):
+        self.attach()
+        with contextlib.closing(primary.connect()) as writer:
+            execute(writer, "BEGIN; UPDATE s.t SET n = 1 WHERE id = 2")
+            network.cut()
+            words = f"now for process {writer.get_backend_pid()}."
+            until(lambda: words in finding("primary not followed"), "the wait")
+            self.purges_go_on(words)
+        sidecar.healthy()
+
+    def test_rewrite_costs_only_its_table(self):
+        self.attach()
+        with contextlib.closing(primary.connect()) as migration:
+            self.switch("remote-locked")
+            with frozen_sender():
+                primary.sql("ALTER TABLE s.t ADD m int; UPDATE s.t SET m = n")
+                execute(migration, "BEGIN; ALTER TABLE s.t ALTER n TYPE bigint")
+            words = f"lock on s.t, which process {migration.get_backend_pid()} "
+            until(lambda: words in finding("primary not followed"), "the stall")
+            fill("k:1", "tick:2")
+            sidecar.switch(*self.out[:2])
+            self.out = self.out[:2]
+            self.expect(["k:1"], ["tick:2"])
+            self.assertIn("holds a lock on s.t", finding("table not followed"))
+            fill("k:1")
+            execute(migration, "ROLLBACK")
+        self.expect(["k:1"], ["tick:2"])
+        self.deletes("UPDATE s.t SET n = 1 WHERE id = 1", ["k:1"], ["k:2"])
+        self.assertEqual(finding("table not followed"), "")
+
+    @rule("remote-large")
+    def test_large_transaction(self):
+        self.attach()
+        sidecar.set("mlcache.purge_threshold", "6000")
+        self.addCleanup(sidecar.set, "mlcache.purge_threshold", "50000")
+        self.deletes("INSERT INTO s.t SELECT generate_series(10, 7000)", ["k:1", "k:7000"])
+        self.deletes("UPDATE s.t SET n = 1 WHERE id = 1", ["k:1"], ["k:2"])
 
     def test_slot_that_waits(self):
         with contextlib.closing(primary.connect()) as writer:
@@ -459,8 +534,32 @@ class Scenes(unittest.TestCase):
         sidecar.sql("SELECT mlcache.confirm('k:{id}')")
         self.expect(keys)
 
-    def test_refusals(self):
+    def test_reader_reports_what_the_primary_lacks(self):
         primary.sql("CREATE TABLE s.f (x float PRIMARY KEY); CREATE VIEW s.v AS TABLE s.t")
+        for table, column, words in (
+            ("s.t", "n int", "USING INDEX"),
+            ("s.f", "x float", "float or bytea"),
+            ("s.v", "id int", "for a view"),
+        ):
+            sidecar.attach(table, column, f"k:{{{column.split()[0]}}}")
+            until(lambda: words in sidecar.complaint(), words)
+
+    def test_sample_reads_one_row_of_a_key(self):
+        primary.sql(
+            "CREATE TYPE s.mood AS ENUM ('a'); CREATE TABLE s.c (n int, x numeric, mood s.mood);"
+            "INSERT INTO s.c SELECT g % 3, 1.50, 'a' FROM generate_series(1, 9000) g;"
+            "CREATE INDEX ON s.c (n); ANALYZE s.c"
+        )
+        sidecar.sql("CREATE FOREIGN TABLE s.c (n bigint, x numeric, mood text) SERVER main")
+        preview = "SELECT examples FROM mlcache.preview('s.c', %s, timeout => '1 min')"
+        fill("k:0", "k:2", "k:7")
+        self.assertEqual(sidecar.sql(preview, "k:{n}"), ["k:0", "k:2"])
+        rows = "SELECT idx_tup_read FROM pg_stat_user_indexes WHERE relname = 'c'"
+        self.assertLess(until(lambda: primary.sql(rows), "the statistics"), 10)
+        fill("k:1.50:a", "k:1.5:a", "k:1.50:it's")
+        self.assertEqual(sidecar.sql(preview, "k:{x}:{mood}"), ["k:1.50:a"])
+
+    def test_refusals(self):
         self.attach(columns="id int, n int")
         attach = "SELECT mlcache.attach('s.{}', 'k:x:{{{}}}', action => 'delete' {})".format
         table = "CREATE FOREIGN TABLE s.{} SERVER main {};".format
@@ -479,9 +578,6 @@ class Scenes(unittest.TestCase):
             (attach("t", "id", ", columns => '{n}'"), "no columns"),
             (attach("t", "id", ", capture => 'trigger'"), "no trigger"),
             (attach("t", "id", ", consistency => 'strong'"), "cannot be strong"),
-            (attach("t", "n", ""), "USING INDEX"),
-            (table("f (x float)", "") + attach("f", "x", ""), "float or bytea"),
-            (table("v (id int)", "") + attach("v", "id", ""), "for a view"),
             (
                 table("v (id int)", "OPTIONS (truncatable 'true')") + attach("v", "id", ""),
                 "truncatable 'false'",
@@ -545,7 +641,6 @@ class Scenes(unittest.TestCase):
         ):
             primary.start(f"--{option}")
             until(lambda: words in sidecar.complaint(), "the finding")
-            self.assertRaisesRegex(psycopg2.Error, words, self.attach)
             primary.stop("fast")
         primary.start()
         sidecar.healthy()

@@ -3,33 +3,34 @@
  * delivery/remote/login.c
  *	  Connections to the primary behind a server of postgres_fdw.
  *
- * They are replication connections, which take both queries and the commands for slots.
+ * They are libpq's, since before PostgreSQL 17 libpqwalreceiver makes none without a WAL sender.
+ * Waits for the primary go through the latch, so they can be cancelled.
  * A connection string holds the password, so it goes into no message.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include <libpq-fe.h>
+
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/formats.h"
 #include "base/list.h"
-#include "base/timelimit.h"
-#include "catalog/pg_type.h"
 #include "commands/defrem.h"
-#include "executor/tuptable.h"
 #include "foreign/foreign.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
+#include "pgstat.h"
 #include "redis/server.h"
 #include "delivery/remote/login.h"
 #include "delivery/remote/upstream.h"
+#include "storage/latch.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
-#include "utils/memutils.h"
-#include "utils/timestamp.h"
 
 #define PATIENCE 30000			/* ms for an answer */
 #define SENDER_TIMEOUT MLC_UPSTREAM_LIMIT(2 * PATIENCE, 20)
-#define MOST_COLUMNS 16
 
 /* These are not for libpq.  An application_name could be that of a synchronous standby. */
 #define WRAPPER_OPTIONS \
@@ -45,15 +46,6 @@
 	" ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'), ('jit', 'off')," \
 	" ('max_parallel_workers_per_gather', '0'), ('synchronous_commit', 'off'), ('client_min_messages', 'error')," \
 	" ('default_transaction_isolation', 'read committed'), ('quote_all_identifiers', 'off')"
-
-typedef struct PrimaryCall
-{
-	WalReceiverConn *conn;
-	const char *text;			/* a query, or a connection string */
-	int			columns;
-	List	   *rows;
-	char	   *refusal;
-} PrimaryCall;
 
 const char *
 mlc_login_option(List *options, const char *name, const char *otherwise)
@@ -109,73 +101,123 @@ mlc_login_conninfo(Oid serverid, Oid owner)
 	return conninfo->data;
 }
 
-WalRcvExecResult *
-mlc_login_try(WalReceiverConn *conn, int columns, const char *query)
+void
+mlc_login_fail(MlcLogin *conn)
 {
-	Oid			types[MOST_COLUMNS];
-
-	Assert(columns <= MOST_COLUMNS);
-	for (int i = 0; i < MOST_COLUMNS; i++)
-		types[i] = TEXTOID;
-	return walrcv_exec(conn, query, columns, types);
+	ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s", pchomp(PQerrorMessage(conn)))));
 }
 
-List *
-mlc_login_rows(WalReceiverConn *conn, int columns, const char *query)
+static void
+raise_timeout(void)
 {
-	WalRcvExecResult *result = mlc_login_try(conn, columns, query);
+	ereport(ERROR,
+			(errcode(ERRCODE_CONNECTION_FAILURE),
+			 errmsg("the primary has not answered within %d s", PATIENCE / 1000)));
+}
+
+/* Returns whether the event has come before the deadline, which is a time of mlc_clock_ms(). */
+static bool
+await_socket(MlcLogin *conn, int event, int64 deadline)
+{
+	do
+	{
+		int			events = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | event, PQsocket(conn),
+											   Min(Max(deadline - mlc_clock_ms(), 0), PATIENCE), PG_WAIT_EXTENSION);
+
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+		if (events & event)
+			return true;
+	} while (mlc_clock_ms() < deadline);
+	return false;
+}
+
+void
+mlc_login_send(MlcLogin *conn, const char *query)
+{
+	if (!PQsendQuery(conn, query))
+		mlc_login_fail(conn);
+}
+
+bool
+mlc_login_await(MlcLogin *conn, int timeout)
+{
+	int64		deadline = timeout < 0 ? PG_INT64_MAX : mlc_clock_ms() + timeout;
+
+	while (PQisBusy(conn))
+	{
+		if (!await_socket(conn, WL_SOCKET_READABLE, deadline))
+			return false;
+		if (!PQconsumeInput(conn))
+			mlc_login_fail(conn);
+	}
+	return true;
+}
+
+static PGresult *
+next_result(MlcLogin *conn)
+{
+	if (!mlc_login_await(conn, PATIENCE))
+		raise_timeout();
+	return PQgetResult(conn);
+}
+
+/* A cancellation there must not pass for one of ours. */
+static void
+raise_failure(MlcLogin *conn, PGresult *result)
+{
+	const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+	const char *text = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
+	char	   *message = pchomp(text != NULL ? text : PQerrorMessage(conn));
+	int			code = ERRCODE_CONNECTION_FAILURE;
+
+	if (state != NULL && strlen(state) == 5 && strncmp(state, "57", 2) != 0)
+		code = MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4]);
+	PQclear(result);
+	ereport(ERROR, (errcode(code), errmsg("%s", message)));
+}
+
+static List *
+rows_of(const PGresult *result)
+{
 	List	   *rows = NIL;
 
-	if (result->status == WALRCV_ERROR)
-		ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s", result->err)));
-	if (result->status == WALRCV_OK_TUPLES)
+	for (int r = 0; r < PQntuples(result); r++)
 	{
-		TupleTableSlot *slot = MakeSingleTupleTableSlot(result->tupledesc, &TTSOpsMinimalTuple);
+		List	   *row = NIL;
 
-		while (tuplestore_gettupleslot(result->tuplestore, true, false, slot))
-		{
-			List	   *row = NIL;
-
-			slot_getallattrs(slot);
-			for (int i = 0; i < columns; i++)
-				row = lappend(row, slot->tts_isnull[i] ? pstrdup("") : TextDatumGetCString(slot->tts_values[i]));
-			rows = lappend(rows, row);
-		}
-		ExecDropSingleTupleTableSlot(slot);
+		for (int i = 0; i < PQnfields(result); i++)
+			row = lappend(row, pstrdup(PQgetvalue(result, r, i)));
+		rows = lappend(rows, row);
 	}
-	walrcv_clear_result(result);
 	return rows;
 }
 
-static void
-run_in_time(void (*work) (void *), PrimaryCall *call)
+List *
+mlc_login_rows(MlcLogin *conn)
 {
-	MlcTimeLimit limit = {.deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), PATIENCE),.is_pure = true};
-	ErrorData  *error = mlc_timelimit_catch(&limit, work, call);
+	List	   *rows = NIL;
+	PGresult   *result;
 
-	if (limit.has_expired)
-		ereport(ERROR,
-				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("the primary has not answered within %d s", PATIENCE / 1000)));
-	if (error)
-		ReThrowError(error);
-}
+	while ((result = next_result(conn)) != NULL)
+	{
+		ExecStatusType status = PQresultStatus(result);
 
-static void
-run_query(void *arg)
-{
-	PrimaryCall *call = arg;
-
-	call->rows = mlc_login_rows(call->conn, call->columns, call->text);
+		if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK && status != PGRES_COPY_BOTH)
+			raise_failure(conn, result);
+		rows = rows_of(result);
+		PQclear(result);
+		if (status == PGRES_COPY_BOTH)
+			break;
+	}
+	return rows;
 }
 
 List *
-mlc_login_ask(WalReceiverConn *conn, int columns, const char *query)
+mlc_login_ask(MlcLogin *conn, const char *query)
 {
-	PrimaryCall call = {.conn = conn,.text = query,.columns = columns};
-
-	run_in_time(run_query, &call);
-	return call.rows;
+	mlc_login_send(conn, query);
+	return mlc_login_rows(conn);
 }
 
 /* Settings that the primary's version lacks are left out. */
@@ -189,51 +231,62 @@ settings_query(void)
 		if (format->pinned && !MLC_FAULT_SKIP("remote-formats"))
 			settings = psprintf("%s, ('%s', '%s')", settings, format->name, format->pinned);
 	}
-	return psprintf("SELECT set_config(name, value, false) FROM (VALUES %s) s(name, value)"
+	return psprintf("SET search_path = pg_catalog, pg_temp; SELECT set_config(name, value, false) FROM (VALUES %s) s(name, value)"
 					" WHERE current_setting(name, true) IS NOT NULL", settings);
 }
 
-static void
-open_connection(void *arg)
+/* Returns NULL, or why the primary refuses. */
+static char *
+log_in(MlcLogin *conn)
 {
-	PrimaryCall *call = arg;
-	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
-	char	   *refusal = NULL;
+	int64		deadline = mlc_clock_ms() + PATIENCE;
+	PostgresPollingStatusType status = PQstatus(conn) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
 
-	call->conn = mlc_replication_connect(call->text, "mlcache reader", &refusal);
-	MemoryContextSwitchTo(caller);
-	if (call->conn == NULL)
+	for (; status != PGRES_POLLING_OK; status = PQconnectPoll(conn))
 	{
-		call->refusal = pstrdup(refusal);
-		pfree(refusal);
-		return;
+		if (status == PGRES_POLLING_FAILED)
+			return pchomp(PQerrorMessage(conn));
+		if (!await_socket(conn, status == PGRES_POLLING_READING ? WL_SOCKET_READABLE : WL_SOCKET_WRITEABLE, deadline))
+			raise_timeout();
 	}
+	(void) mlc_login_ask(conn, settings_query());
+	return NULL;
+}
+
+MlcLogin *
+mlc_login_connect(const char *conninfo, bool replication, char **refusal)
+{
+	const char *const names[] = {"dbname", "replication", "fallback_application_name", "client_encoding", NULL};
+	const char *const values[] = {conninfo, replication ? "database" : "false", "mlcache reader", GetDatabaseEncodingName(), NULL};
+	MlcLogin   *conn = PQconnectStartParams(names, values, true);
+	char	   *volatile reason = NULL;
+
 	PG_TRY();
 	{
-		(void) mlc_login_rows(call->conn, 1, settings_query());
+		reason = log_in(conn);
 	}
 	PG_CATCH();
 	{
-		walrcv_disconnect(call->conn);
+		PQfinish(conn);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
-}
-
-WalReceiverConn *
-mlc_login_connect(const char *conninfo, char **refusal)
-{
-	PrimaryCall call = {.text = conninfo};
-
-	load_file("libpqwalreceiver", false);
-	run_in_time(open_connection, &call);
-	if (refusal != NULL)
-		*refusal = call.refusal;
-	else if (call.conn == NULL)
+	if (reason == NULL)
+		return conn;
+	PQfinish(conn);
+	if (refusal == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
-				 errmsg("could not connect to the primary for replication: %s", call.refusal),
-				 errhint("Connect past any pooler. The role needs ALTER ROLE ... REPLICATION, or on RDS GRANT rds_replication,"
-						 " and the primary three free connections of max_wal_senders.")));
-	return call.conn;
+				 errmsg("could not connect to the primary%s: %s", replication ? " for replication" : "", reason),
+				 errhint("%s", !replication ? "Check the address, the password, and that the primary admits this host." :
+						 "Connect past any pooler. The role needs ALTER ROLE ... REPLICATION, or on RDS GRANT rds_replication,"
+						 " and the primary a free connection of max_wal_senders.")));
+	*refusal = reason;
+	return NULL;
+}
+
+void
+mlc_login_close(MlcLogin *conn)
+{
+	PQfinish(conn);
 }

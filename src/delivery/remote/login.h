@@ -11,7 +11,9 @@
 #include "postgres.h"
 
 #include "nodes/pg_list.h"
-#include "replication/walreceiver.h"
+
+/* libpq's PGconn. */
+typedef struct pg_conn MlcLogin;
 
 /*
  * A column for a query that reads a primary's flush position, here in bytes.  A flush that ends at a
@@ -29,18 +31,24 @@ extern const char *mlc_login_option(List *options, const char *name, const char 
 extern char *mlc_login_conninfo(Oid serverid, Oid owner);
 
 /*
- * Connects, in TopMemoryContext.  If the primary refuses, it sets *refusal and returns NULL,
- * or raises 08001 where refusal is NULL.  All of these need a transaction.
+ * Connects, for replication or for queries alone.  If the primary refuses, it sets *refusal and
+ * returns NULL, or raises 08001 where refusal is NULL.  The caller must close the connection.
  */
-extern WalReceiverConn *mlc_login_connect(const char *conninfo, char **refusal);
+extern MlcLogin *mlc_login_connect(const char *conninfo, bool replication, char **refusal);
+extern void mlc_login_close(MlcLogin *conn);
 
-/* Rows, each a list of strings with "" for NULL.  Raises 08006 on a failure or after 30 s. */
-extern List *mlc_login_ask(WalReceiverConn *conn, int columns, const char *query);
+/* Returns the rows of the last statement, each a list of strings with "" for NULL.  Raises an error after 30 s. */
+extern List *mlc_login_ask(MlcLogin *conn, const char *query);
 
-/* The same without a time limit. */
-extern List *mlc_login_rows(WalReceiverConn *conn, int columns, const char *query);
+/*
+ * The same in steps.  The second returns whether the answer has come within timeout ms, or -1 for
+ * no limit.  The third raises the primary's error with its SQLSTATE, or 08006.
+ */
+extern void mlc_login_send(MlcLogin *conn, const char *query);
+extern bool mlc_login_await(MlcLogin *conn, int timeout);
+extern List *mlc_login_rows(MlcLogin *conn);
 
-/* The same, but the caller judges the result. */
-extern WalRcvExecResult *mlc_login_try(WalReceiverConn *conn, int columns, const char *query);
+/* Raises 08006 with the connection's last error. */
+extern void mlc_login_fail(MlcLogin *conn);
 
 #endif							/* MLC_REMOTE_LOGIN_H */

@@ -17,22 +17,20 @@
 #include "base/compat.h"
 #include "base/list.h"
 #include "base/subxact.h"
-#include "commit/xact.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "delivery/remote/reader.h"
 #include "delivery/remote/stream.h"
 #include "delivery/remote/upstream.h"
 #include "delivery/remote/wal2json.h"
+#include "rule/rule.h"
 #include "rule/unconfirmed.h"
 #include "shm/trouble.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "storage/lmgr.h"
 #include "utils/guc.h"
-#include "utils/inval.h"
 #include "utils/memutils.h"
-#include "utils/snapmgr.h"
 
 #define BATCH 5000				/* messages of one local commit */
 #define BATCH_BYTES (4L * 1024 * 1024)
@@ -43,11 +41,9 @@
 								 * question */
 #define LOOK_PAUSE 500
 #define LONGEST_LOOK_PAUSE 3000 /* where a look takes the primary long */
+#define SLOW 1000				/* behind; then the cause is looked for */
+#define VISIBILITY_WAIT 3000
 #define RECONNECT MLC_UPSTREAM_LIMIT(10000, 10)
-
-#define OPEN_WRITERS \
-	"On the primary: SELECT pid, xact_start, wait_event FROM pg_stat_activity WHERE backend_xid IS NOT NULL;" \
-	" SELECT * FROM pg_prepared_xacts;"
 
 static const MlcTroubleKind unfollowed = {.name = "table not followed",.critical = true};
 
@@ -57,7 +53,7 @@ static char *conninfo;
 static MlcWalStream stream;
 
 /* The connection for questions. */
-static WalReceiverConn *asker;
+static MlcLogin *asker;
 static int64 reconnect_at;
 static bool is_refused;			/* a new one, so the address may lead
 								 * elsewhere */
@@ -70,6 +66,16 @@ static int64 look_at;
 /* The primary's end of WAL at awaited_at, which the stream is yet to pass; 0: none. */
 static XLogRecPtr awaited;
 static int64 awaited_at;
+static bool awaited_counts;		/* for health(): all rules were in the stream,
+								 * and the address led here */
+
+/* The purges while the stream is behind, and the primary's end of WAL at the last. */
+static MlcPurgePace late_pace;
+static XLogRecPtr late_purged;
+
+/* Oids of the tables that are left out for their locks, until the transactions in holders have ended. */
+static List *locked;
+static List *holders;
 
 static void
 start_over(const char *reason)
@@ -79,30 +85,13 @@ start_over(const char *reason)
 
 /* ---- the primary ---- */
 
-static void
-open_stream(void)
-{
-	StartTransactionCommand();
-	conninfo = MemoryContextStrdup(TopMemoryContext, mlc_login_conninfo(upstream.serverid, upstream.owner));
-	stream.conn = mlc_login_connect(conninfo, NULL);
-	(void) mlc_walstream_inspect(stream.conn, "");
-
-	/* The wait may be long, so it holds no snapshot. */
-	InvalidateCatalogSnapshot();
-	mlc_upstream_explain(number, "The new slot waits for the transactions that are writing on the primary.", OPEN_WRITERS);
-	mlc_walstream_make_slot(&stream);
-	asker = mlc_login_connect(conninfo, NULL);
-	reconnect_at = mlc_clock_ms() + RECONNECT;
-	CommitTransactionCommand();
-}
-
 /* After a failover the old primary may still answer.  A refusal is no reason for a purge. */
 static void
 renew_asker(void)
 {
 	int64		began_at = mlc_clock_ms();
 	char	   *refusal;
-	WalReceiverConn *conn = mlc_login_connect(conninfo, &refusal);
+	MlcLogin   *conn = mlc_login_connect(conninfo, false, &refusal);
 
 	is_refused = conn == NULL;
 
@@ -111,10 +100,10 @@ renew_asker(void)
 	if (is_refused)
 	{
 		mlc_upstream_explain(number, psprintf("The stream goes on, but a new connection fails: %s", refusal),
-							 "Check the address, the password, and max_wal_senders on the primary.");
+							 "Check the address, the password, and max_connections on the primary.");
 		return;
 	}
-	walrcv_disconnect(asker);
+	mlc_login_close(asker);
 	asker = conn;
 }
 
@@ -130,6 +119,8 @@ check_stream(void)
 	if (mlc_clock_ms() >= reconnect_at && !MLC_FAULT_SKIP("remote-reconnect"))
 		renew_asker();
 	state = mlc_walstream_inspect(asker, stream.slot);
+	if (stream.received == InvalidXLogRecPtr)
+		return state;			/* the slot is still being made */
 	if (!state.has_slot)
 		start_over("the server at the primary's address does not have our slot");
 	if (state.end_of_wal > stream.received + MOST_BEHIND)
@@ -148,6 +139,54 @@ follow_options(void)
 	pfree(conninfo);
 	conninfo = MemoryContextStrdup(TopMemoryContext, now);
 	reconnect_at = 0;
+}
+
+/* ---- a stream that is behind ---- */
+
+/* Keys go all the same, by purges.  The stream still brings each change later. */
+static void
+purge_if_late(List *followed, int64 behind_since, XLogRecPtr end_of_wal)
+{
+	if (mlc_clock_ms() - behind_since <= MLC_UPSTREAM_TOO_LATE || end_of_wal == late_purged ||
+		!mlc_pace_allows(&late_pace) || MLC_FAULT_SKIP("remote-late"))
+		return;
+	mlc_pace_note(&late_pace);
+	late_purged = end_of_wal;
+	foreach_ptr(MlcFollowed, each, followed)
+	{
+		if (mlc_unconfirmed_servers(each->rule->id) == NIL)
+			mlc_followed_purge(each, "the stream is behind");
+	}
+}
+
+/*
+ * Tells health() the cause.  wal2json opens the indexes of a table that it sends, so it waits for
+ * a migration that holds them, even with an older change.  That table then leaves the stream.
+ */
+static void
+find_hindrance(void)
+{
+	MlcHindrance hindrance = mlc_walstream_hindrance(&stream, asker);
+	MemoryContext caller;
+
+	mlc_upstream_explain(number, hindrance.reason, hindrance.advice);
+	if (!OidIsValid(hindrance.table) || hindrance.holders == NIL || MLC_FAULT_SKIP("remote-locked"))
+		return;
+	caller = MemoryContextSwitchTo(TopMemoryContext);
+	locked = list_append_unique_oid(locked, hindrance.table);
+	holders = list_concat_unique_oid(holders, hindrance.holders);
+	MemoryContextSwitchTo(caller);
+}
+
+/* If another migration still holds one of the tables, the stream waits again, and shows that. */
+static void
+release_locked(void)
+{
+	if (list_length(mlc_walstream_unfinished(asker, holders)) == list_length(holders))
+		return;
+	list_free(locked);
+	list_free(holders);
+	locked = holders = NIL;
 }
 
 /* ---- a look ---- */
@@ -236,7 +275,7 @@ reason_to_purge(MlcFollowed *now, const MlcFollowed *before)
 		return before ? "its table has been altered or truncated" : "it was not followed until now";
 	now->writers = mlc_walstream_unfinished(asker, before->writers);
 	if (list_length(now->writers) < list_length(before->writers))
-		return "a writer from before the last purge has ended";
+		return "a transaction has ended that was not visible when its keys went";
 	if (before->is_held)
 		return "it has missed a purge while it was not confirmed";
 	if (before->unreadable[0] == '\0')
@@ -261,15 +300,18 @@ purge_if_needed(MlcFollowed *now, const MlcFollowed *before)
 	const char *reason;
 
 	if (before != NULL)
+	{
 		now->pace = before->pace;
+		now->xid = before->xid;
+		now->changes = before->changes;
+		now->is_cut = before->is_cut;
+	}
 	reason = reason_to_purge(now, before);
 
 	/* An unconfirmed rule is a finding until confirm() purges it. */
 	now->is_held = reason != NULL && mlc_unconfirmed_servers(now->rule->id) != NIL;
-	if (reason == NULL || now->is_held)
-		return;
-	mlc_xact_add_all(now->rule);
-	ereport(LOG, (errmsg("mlcache: rule '%s' of a foreign table is purged: %s", now->rule->key, reason)));
+	if (reason != NULL && !now->is_held)
+		mlc_followed_purge(now, reason);
 }
 
 /* Tables can share a template. */
@@ -330,12 +372,18 @@ look(void)
 		mlc_upstream_explain(number, "A transaction here holds a foreign table.", "End that transaction.");
 	follow_options();
 	state = check_stream();
+	release_locked();
+	if (awaited_at != 0 && began_at - awaited_at > SLOW)
+	{
+		find_hindrance();
+		purge_if_late(followed, awaited_at, state.end_of_wal);
+	}
 	took = mlc_clock_ms();
-	mlc_followed_look(asker, followed);
+	mlc_followed_look(asker, followed, locked);
 	took = mlc_clock_ms() - took;
 	next = mlc_wal2json_select(followed, state.encoding);
 	MLC_FAULT("remote-look");
-	mlc_walstream_select(&stream, conninfo, next->tables);
+	mlc_walstream_select(&stream, asker, conninfo, next->tables);
 	mlc_walstream_confirm(&stream, true);
 	find_writers(followed);
 	foreach_ptr(MlcFollowed, now, followed)
@@ -346,33 +394,36 @@ look(void)
 	replace_selection(next);
 	MemoryContextSwitchTo(TopMemoryContext);
 	look_at = mlc_clock_ms() + Max(LOOK_PAUSE, Min(20 * took, LONGEST_LOOK_PAUSE));
-	if (awaited_at == 0 && has_all && !is_refused)
+	if (awaited_at == 0)
 	{
 		awaited = state.end_of_wal;
 		awaited_at = began_at;
+		awaited_counts = has_all && !is_refused;
 	}
 }
 
 /* ---- a batch ---- */
 
-/* A commit is in the stream before readers see it, above all while it waits for a synchronous standby. */
+/*
+ * A commit is in the stream before readers see it, above all while it waits for a synchronous standby.
+ * One that waits for long must not hold up the stream, so the batch's rules are purged when it has ended.
+ */
 static void
-await_visibility(List *xids, MemoryContext scratch)
+await_visibility(List *xids)
 {
-	MemoryContext caller = MemoryContextSwitchTo(scratch);
+	int64		deadline = mlc_clock_ms() + VISIBILITY_WAIT;
+	MemoryContext caller;
 
-	for (int pause = 1; mlc_walstream_unfinished(asker, xids) != NIL; pause = Min(2 * pause, LOOK_PAUSE))
-	{
-		if (pause == LOOK_PAUSE)
-		{
-			mlc_upstream_explain(number, "A commit is not visible yet, as when it waits for a standby.", OPEN_WRITERS);
-			AcceptInvalidationMessages();
-			follow_options();
-			(void) check_stream();
-			mlc_walstream_confirm(&stream, false);
-		}
+	if (xids == NIL)
+		return;
+	for (int pause = 1; (xids = mlc_walstream_unfinished(asker, xids)) != NIL && mlc_clock_ms() < deadline; pause = Min(2 * pause, LOOK_PAUSE))
 		mlc_process_nap(pause);
-		MemoryContextReset(scratch);
+	caller = MemoryContextSwitchTo(GetMemoryChunkContext(selection));
+	foreach_ptr(MlcFollowed, followed, selection->followed)
+	{
+		if (followed->is_in_batch)
+			followed->writers = list_concat_unique_oid(followed->writers, xids);
+		followed->is_in_batch = false;
 	}
 	MemoryContextSwitchTo(caller);
 }
@@ -400,17 +451,50 @@ take_batch(MemoryContext scratch)
 			xids = lappend_oid(xids, xid);
 	}
 	if (!MLC_FAULT_SKIP("remote-visible"))
-		await_visibility(xids, scratch);
+		await_visibility(xids);
 	CommitTransactionCommand();
 	if (awaited_at != 0 && stream.received >= awaited)
 	{
-		mlc_upstream_set_fresh(number, awaited_at);
+		if (awaited_counts)
+			mlc_upstream_set_fresh(number, awaited_at);
 		awaited_at = 0;
 	}
 	return more;
 }
 
 /* ---- the process ---- */
+
+/* A new slot waits for the transactions that are writing, which may take as long as a migration. */
+static void
+open_stream(void)
+{
+	int64		began_at = mlc_clock_ms();
+	bool		has_slot = false;
+
+	StartTransactionCommand();
+	conninfo = MemoryContextStrdup(TopMemoryContext, mlc_login_conninfo(upstream.serverid, upstream.owner));
+	asker = mlc_login_connect(conninfo, false, NULL);
+	reconnect_at = mlc_clock_ms() + RECONNECT;
+	(void) check_stream();
+	mlc_walstream_open(&stream, conninfo);
+	CommitTransactionCommand();
+	while (!has_slot)
+	{
+		bool		has_all = true;
+
+		(void) mlc_process_reload();
+		StartTransactionCommand();
+		has_slot = mlc_walstream_await_slot(&stream, LOOK_PAUSE);
+		if (!has_slot)
+		{
+			XLogRecPtr	end_of_wal = check_stream().end_of_wal;
+
+			find_hindrance();
+			purge_if_late(own_rules(&has_all), began_at, end_of_wal);
+		}
+		CommitTransactionCommand();
+	}
+}
 
 static void
 run(void *arg)

@@ -10,16 +10,19 @@
 
 #include "postgres.h"
 
+#include "access/xlogdefs.h"
 #include "lib/stringinfo.h"
 #include "delivery/remote/login.h"
 
 typedef struct MlcWalStream
 {
-	WalReceiverConn *conn;
+	MlcLogin   *conn;
 	char		slot[NAMEDATALEN];	/* "" until there is one */
 	char	   *tables;			/* wal2json's filter; NULL until it has
 								 * started */
 	pgsocket	socket;
+	int			sender;			/* the pid of its WAL sender */
+	char	   *buffer;			/* libpq's, with the last message */
 	XLogRecPtr	received;
 } MlcWalStream;
 
@@ -30,17 +33,29 @@ typedef struct MlcPrimaryState
 	bool		has_slot;
 } MlcPrimaryState;
 
-/* Raises an error with the fix if this server must not be followed. */
-extern MlcPrimaryState mlc_walstream_inspect(WalReceiverConn *conn, const char *slot);
+/* Why a stream does not keep up. */
+typedef struct MlcHindrance
+{
+	const char *reason;			/* a sentence */
+	const char *advice;
+	Oid			table;			/* for whose lock, or that of an index, it
+								 * waits; or InvalidOid */
+	List	   *holders;		/* xids (as Oids) that keep it waiting */
+} MlcHindrance;
 
-/* Could a slot be made?  Raises an error with the fix.  It waits for no transaction. */
-extern void mlc_walstream_try_slot(WalReceiverConn *conn);
+/* Here, asker is an ordinary connection.  This raises an error with the fix if the server must not be followed. */
+extern MlcPrimaryState mlc_walstream_inspect(MlcLogin *asker, const char *slot);
 
-/* Makes the slot, which waits for the transactions that are writing on the primary. */
-extern void mlc_walstream_make_slot(MlcWalStream *stream);
+/* Connects, and begins to make the slot.  That waits for the transactions that are writing on the primary. */
+extern void mlc_walstream_open(MlcWalStream *stream, const char *conninfo);
+
+/* Returns whether the slot was made within timeout ms.  Raises an error with the fix if it cannot be. */
+extern bool mlc_walstream_await_slot(MlcWalStream *stream, int timeout);
 
 /* Starts the stream for these tables, or goes on with them and leaves no gap. */
-extern void mlc_walstream_select(MlcWalStream *stream, const char *conninfo, const char *tables);
+extern void mlc_walstream_select(MlcWalStream *stream, MlcLogin *asker, const char *conninfo, const char *tables);
+
+extern MlcHindrance mlc_walstream_hindrance(const MlcWalStream *stream, MlcLogin *asker);
 
 /* The next message, which is valid until the next call.  False: none has come. */
 extern bool mlc_walstream_next(MlcWalStream *stream, char **message, int *len);
@@ -49,6 +64,6 @@ extern bool mlc_walstream_next(MlcWalStream *stream, char **message, int *len);
 extern void mlc_walstream_confirm(MlcWalStream *stream, bool ping);
 
 /* Those of a list of xids (as Oids) whose end a new snapshot on the primary does not see. */
-extern List *mlc_walstream_unfinished(WalReceiverConn *conn, List *xids);
+extern List *mlc_walstream_unfinished(MlcLogin *asker, List *xids);
 
 #endif							/* MLC_REMOTE_STREAM_H */

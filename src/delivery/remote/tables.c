@@ -13,6 +13,7 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_class.h"
+#include "commit/xact.h"
 #include "common/hashfn.h"
 #include "foreign/foreign.h"
 #include "delivery/remote/tables.h"
@@ -96,6 +97,12 @@ quoted_name(const MlcLeafName *name)
 	return quote_qualified_identifier(NameStr(name->schema), NameStr(name->table));
 }
 
+char *
+mlc_followed_table(const MlcFollowed *followed)
+{
+	return quoted_name(&followed->name);
+}
+
 /* The first problem is the one that is reported. */
 static void
 note_problem(MlcFollowed *followed, const char *problem, const char *fix)
@@ -150,7 +157,7 @@ check_columns(MlcFollowed *followed, const char *table, char *outputs)
 		else if (template->types[i] != MLC_KEY_TEXT && template->types[i] != key_type_of(output) &&
 				 !MLC_FAULT_SKIP("remote-bigint"))
 			note_problem(followed, psprintf("Column %s of %s has another type than in the foreign table, so purges would miss keys.", column, table),
-						 "Give it that type in the foreign table, or restart the sidecar's container.");
+						 "Give it that type in the foreign table. mlcache-sidecar does so by itself.");
 	}
 	return has_all;
 }
@@ -169,7 +176,7 @@ add_to_fingerprint(MlcFollowed *followed, const char *text)
 }
 
 static void
-take_table(MlcFollowed *followed, List *row)
+take_table(MlcFollowed *followed, List *row, const List *locked)
 {
 	MlcLeafName *leaf = palloc0(sizeof(MlcLeafName));
 	const char *kind = list_nth(row, LOOK_KIND);
@@ -189,6 +196,12 @@ take_table(MlcFollowed *followed, List *row)
 					 "Attach a logged table, and for a view the tables that it reads.");
 	else if (strcmp(list_nth(row, LOOK_HAS_IDENTITY), "t") != 0)
 		note_problem(followed, psprintf("%s has no replica identity, so its changes delete no keys.", table), identity_fix(table));
+	else if (list_member_oid(locked, atooid(list_nth(row, LOOK_OID))))
+	{
+		add_to_fingerprint(followed, "locked");
+		note_problem(followed, psprintf("A transaction on the primary holds a lock on %s or its indexes, so its changes cannot be read.", table),
+					 "Wait for that migration. The rule has been purged, and will be again at its end.");
+	}
 	else
 	{
 		followed->leaves = lappend(followed->leaves, leaf);
@@ -211,7 +224,7 @@ rule_of_row(List *followed, List *row)
 }
 
 void
-mlc_followed_look(WalReceiverConn *conn, List *followed)
+mlc_followed_look(MlcLogin *conn, List *followed, const List *locked)
 {
 	StringInfo	values = makeStringInfo();
 
@@ -227,8 +240,8 @@ mlc_followed_look(WalReceiverConn *conn, List *followed)
 			appendStringInfo(values, "%s%s", i > 0 ? ", " : "", quote_literal_cstr(each->columns[i]));
 		appendStringInfoString(values, "]::name[])");
 	}
-	foreach_ptr(List, row, mlc_login_ask(conn, LOOK_COLUMNS, psprintf(LOOK, values->data)))
-		take_table(rule_of_row(followed, row), row);
+	foreach_ptr(List, row, mlc_login_ask(conn, psprintf(LOOK, values->data)))
+		take_table(rule_of_row(followed, row), row, locked);
 	foreach_ptr(MlcFollowed, each, followed)
 	{
 		if (each->fingerprint == 0)
@@ -238,7 +251,14 @@ mlc_followed_look(WalReceiverConn *conn, List *followed)
 }
 
 void
-mlc_followed_find_writers(WalReceiverConn *conn, List *followed)
+mlc_followed_purge(const MlcFollowed *followed, const char *reason)
+{
+	mlc_xact_add_all(followed->rule);
+	ereport(LOG, (errmsg("mlcache: rule '%s' of a foreign table is purged: %s", followed->rule->key, reason)));
+}
+
+void
+mlc_followed_find_writers(MlcLogin *conn, List *followed)
 {
 	StringInfo	values = makeStringInfo();
 
@@ -251,7 +271,7 @@ mlc_followed_find_writers(WalReceiverConn *conn, List *followed)
 	}
 	if (values->len == 0)
 		return;
-	foreach_ptr(List, row, mlc_login_ask(conn, 2, psprintf(WRITERS, values->data)))
+	foreach_ptr(List, row, mlc_login_ask(conn, psprintf(WRITERS, values->data)))
 	{
 		MlcFollowed *each = rule_of_row(followed, row);
 

@@ -42,16 +42,26 @@ typedef struct MlcFollowed
 	MlcPurgePace pace;			/* of the purges for that */
 	bool		is_held;		/* a purge waits for the rule to be confirmed */
 	List	   *writers;		/* xids whose changes the stream may lack */
+	bool		is_in_batch;	/* the present batch has a change of it */
+	TransactionId xid;			/* of its last change */
+	int64		changes;		/* that this transaction has made */
+	bool		is_cut;			/* a purge has taken the place of its keys */
 } MlcFollowed;
+
+/* The name of its table on the primary, quoted for SQL. */
+extern char *mlc_followed_table(const MlcFollowed *followed);
 
 /* Takes the names from the rule's foreign table, which must be locked, or from an earlier look. */
 extern MlcFollowed *mlc_followed_make(const MlcRule *rule);
 extern MlcFollowed *mlc_followed_renew(const MlcRule *rule, const MlcFollowed *before);
 
-/* Fills in the rest of each. */
-extern void mlc_followed_look(WalReceiverConn *conn, List *followed);
+/* Fills in the rest of each.  locked has the Oids of tables that the stream must leave out for now. */
+extern void mlc_followed_look(MlcLogin *conn, List *followed, const List *locked);
+
+/* Purges the rule when this transaction commits, and logs the reason. */
+extern void mlc_followed_purge(const MlcFollowed *followed, const char *reason);
 
 /* Adds to the writers of each the open transactions that have written its table.  It asks once for all. */
-extern void mlc_followed_find_writers(WalReceiverConn *conn, List *followed);
+extern void mlc_followed_find_writers(MlcLogin *conn, List *followed);
 
 #endif							/* MLC_REMOTE_TABLES_H */

@@ -31,7 +31,6 @@
 #define FIRST_PAUSE 1000
 #define LONGEST_PAUSE 120000
 #define CALM 600000				/* without a purge; then pauses start over */
-#define TOO_LATE MLC_UPSTREAM_LIMIT(10000, 10)
 
 #define NO_ROOM "At most " CppAsString2(MLC_MAX_UPSTREAMS) " pairs of a foreign server and a table's owner are followed."
 #define MAKE_ROOM "Give the foreign tables one owner, or start another sidecar."
@@ -187,21 +186,18 @@ mlc_upstream_read(int number)
 	return copy;
 }
 
-bool
-mlc_upstream_has_stream(Oid serverid, Oid owner)
+void
+mlc_upstream_check_room(Oid serverid, Oid owner)
 {
 	MlcUpstream *entry;
-	bool		has_stream;
 
 	LWLockAcquire(mlc_shared->lock, LW_SHARED);
 	entry = find_entry(serverid, owner);
-	has_stream = entry != NULL && entry->fresh_at != 0;
 	LWLockRelease(mlc_shared->lock);
 	if (entry == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("too many primaries"), errdetail(NO_ROOM), errhint(MAKE_ROOM)));
-	return has_stream;
 }
 
 void
@@ -242,14 +238,14 @@ mlc_upstream_gap(const MlcUpstream *upstream, bool for_alert)
 		return NULL;
 	if (upstream->fresh_at != 0)
 	{
-		if (now - upstream->fresh_at <= TOO_LATE)
+		if (now - upstream->fresh_at <= MLC_UPSTREAM_TOO_LATE)
 			return NULL;
 		return psprintf("Commits of the last %d s may not have deleted their keys. %s",
 						(int) ((now - upstream->fresh_at) / 1000), upstream->reason);
 	}
 	if (upstream->streams.pause == 0)
 	{
-		if (for_alert && now - upstream->listed_at <= TOO_LATE)
+		if (for_alert && now - upstream->listed_at <= MLC_UPSTREAM_TOO_LATE)
 			return NULL;
 		return psprintf("Its changes delete no keys yet. %s", upstream->reason);
 	}

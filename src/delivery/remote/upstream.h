@@ -20,6 +20,9 @@
 /* A limit that tests can divide. */
 #define MLC_UPSTREAM_LIMIT(value, by) (MLC_FAULT_SKIP("remote-low-limits") ? (value) / (by) : (value))
 
+/* ms by which a stream may be behind without a finding or a purge. */
+#define MLC_UPSTREAM_TOO_LATE MLC_UPSTREAM_LIMIT(10000, 10)
+
 /* Purges for one cause, with a pause that doubles while they keep coming. */
 typedef struct MlcPurgePace
 {
@@ -60,8 +63,8 @@ extern MlcWant mlc_upstream_wanted(MlcDemand *demand);
 /* A copy of an entry. */
 extern MlcUpstream mlc_upstream_read(int number);
 
-/* Has the login a stream?  Raises 53400 if it has no entry and none is free. */
-extern bool mlc_upstream_has_stream(Oid serverid, Oid owner);
+/* Raises 53400 if the login has no entry and none is free. */
+extern void mlc_upstream_check_room(Oid serverid, Oid owner);
 
 /* For the reader: a stream has begun with its purge, has come so far, or (0) has ended. */
 extern void mlc_upstream_begun(int number);

@@ -16,11 +16,13 @@
 
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "commit/xact.h"
 #include "mb/pg_wchar.h"
 #include "delivery/remote/wal2json.h"
+#include "rule/unconfirmed.h"
 #include "utils/builtins.h"
 #include "utils/jsonb.h"
 
@@ -200,8 +202,26 @@ read_row(RowChange *change, const char *name)
 	return row;
 }
 
+/* A transaction past the threshold is whole and visible by the end of the batch, so one purge serves for all of it. */
 static void
-read_change(void *arg)
+count_change(MlcFollowed *followed, TransactionId xid)
+{
+	followed->is_in_batch = true;
+	if (followed->xid != xid || !TransactionIdIsValid(xid))
+	{
+		followed->xid = xid;
+		followed->changes = 0;
+		followed->is_cut = false;
+	}
+	if (followed->changes++ != mlc_purge_threshold || mlc_unconfirmed_servers(followed->rule->id) != NIL ||
+		MLC_FAULT_SKIP("remote-large"))
+		return;
+	followed->is_cut = true;
+	mlc_followed_purge(followed, "a transaction has changed more rows than mlcache.purge_threshold");
+}
+
+static void
+read_head(void *arg)
 {
 	RowChange  *change = arg;
 	LeafRules  *rules;
@@ -213,6 +233,13 @@ read_change(void *arg)
 	namestrcpy(&change->name.table, read_field(change, "\"table\""));
 	rules = hash_search(change->selection->by_leaf, &change->name, HASH_FIND, NULL);
 	change->concerned = rules ? rules->followed : NIL;
+}
+
+static void
+read_rows(void *arg)
+{
+	RowChange  *change = arg;
+
 	if (change->action != 'D')
 		change->new_row = read_row(change, "\"columns\"");
 	if (change->action != 'I')
@@ -298,13 +325,21 @@ mlc_wal2json_take(const MlcSelection *selection, char *message, int len)
 {
 	RowChange	change = {.selection = selection,.concerned = selection->followed};
 	const char *unreadable;
+	bool		has_rows = false;
 
 	change.lexer = mlc_json_lexer(message, len, selection->encoding);
-	unreadable = attempt(read_change, &change);
+	unreadable = attempt(read_head, &change);
 	foreach_ptr(MlcFollowed, followed, change.concerned)
 	{
-		const char *failure = unreadable;
+		const char *failure;
 
+		count_change(followed, change.xid);
+		if (followed->is_cut)
+			continue;
+		if (unreadable == NULL && !has_rows)
+			unreadable = attempt(read_rows, &change);
+		has_rows = true;
+		failure = unreadable;
 		change.followed = followed;
 		change.keys = NIL;
 		if (failure == NULL)
