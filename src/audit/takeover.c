@@ -60,9 +60,12 @@ typedef struct TakeoverSample
 	MlcRule    *rule;			/* NULL until it is made from these two */
 	ForeignServer *server;
 	int			patience;		/* as in MlcPreview */
+	int			timeout;		/* ms for the scan and for the lookup; 0: the
+								 * usual */
 	ErrorData  *error;
 	const char *message;		/* NULL: there is no doubt */
 	const char *reason;
+	bool		lacks_rows;		/* the doubt is a verdict, and no lack of one */
 	bool		is_plain;		/* enough to refuse a template with a text */
 } TakeoverSample;
 
@@ -122,6 +125,7 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 	{
 		sample->message = psprintf("most keys that match '%s' have no row", key);
 		sample->reason = psprintf("Of %d such keys on server \"%s\", %d have none.", matching, server, without_row);
+		sample->lacks_rows = true;
 
 		/* Applications also cache that a query has found nothing. */
 		if ((!sample->rule->document && !sample->declaration) || matching >= FAIR_SAMPLE)
@@ -171,11 +175,14 @@ take_sample(void *arg)
 		shorter = GLANCE;
 	preview.timeout /= shorter;
 	preview.lookup_timeout /= shorter;
+	if (sample->timeout > 0)
+		preview.timeout = preview.lookup_timeout = sample->timeout;
 	preview.declaration = sample->declaration;
 	preview.patience = sample->patience;
 	preview.rule = sample->rule;
 	scan(sample, &preview);
-	if (!in_haste && ((is_thin(&preview) && preview.without_row != NIL) || (has_seen_nothing(&preview) && has_time())))
+	if (!in_haste && sample->timeout == 0 &&
+		((is_thin(&preview) && preview.without_row != NIL) || (has_seen_nothing(&preview) && has_time())))
 	{
 		preview.timeout = LONG_SCAN_TIMEOUT;
 		scan(sample, &preview);
@@ -260,6 +267,25 @@ mlc_takeover_confirm(const char *key)
 		count++;
 	}
 	return count;
+}
+
+MlcSampleVerdict
+mlc_takeover_repeat(MlcRule *rule, const char *server, int timeout)
+{
+	MlcAttach	attach = {.key = rule->key};
+	TakeoverSample sample = {.attach = &attach,.rule = rule,.server = GetForeignServerByName(server, false),.timeout = timeout};
+
+	take_sample(&sample);
+	if (sample.message == NULL)
+	{
+		mlc_unconfirmed_set(rule->id, server, NULL);
+		mlc_ddl_purge(rule);
+		return MLC_SAMPLE_PASSED;
+	}
+	if (has_text(&sample) && sample.is_plain)
+		report(ERROR, &sample);
+	mlc_unconfirmed_set(rule->id, server, sample.reason);
+	return sample.lacks_rows ? MLC_SAMPLE_FAILED : MLC_SAMPLE_OPEN;
 }
 
 /* ---- a rule comes ---- */

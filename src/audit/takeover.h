@@ -38,6 +38,19 @@ extern MlcMeetings *mlc_takeover_before_ddl(const Node *statement);
 /* For the monitor: takes the samples again that were cut short because a table was locked. */
 extern void mlc_takeover_catch_up(void);
 
+typedef enum MlcSampleVerdict
+{
+	MLC_SAMPLE_PASSED,
+	MLC_SAMPLE_FAILED,			/* most keys have no row */
+	MLC_SAMPLE_OPEN				/* the time was too short */
+} MlcSampleVerdict;
+
+/*
+ * Samples a held rule again, with timeout ms for the scan and as many for the rows.  One that passes is
+ * released and purged.  Raises the errors of both servers, and 55000 where attach() would refuse the rule.
+ */
+extern MlcSampleVerdict mlc_takeover_repeat(MlcRule *rule, const char *server, int timeout);
+
 /* Releases and purges the held rules with this key, which the caller must own.  Counts them. */
 extern int	mlc_takeover_confirm(const char *key);
 

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * sql/preview.c
- *	  SQL: preview, confirm.
+ *	  SQL: preview, confirm, and the sidecar's repeated sample.
  *
  * A key without a row may be the token of a login.  So those are shown only to the
  * owner of the server and to mlcache_admin, and not where a policy could be hiding the row.
@@ -19,6 +19,7 @@
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "rule/access.h"
+#include "rule/rule.h"
 #include "shm/segment.h"
 #include "sql/attach.h"
 #include "utils/acl.h"
@@ -32,6 +33,7 @@
 
 PG_FUNCTION_INFO_V1(mlc_sql_preview);
 PG_FUNCTION_INFO_V1(mlc_sql_confirm);
+PG_FUNCTION_INFO_V1(mlc_sql_sample_again);
 
 /* Some of the keys, spread evenly over the list so that each kind is likely to show. */
 static Datum
@@ -122,4 +124,21 @@ mlc_sql_confirm(PG_FUNCTION_ARGS)
 {
 	mlc_segment_require();
 	PG_RETURN_INT32(mlc_takeover_confirm(mlc_arg_required(fcinfo, 0, "key")));
+}
+
+/* sidecar.sample(rule, server, timeout) of contrib/sidecar: whether the rule has passed, or NULL if that is still open. */
+Datum
+mlc_sql_sample_again(PG_FUNCTION_ARGS)
+{
+	MlcRule    *rule;
+	MlcSampleVerdict verdict;
+
+	mlc_segment_require();
+	rule = mlc_rule_read(PG_GETARG_INT32(0));
+	if (rule == NULL)
+		PG_RETURN_NULL();
+	verdict = mlc_takeover_repeat(rule, mlc_arg_required(fcinfo, 1, "server"), (int) mlc_arg_ttl(fcinfo, 2, "timeout"));
+	if (verdict == MLC_SAMPLE_OPEN)
+		PG_RETURN_NULL();
+	PG_RETURN_BOOL(verdict == MLC_SAMPLE_PASSED);
 }

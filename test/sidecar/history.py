@@ -1,4 +1,4 @@
-"""A cache-aside program beside migrations, cuts, kills, a rolling deploy and a failover.
+"""A cache-aside program beside migrations, restarts in them, cuts, kills, a deploy and a failover.
 
 Loads and writes take turns, so that no load outlasts the repeated deletions on a slow machine.
 """
@@ -26,6 +26,33 @@ MIGRATIONS = [
         "LOCK item; CREATE TABLE next AS SELECT id, n + 1 AS n FROM item; DROP TABLE item;"
         "ALTER TABLE next RENAME TO item; ALTER TABLE item ADD CONSTRAINT pk PRIMARY KEY (id)"
     ),
+]
+
+# In steps.  They keep the rows, so no rule needs "confirmed".
+SLOW_MIGRATIONS = [
+    ["BEGIN", "ALTER TABLE page ALTER n TYPE bigint USING n + 1", "COMMIT"],
+    [
+        "ALTER TABLE page DROP CONSTRAINT page_pkey",
+        "UPDATE page SET n = n + 1",
+        "ALTER TABLE page ADD PRIMARY KEY (id)",
+    ],
+    [
+        "CREATE TABLE copy AS SELECT id, n + 1 AS n FROM page",
+        "DROP TABLE page",
+        "ALTER TABLE copy RENAME TO page",
+        "ALTER TABLE page ADD PRIMARY KEY (id)",
+    ],
+    [
+        "CREATE TABLE copy AS TABLE page",
+        "TRUNCATE page",
+        "INSERT INTO page SELECT id, n + 1 FROM copy; DROP TABLE copy",
+    ],
+    [
+        "ALTER TABLE page RENAME id TO old",
+        "ALTER TABLE page ADD id text; UPDATE page SET id = old, n = n + 1",
+        "ALTER TABLE page DROP old, ADD PRIMARY KEY (id)",
+        "ALTER TABLE page ALTER id TYPE int USING id::int",
+    ],
 ]
 
 
@@ -111,6 +138,38 @@ class History(unittest.TestCase):
         self.network.primary = new
         self.beside_program(lambda: until(new.slots, "a slot on the new primary"))
         old.stop()
+
+    def test_restarts_in_migrations(self):
+        """The next step comes at a random moment of the start, or once the start is over."""
+        primary, chance = Primary(), random.Random(2)
+        primary.sql(
+            "CREATE TABLE page (id int PRIMARY KEY, n int);"
+            "INSERT INTO page SELECT generate_series(1, 50), 0"
+        )
+        keys = [f"page:{row}" for row in range(1, 51)]
+        self.addCleanup(cache.delete, *keys)
+        sidecar = Sidecar(primary, "page page:{id}")
+        for steps in SLOW_MIGRATIONS:
+            moments = range(1, len(steps))
+            for moment in [*moments, *moments] if LONG else [chance.choice(moments)]:
+                sidecar.stop()
+                fill(*keys)
+                with contextlib.closing(primary.connect()) as migration:
+                    for step in steps[:moment]:
+                        execute(migration, step)
+                    sidecar = Sidecar(primary, "page page:{id}")
+                    end = time.monotonic() + chance.uniform(0, 8)
+                    until(lambda: time.monotonic() > end or "attach" in sidecar.log.read_text())
+                    for step in steps[moment:]:
+                        execute(migration, step)
+                with self.subTest(after=steps[moment - 1]):
+                    until(lambda: not cache.exists(*keys), "the end of the old keys")
+                    sidecar.healthy()
+                    fill(keys[0])
+                    primary.sql("UPDATE page SET n = 0 WHERE id = 1")
+                    until(lambda: not cache.exists(keys[0]), "a deletion")
+        sidecar.stop()
+        primary.stop()
 
     def test_history(self):
         self.random, self.migration, self.commits, self.kept = random.Random(1), [], 0, 0

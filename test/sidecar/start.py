@@ -1,12 +1,14 @@
 """The start script as docs/sidecar.md uses it, with default settings."""
+import contextlib
 import os
 import pathlib
 import re
+import subprocess
 import unittest
 import urllib.parse
 
 from mlctest import PATIENCE, main, until
-from world import PASSWORD, Network, Primary, Sidecar, cache, fill
+from world import PASSWORD, WORK, Network, Primary, Sidecar, cache, execute, fill
 
 RULES = re.search(r"```text\n(# table.*?)```", pathlib.Path("sidecar.md").read_text("utf-8"), re.S)[
     1
@@ -61,35 +63,152 @@ class Start(unittest.TestCase):
         self.assertEqual(list(sidecar.dir.iterdir()), [])
         until(lambda: not primary.slots(), "the end of the slot")
 
-    def test_errors(self):
-        fill("user_session")
+    def assert_log_ends_with(self, sidecar, words):
+        until(lambda: re.search(f"{words}.*\n$", sidecar.log.read_text()), words)
+
+    def test_errors_that_end_it(self):
         for rules, variables, words in (
-            (RULES, {"MLCACHE_REDIS_URL": ""}, ["set MLCACHE_REDIS_URL"]),
-            ("# none", {}, ["has no rule"]),
+            (RULES, {"MLCACHE_REDIS_URL": ""}, "set MLCACHE_REDIS_URL"),
+            (RULES, {"MLCACHE_REDIS_URL_FILE": "/none"}, "only one of"),
+            (RULES, {"MLCACHE_REDIS_PASSWORD_FILE": "/none"}, "cannot read"),
+            ("# none", {}, "has no rule"),
             (
                 RULES,
                 {"MLCACHE_PRIMARY_URL": f"postgres://cache:{PASSWORD}@{primary.host}/shop"},
-                ["write / as %2F"],
+                "write / as %2F",
             ),
-            (
-                (
-                    'product\nproduct a:{id} # note\ngone a:{id}\nproduct a:{price}\nbilling."Plan"'
-                    " user_{name}"
-                ),
-                {},
-                [
-                    "a line of its own",
-                    "no table public.gone",
-                    "USING INDEX",
-                    'have no row\nHINT: .*"confirmed"',
-                ],
-            ),
+            ("product\nproduct a:{id", {}, "line 1: a rule is.*\n.*line 2: invalid key template"),
         ):
             sidecar = self.start(primary, rules, **variables)
             self.assertEqual(sidecar.process.wait(PATIENCE), 1)
-            for word in words:
-                self.assertRegex(sidecar.log.read_text(), word)
-        self.assertTrue(cache.exists("user_session"))
+            self.assert_log_ends_with(sidecar, words)
+
+    def test_lines_as_people_type_them(self):
+        lines = [
+            # These mean what they meant in 1.6.
+            ("product a#{id}", "a#{id}", None),
+            ("product 'it's {id}'", "it's {id}", None),
+            ('product "b # {id}" confirmed', "b # {id}", None),
+            ("product c:{id};", "c:{id};", "the ; at the end"),
+            ("product \u201cd:{id}\u201d", "\u201cd:{id}\u201d", "the quotes in"),
+            ("product e:{id}\u00a0", "e:{id}\u00a0", "invisible"),
+            # These did not.
+            ("\tProduct\tf:{id}\t# it's a note ", "f:{id}", None),
+            ("product 'g {id}' Confirmed #note", "g {id}", None),
+            ('product "h#{id}" # was "h{id}"', "h#{id}", "ends at the quote"),
+            ("product f:{id}", None, "repeats line 7"),
+            ("product # i:{id}", None, "a rule is a table"),
+            ("product 'j # {id}", None, "straight quotes"),
+            ("product \u201ck {id}\u201d", None, "straight quotes"),
+            ("a-b l:{id}", None, "double quotes"),
+        ]
+        text = "\r".join(line for line, _, _ in lines)
+        for content in text.encode() + b"\n# caf\xe9\nproduct \xe9", text.encode("utf-16"):
+            sidecar = self.start(primary, content)
+            until(lambda: "could not attach" in sidecar.log.read_text(), "the first round")
+            self.assertEqual(
+                sidecar.sql("SELECT array_agg(key ORDER BY id) FROM mlcache.rules"),
+                [template for _, template, _ in lines if template],
+            )
+            self.assertEqual(
+                sidecar.sql("SELECT array_agg(number) FROM sidecar.line WHERE is_confirmed"), [3, 8]
+            )
+            log = sidecar.log.read_text()
+            for number, (_, _, words) in enumerate(lines, 1):
+                if words:
+                    self.assertRegex(log, f"line {number}: .*{words}")
+            self.assertEqual("line 16: invalid byte" in log, content.endswith(b"\xe9"))
+            sidecar.stop()
+
+    def test_urls_as_people_type_them(self):
+        cache.execute_command("ACL", "SETUSER", "raw", "on", ">hush%ab", "~*", "&*", "+@all")
+        (WORK / "password").write_text(f"{PASSWORD}\r\n")
+        (WORK / "url").write_text(os.environ["MLC_REDIS_URL"].replace("://", "://raw:hush%ab@") + "\n")
+        self.start(
+            primary,
+            "product p:{id}",
+            MLCACHE_PRIMARY_URL=f'"postgres://cache@{primary.host}:{primary.port}/shop"\r',
+            MLCACHE_PRIMARY_PASSWORD_FILE=str(WORK / "password"),
+            MLCACHE_REDIS_URL="",
+            MLCACHE_REDIS_URL_FILE=str(WORK / "url"),
+        ).healthy()
+        self.assertIn("raw", [client["user"] for client in cache.client_list()])
+
+    def test_nameless_user_and_read_only_root(self):
+        volume = WORK / "volume"
+        volume.mkdir()
+        container = [
+            *"unshare --map-root-user --mount sh -c".split(),
+            (
+                'mount --bind "$0" /var/lib/postgresql && mount -o remount,bind,ro / &&'
+                ' exec unshare --map-user=54321 --map-group=0 "$@"'
+            ),
+            volume,
+        ]
+        if subprocess.run([*container, "true"], capture_output=True).returncode:
+            self.skipTest("user namespaces are not allowed")
+        self.start(
+            primary,
+            "product p:{id}",
+            runner=container,
+            MLCACHE_SIDECAR_DIR="",
+            TMPDIR="/usr",
+            HOME="/root",
+        ).healthy()
+        self.assertTrue((volume / "mlcache-sidecar/sidecar-data").exists())
+        until(lambda: is_deleted_alone("UPDATE product SET price = 7", "p:1", "p:2"))
+
+    def test_start_before_the_primary_is_ready(self):
+        """Each fix is the log's last line, and is all that it takes.  One WAL sender is enough."""
+        other = Primary()
+        other.stop()
+        other.start("--wal_level=replica")
+        other.sql("ALTER ROLE cache NOLOGIN", user="postgres")
+        fill("n:1", "n:lock", "shop/7")
+        sidecar = self.start(other, "n n:{id} confirmed\nn shop/{shop}")
+        self.assert_log_ends_with(sidecar, "line 2: .*not permitted to log in")
+        other.sql("ALTER ROLE cache LOGIN", user="postgres")
+        self.assert_log_ends_with(sidecar, "line 2: the primary has no table public.n")
+        other.sql("CREATE TABLE n (id int PRIMARY KEY); INSERT INTO n VALUES (1), (2)")
+        self.assert_log_ends_with(sidecar, "wal_level = logical")
+        other.stop()
+        other.start("--max_wal_senders=1 --max_replication_slots=2")
+        self.assert_log_ends_with(sidecar, 'line 2: column "shop"')
+        other.sql("ALTER TABLE n ADD shop int DEFAULT 7")
+        self.assert_log_ends_with(sidecar, "line 2: table not followed.*USING INDEX")
+        reader = sidecar.reader()
+        other.sql("ALTER TABLE n REPLICA IDENTITY NOTHING")
+        self.assert_log_ends_with(sidecar, "no replica identity")
+        other.sql("ALTER TABLE n REPLICA IDENTITY FULL")
+        self.assertEqual(sidecar.healthy().reader(), reader)
+        until(lambda: not cache.exists("n:1", "shop/7"), "the purges")
+        self.assertTrue(cache.delete("n:lock"))
+
+        fill("shop/x")
+        other.sql("ALTER TABLE n ALTER shop TYPE text USING 'x'")
+        until(lambda: not cache.exists("shop/x"), "a purge with the new type")
+        sidecar.healthy()
+
+    def test_sample_is_repeated(self):
+        primary.sql(
+            "CREATE TABLE m (id int PRIMARY KEY, name text); ALTER TABLE m REPLICA IDENTITY FULL;"
+            "INSERT INTO m SELECT g, g FROM generate_series(1, 3) g"
+        )
+        right, absent = ["m:1", "m:2", "m:3"], ["new:7", "new:8", "new:9"]
+        fill(*right, *absent, "user_session")
+        with contextlib.closing(primary.connect()) as migration:
+            execute(migration, "BEGIN; ALTER TABLE m ADD n int")
+            sidecar = self.start(primary, "m m:{id}\nm new:{id}\nm user_{name}")
+            until(lambda: "rules attached" in sidecar.log.read_text(), "the first round")
+            self.assertRegex(sidecar.log.read_text(), "line 1: WARNING:  could not look up")
+            execute(migration, "COMMIT")
+        until(lambda: not cache.exists(*right), "the purge")
+        self.assert_log_ends_with(sidecar, 'line 2: rule not confirmed.* 3 have none.*"confirmed"')
+        self.assertRegex(sidecar.complaint(), 'could not attach line 3: .*no row.*"confirmed"')
+        self.assertEqual(cache.exists(*absent), 3)
+        primary.sql("INSERT INTO m VALUES (7), (8), (9)")
+        until(lambda: fill(*absent) or "line 2" not in sidecar.complaint(), "the release")
+        self.assertTrue(cache.delete("user_session"))
 
     def test_bad_line_and_bad_bytes_cost_their_rule(self):
         primary.sql(

@@ -227,7 +227,8 @@ class Sidecar(Server):
     login = {"user": "postgres", "dbname": "postgres"}
     port = 5432
 
-    def __init__(self, address, rules, *options, database="shop", **variables):
+    def __init__(self, address, rules, *options, database="shop", runner=(), **variables):
+        self.command = [*runner, SCRIPT]
         self.dir = WORK / f"sidecar{next(numbers)}"
         self.log = self.dir.with_suffix(".log")
         self.environment = {
@@ -242,10 +243,12 @@ class Sidecar(Server):
             ),
             **variables,
         }
-        self.dir.with_suffix(".rules").write_text(rules, "utf-8")
+        self.dir.with_suffix(".rules").write_bytes(
+            rules.encode() if isinstance(rules, str) else rules
+        )
         with self.log.open("w") as log:
             self.process = subprocess.Popen(
-                [SCRIPT, self.dir.with_suffix(".rules"), *options],
+                [*self.command, self.dir.with_suffix(".rules"), *options],
                 env=self.environment,
                 stdout=log,
                 stderr=log,
@@ -266,7 +269,7 @@ class Sidecar(Server):
         """What the health check says, or "" if it passes."""
         assert self.process.poll() is None, self.log.read_text()
         check = subprocess.run(
-            [SCRIPT, "health"], env=self.environment, capture_output=True, text=True
+            [*self.command, "health"], env=self.environment, capture_output=True, text=True
         )
         assert check.returncode == bool(check.stderr), check
         return check.stderr

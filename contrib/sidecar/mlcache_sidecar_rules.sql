@@ -1,0 +1,252 @@
+-- Keeps the rules of mlcache-sidecar in step with its lines and with the primary's columns.
+--
+-- The first round and all later ones do the same.  A rule's purges go by the types of its key's
+-- columns, so a line is attached as soon as those are known.  Whatever else the primary lacks is
+-- for the reader to report.  The primary is asked only while some line does not work.
+
+-- Stands for a type that only the primary has.
+CREATE DOMAIN sidecar.label AS text;
+
+CREATE FUNCTION sidecar.sample(rule int, server text, timeout interval) RETURNS boolean STRICT
+LANGUAGE C AS 'mlcache', 'mlc_sql_sample_again';
+
+CREATE FUNCTION sidecar.is_held(id int) RETURNS boolean
+RETURN EXISTS (SELECT FROM mlcache.held_rule WHERE rule = id);
+
+-- Here and below, columns are an object from names to types.  A domain has the output function of its base type.
+CREATE FUNCTION sidecar.primary_columns(relations text[]) RETURNS jsonb
+RETURN (
+    SELECT coalesce(jsonb_object_agg(relation, columns), '{}') FROM (
+        SELECT relation, jsonb_object_agg(attname, coalesce(local.type, 'sidecar.label')) AS columns
+        FROM sidecar.dblink('main', format(
+            'SET statement_timeout = ''30 s'';
+             SELECT relation, attname, typoutput::oid FROM unnest(%L::text[]) relation, parse_ident(relation) name
+             JOIN pg_namespace n ON nspname = name[1] JOIN pg_class c ON relnamespace = n.oid AND relname = name[2]
+             JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 JOIN pg_type t ON t.oid = atttypid', relations))
+            remote(relation text, attname text, output oid)
+        LEFT JOIN (SELECT typoutput, format_type(CASE WHEN typname IN ('int2', 'int4') THEN 'int8'::regtype ELSE oid END, -1) AS type
+                   FROM pg_type WHERE typtype = 'b' AND typcategory IN ('B', 'D', 'I', 'N', 'S', 'T') OR typname = 'uuid') local
+            ON typoutput = output
+        GROUP BY relation) each);
+
+CREATE FUNCTION sidecar.local_columns(relation text) RETURNS jsonb
+RETURN (SELECT coalesce(jsonb_object_agg(attname, format_type(atttypid, -1)), '{}')
+        FROM pg_attribute WHERE attrelid = to_regclass(relation) AND attnum > 0 AND NOT attisdropped);
+
+CREATE FUNCTION sidecar.key_columns(template text, columns jsonb) RETURNS jsonb
+RETURN (SELECT coalesce(jsonb_object_agg(key, value), '{}') FROM jsonb_each(columns) WHERE strpos(template, '{' || key || '}') > 0);
+
+-- Makes the foreign table anew if a key needs that.  ALTER would also purge a rule that has not passed its sample.
+CREATE PROCEDURE sidecar.import(line sidecar.line, columns jsonb)
+LANGUAGE plpgsql SET client_min_messages = warning AS $$
+BEGIN
+    IF to_regclass(line.relation) IS NOT NULL THEN
+        IF sidecar.local_columns(line.relation) @> sidecar.key_columns(line.template, columns) THEN
+            RETURN;
+        END IF;
+        PERFORM mlcache.detach(line.relation::regclass, template) FROM sidecar.line l WHERE relation = line.relation AND rule IS NOT NULL;
+        UPDATE sidecar.line l SET rule = NULL, due_at = '-infinity' WHERE relation = line.relation;
+        EXECUTE format('DROP FOREIGN TABLE %s', line.relation);
+    END IF;
+    EXECUTE format('CREATE SCHEMA IF NOT EXISTS %I', line.schema_name);
+    EXECUTE format('CREATE FOREIGN TABLE %s (%s) SERVER main', line.relation,
+                   (SELECT string_agg(format('%I %s', key, value), ', ') FROM jsonb_each_text(columns)));
+END $$;
+
+-- A wrong prefix or database number is no error, and would delete nothing.
+CREATE PROCEDURE sidecar.warn_of_no_match(relation regclass, template text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    seen record;
+BEGIN
+    -- An empty twin of the table keeps the search for rows away from the primary.
+    EXECUTE format('CREATE TABLE sidecar.twin (LIKE %s)', relation);
+    SELECT * INTO seen FROM mlcache.preview('sidecar.twin'::text::regclass, template, timeout => '1 s');
+    DROP TABLE sidecar.twin;
+    IF seen.other_databases <> '{}' THEN
+        RAISE WARNING 'keys that match ''%'' are only in the Redis databases %', template, seen.other_databases
+        USING HINT = 'End MLCACHE_REDIS_URL with the number that your cache uses.';
+    ELSIF seen.matching = 0 THEN
+        RAISE WARNING 'no key was found that matches ''%''', template
+        USING HINT = 'If some are cached, check the prefix. mlcache.preview() shows similar keys.';
+    END IF;
+EXCEPTION WHEN connection_exception THEN
+    RAISE WARNING 'could not look for keys that match ''%'': %', template, SQLERRM;
+WHEN undefined_column THEN
+    NULL;                               -- attach says so, with the table's name
+END $$;
+
+-- Keys that were not the rule's may have expired for a moment, so only keys with rows overturn a failed sample.
+CREATE FUNCTION sidecar.has_rows_now(line sidecar.line) RETURNS boolean
+RETURN (SELECT matching > 0 AND 10 * without_row <= matching FROM mlcache.preview(line.relation::regclass, line.template, timeout => '10 s'));
+
+-- Attaches a line, or repeats its sample with twice the time.
+CREATE PROCEDURE sidecar.advance(INOUT line sidecar.line)
+LANGUAGE plpgsql AS $$
+DECLARE
+    types jsonb := sidecar.key_columns(line.template, sidecar.local_columns(line.relation));
+BEGIN
+    IF line.has_failed_sample AND sidecar.has_rows_now(line) IS NOT TRUE THEN
+        RETURN;
+    ELSIF line.rule IS NULL THEN
+        IF line.is_confirmed OR line.sampled_types = types THEN
+            PERFORM set_config('mlcache.confirm_template', line.template, true);
+        END IF;
+        line.rule := (mlcache.attach(line.relation::regclass, line.template, action => 'delete')).id;
+        line.has_failed_sample := false;
+    ELSIF sidecar.is_held(line.rule) THEN
+        line.has_failed_sample := sidecar.sample(line.rule, 'redis', 2 ^ least(line.tries, 5) * interval '1 s') IS FALSE;
+    END IF;
+    line.problem := NULL;
+    IF NOT sidecar.is_held(line.rule) THEN
+        line.sampled_types := types;
+    END IF;
+END $$;
+
+-- A message of mlcache, with its fix in the sidecar's terms.
+CREATE FUNCTION sidecar.explain(message text, detail text, hint text) RETURNS text
+RETURN concat_ws(' ', rtrim(message, '.') || '.', nullif(rtrim(detail, '. '), '') || '.', CASE
+    WHEN hint ~ 'confirm_template|mlcache\.confirm\(' THEN
+        'Row security may hide rows. If all keys that match may be deleted, end the rule''s line with "confirmed".'
+    WHEN hint ~ 'SERVER redis' THEN 'Correct this in MLCACHE_REDIS_URL, with an option written as in ?cluster=true: ' || hint
+    ELSE nullif(hint, '') END);
+
+-- One try for one line.  columns are those of its table, or NULL for the reason given.
+CREATE PROCEDURE sidecar.try(line_number int, columns jsonb, reason text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    line sidecar.line;
+    detail text;
+    hint text;
+BEGIN
+    CALL sidecar.speak_of(line_number);
+
+    -- A sample is cut short in a transaction that holds the lock of a new table.
+    FOR step IN 1 .. 2 LOOP
+        COMMIT;
+        SELECT * INTO line FROM sidecar.line WHERE number = line_number;
+        BEGIN
+            IF columns IS NULL THEN
+                line.problem := reason;
+            ELSIF step = 1 THEN
+                CALL sidecar.import(line, columns);
+                IF line.rule IS NULL AND line.sampled_types IS NULL AND NOT line.has_failed_sample THEN
+                    CALL sidecar.warn_of_no_match(line.relation::regclass, line.template);
+                END IF;
+            ELSE
+                CALL sidecar.advance(line);
+            END IF;
+        EXCEPTION WHEN OTHERS THEN
+            GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+            line.problem := sidecar.explain(SQLERRM, detail, hint);
+            IF SQLSTATE = '42601' THEN
+                line.relation := NULL;
+            ELSIF SQLSTATE = '55000' AND hint ~ 'confirm_template' THEN
+                -- Its template has a text, so no purge of any kind may happen.
+                line.has_failed_sample := true;
+                PERFORM mlcache.detach(line.relation::regclass, line.template) WHERE line.rule IS NOT NULL;
+                line.rule := NULL;
+            END IF;
+            EXIT;
+        END;
+    END LOOP;
+    UPDATE sidecar.line l
+    SET (relation, rule, problem, has_failed_sample, sampled_types) =
+            (line.relation, line.rule, line.problem, line.has_failed_sample, line.sampled_types),
+        tries = CASE WHEN line.rule IS NULL OR sidecar.is_held(line.rule) THEN tries + 1 ELSE 0 END,
+        due_at = clock_timestamp() + interval '1 s' * CASE WHEN line.has_failed_sample THEN 2 ^ least(tries, 6) ELSE 2 END
+    WHERE number = line_number;
+END $$;
+
+-- A finding of the reader may mean that a column has another type.  Each line has a transaction of its own.
+CREATE PROCEDURE sidecar.try_all(findings text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    began_at timestamptz := clock_timestamp();
+    relations text[] := ARRAY(
+        SELECT DISTINCT relation FROM sidecar.line
+        WHERE relation IS NOT NULL AND due_at <= began_at
+        AND (rule IS NULL OR sidecar.is_held(rule) OR strpos(findings, format('(rule %s)', rule)) > 0));
+    tables jsonb;
+    outage text;
+    detail text;
+    each record;
+BEGIN
+    IF relations = '{}' THEN
+        RETURN;
+    END IF;
+    BEGIN
+        tables := sidecar.primary_columns(relations);
+    EXCEPTION WHEN OTHERS OR query_canceled THEN
+        GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
+        outage := sidecar.explain('the primary does not tell its columns: ' || SQLERRM, regexp_replace(detail, '\s+', ' ', 'g'),
+                                  'Check MLCACHE_PRIMARY_URL, where a % in the password is written %25.');
+    END;
+    LOOP
+        -- A new foreign table makes all its lines due.
+        SELECT number, relation INTO each FROM sidecar.line
+        WHERE relation = ANY (relations) AND due_at <= began_at ORDER BY number LIMIT 1;
+        EXIT WHEN NOT FOUND;
+        CALL sidecar.try(each.number, tables -> each.relation, coalesce(outage, format(
+            'the primary has no table %s. Write schema.table unless it is in public, and double quotes around a name with capitals.', each.relation)));
+        COMMIT;
+    END LOOP;
+END $$;
+
+CREATE FUNCTION sidecar.unattached() RETURNS SETOF text
+BEGIN ATOMIC
+    SELECT format('could not attach line %s: %s', number, coalesce(problem, 'it has not been tried yet.'))
+    FROM sidecar.line WHERE rule IS NULL ORDER BY number;
+END;
+
+-- Anything under which keys may be stale.
+CREATE FUNCTION sidecar.findings() RETURNS SETOF text
+BEGIN ATOMIC
+    SELECT concat('line ' || number || ': ', finding, ': ', subject, ': ', sidecar.explain(detail, NULL, advice))
+    FROM mlcache.health() LEFT JOIN sidecar.line
+        ON subject = format('%s (rule %s)', template, rule) OR subject = template AND sidecar.is_held(rule)
+    WHERE severity = 'critical' OR finding IN ('rule not confirmed', 'deletion overdue', 'waiting for the slot')
+    UNION ALL SELECT format('line %s: its sample fails: %s', number, problem)
+    FROM sidecar.line WHERE problem IS NOT NULL AND sidecar.is_held(rule)
+    UNION ALL SELECT sidecar.unattached();
+END;
+
+CREATE FUNCTION sidecar.health() RETURNS SETOF text
+BEGIN ATOMIC
+    SELECT 'Redis has not had all deletions yet.' WHERE NOT mlcache.wait_applied(mlcache.fill_version(), '5 s')
+    UNION ALL SELECT 'not all rules are attached' WHERE EXISTS (SELECT sidecar.unattached())
+    UNION ALL SELECT sidecar.findings();
+END;
+
+-- Never returns.  Findings are logged at their ages of 1, 4, 16 ... rounds, so that they follow the server's own lines.
+CREATE PROCEDURE sidecar.follow()
+LANGUAGE plpgsql AS $$
+DECLARE
+    findings text;
+    gist text;                          -- of the findings, without their times
+    last_gist text;
+    age int := 0;
+    was_logged boolean := false;
+    is_whole boolean := false;
+BEGIN
+    LOOP
+        IF is_whole = EXISTS (SELECT sidecar.unattached()) THEN
+            is_whole := NOT is_whole;
+            IF is_whole THEN
+                RAISE INFO 'rules attached: %', (SELECT count(*) FROM sidecar.line);
+            END IF;
+        END IF;
+        COMMIT;
+        PERFORM pg_sleep(1.5);
+        COMMIT;
+        findings := (SELECT string_agg(finding, E'\nINFO:  ' ORDER BY finding) FROM sidecar.findings() finding);
+        gist := regexp_replace(findings, '[\d.]+ m?s\M|\(Seen [^)]*\) ?', '', 'g');
+        age := CASE WHEN gist = last_gist THEN age + 1 ELSE 0 END;
+        IF age IN (1, 4, 16, 64, 256, 1024) OR findings IS NULL AND was_logged THEN
+            RAISE INFO '%', coalesce(findings, 'it is healthy again');
+            was_logged := findings IS NOT NULL;
+        END IF;
+        last_gist := gist;
+        CALL sidecar.try_all(coalesce(findings, ''));
+    END LOOP;
+END $$;
