@@ -15,7 +15,6 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "base/fault.h"
 #include "lock/remote.h"
 #include "lock/shutdown.h"
 #include "miscadmin.h"
@@ -46,7 +45,7 @@ mlc_shutdown_release(bool of_all)
 	List	   *ended;
 	MlcLockErrand *errands;
 
-	if (mlc_registry_ended(of_all) == NIL || !server_is_stopping() || MLC_FAULT_SKIP("lock-shutdown"))
+	if (mlc_registry_ended(of_all) == NIL || !server_is_stopping())
 		return;
 	AbortOutOfAnyTransaction();
 	StartTransactionCommand();
