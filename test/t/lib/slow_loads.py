@@ -161,8 +161,9 @@ def lease_is_kept():
     row, keeper, _, loading = gated("get")
     admin("SELECT count(mlcache.get('quick:' || n)) FROM generate_series(1, 10000) n")
     keeper.connection.close()
+    seen = [loading.result(), admin.read("get", row)]
     check("a slow load keeps its ticket among many quick ones",
-          loading.result() == (0, "load"), loading.result())
+          seen == [(0, "load"), (0, "L1")], seen)
 
 
 def deadlines():
