@@ -235,7 +235,7 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
      "if guard and guard.nonce == nonce and guard.floor == floor", "if guard and guard.floor == floor",
      ["Lasting.test_not_into_another_arming"]),
     ("a lasting lease fills under the tags of its successor",
-     "guard.floor == floor and guard.tags == tags then", "guard.floor == floor then",
+     "guard.floor == floor and guard.tags == tagged then", "guard.floor == floor then",
      ["Lasting.test_not_under_other_tags"]),
     ("an entry without a guard is a hit",
      "	if payload and is_entry(text) then",

@@ -35,8 +35,8 @@ do
 		return others
 	end
 
-	local function write(name, floor, tags, holders, deadline, nonce)
-		redis.call('SET', name, format('||%s|%s|%s|%.0f|%s|', floor, tags, holders, deadline, nonce), 'PX', LIFE)
+	local function write(name, floor, tagged, holders, deadline, nonce)
+		redis.call('SET', name, format('||%s|%s|%s|%.0f|%s|', floor, tagged, holders, deadline, nonce), 'PX', LIFE)
 	end
 
 	-- The deadline is that of the latest holder, and ends with it.
@@ -54,16 +54,16 @@ do
 	end
 
 	-- Writes the guard of a lasting lease.  One of 1 ms is how programs give theirs back.
-	function keyspace.lease_lasting(name, guard, floor, tags, token, lease_ms, now, nonce)
+	function keyspace.lease_lasting(name, guard, floor, tagged, token, lease_ms, now, nonce)
 		if lease_ms + 0 == 1 then
 			return give_back(name, guard, token)
 		end
 		-- Earlier holders stay only if the guard goes on saying of their loads what it has said.
-		if guard and guard.nonce == nonce and guard.floor == floor and guard.tags == tags then
+		if guard and guard.nonce == nonce and guard.floor == floor and guard.tags == tagged then
 			local others = other_holders(guard, token)
 			token, lease_ms = concat({token, unpack(others)}, ','), lease_ms * 2 ^ #others
 		end
-		write(name, floor, tags, token, now + math.min(lease_ms, LONGEST), nonce)
+		write(name, floor, tagged, token, now + math.min(lease_ms, LONGEST), nonce)
 	end
 
 	-- 1 key; token -> 1, or 0 if that lease is over.  A reader that will not fill ends its lease, so
