@@ -6,12 +6,14 @@
  * A row that fails the filter is never cached, so its changes concern nobody.  That holds only
  * if the writer gets the answer that every reader got, and if no loader reads the row anyway.
  * So a filter that depends on more than the row excludes nothing, and neither does one that a
- * loader ignores, or one that raises an error.
+ * loader ignores, or one that raises an error.  Catching that takes a subtransaction for each
+ * row, which a filter is spared if it consists only of what is known not to raise.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/transam.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -30,6 +32,8 @@
 #include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/uses.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
 #include "utils/rel.h"
 
 struct MlcFilter
@@ -37,6 +41,7 @@ struct MlcFilter
 	MemoryContext context;
 	Node	   *condition;		/* NULL: it excludes nothing */
 	bool		needs_owner;
+	bool		may_raise;		/* for some row */
 	EState	   *estate;			/* NULL until it is needed */
 	ExprState  *state;
 };
@@ -183,6 +188,71 @@ strip_printing(Node *node, void *found)
 									cast->resultcollid, COERCE_IMPLICIT_CAST);
 }
 
+/* A leakproof function raises no error that depends on its arguments, but it may refuse a collation. */
+static bool
+call_may_raise(Oid function, Oid collation, List *args)
+{
+	static const Oid comparisons[] = {F_ENUM_EQ, F_ENUM_NE, F_NUMERIC_EQ, F_NUMERIC_NE,
+	F_NUMERIC_LT, F_NUMERIC_LE, F_NUMERIC_GT, F_NUMERIC_GE};
+
+	foreach_ptr(Node, arg, args)
+	{
+		if (type_is_collatable(exprType(arg)) && !(OidIsValid(collation) && get_collation_isdeterministic(collation)))
+			return true;
+	}
+	for (int i = 0; i < (int) lengthof(comparisons); i++)
+	{
+		if (function == comparisons[i])
+			return false;
+	}
+	return function >= FirstGenbkiObjectId || !get_func_leakproof(function);
+}
+
+static bool
+may_raise(Node *node, void *unused)
+{
+	if (node == NULL)
+		return false;
+	switch (nodeTag(node))
+	{
+		case T_OpExpr:
+		case T_DistinctExpr:
+			if (call_may_raise(((OpExpr *) node)->opfuncid, ((OpExpr *) node)->inputcollid, ((OpExpr *) node)->args))
+				return true;
+			break;
+		case T_ScalarArrayOpExpr:
+			{
+				ScalarArrayOpExpr *any = (ScalarArrayOpExpr *) node;
+
+				if (call_may_raise(any->opfuncid, any->inputcollid, any->args))
+					return true;
+				break;
+			}
+		case T_FuncExpr:
+			{
+				FuncExpr   *call = (FuncExpr *) node;
+
+				if (call->funcformat == COERCE_EXPLICIT_CALL || call_may_raise(call->funcid, call->inputcollid, call->args))
+					return true;
+				break;
+			}
+		case T_BoolExpr:
+		case T_BooleanTest:
+		case T_CaseExpr:
+		case T_CaseTestExpr:
+		case T_CoalesceExpr:
+		case T_Const:
+		case T_List:
+		case T_NullTest:
+		case T_RelabelType:
+		case T_Var:
+			break;
+		default:
+			return true;
+	}
+	return expression_tree_walker(node, may_raise, unused);
+}
+
 /* A partition's columns may lie elsewhere.  Its lock keeps those of the root as they are. */
 static Node *
 map_columns(Node *condition, Oid root_id, Relation relation)
@@ -218,6 +288,7 @@ plan_condition(FilterSetup *setup)
 		return;
 	condition = map_columns(setup->condition, rule->relid, setup->relation);
 	filter->needs_owner = uses->all != NIL || prints;
+	filter->may_raise = may_raise(condition, NULL);
 	old = MemoryContextSwitchTo(filter->context);
 	filter->condition = copyObject(condition);
 	MemoryContextSwitchTo(old);
@@ -292,7 +363,11 @@ mlc_filter_excludes(MlcFilter *filter, TupleTableSlot *row)
 
 	if (filter->condition == NULL)
 		return false;
-	if (MLC_FAULT_SKIP("filter-errors"))
+	if (filter->may_raise)
+		MLC_FAULT("filter-may-raise");
+
+	/* Making the state checks privileges, so that can fail for any filter. */
+	if ((filter->state && !filter->may_raise) || MLC_FAULT_SKIP("filter-errors"))
 		evaluate(&test);
 	else if (mlc_subxact_try(evaluate, &test) != NULL)
 		return false;

@@ -100,5 +100,23 @@ $t->sql('UPDATE switch SET shown = true');
 $t->is_soon(q{SELECT mlcache.get('offer:1') IS NOT NULL, (mlcache.last_read()).source ~ '^L[12]'}, 't|t', 'a row that passes is cached');
 is($t->sql(q{UPDATE switch SET shown = false; DELETE FROM offer; SELECT mlcache.get('offer:1')}), '', 'and is gone with its DELETE');
 
+# The point is reached by a filter that takes a subtransaction for each row.
+$t->sql(<<'SQL');
+CREATE TABLE lot (id int PRIMARY KEY, n int, live bool, name text, state state, price numeric);
+INSERT INTO lot SELECT g, 0, false, 'a', 'draft', 1 FROM generate_series(1, 3) g;
+CREATE FUNCTION claims(int) RETURNS boolean IMMUTABLE LEAKPROOF LANGUAGE plpgsql AS 'BEGIN RETURN 1 / $1 > 0; END';
+SQL
+for ([ 0, 'live' ], [ 0, q{name IN ('b', 'c') OR name IS NULL} ], [ 0, q{state = 'live' AND price > 2 AND n::bigint <> 7} ],
+	[ 1, '1 / n > 0' ], [ 1, 'name::int > 0' ], [ 1, q{name ~ name} ], [ 1, 'claims(n)' ], [ 1, 'live OR -n > 0' ])
+{
+	my ($may_raise, $filter) = @$_;
+
+	$t->sql("SELECT mlcache.attach('lot', 'lot:{id}', filter => \$\$$filter\$\$, capture => 'trigger')");
+	is($writer->error_of('UPDATE lot SET price = price - 1'), '', "a write goes on under $filter");
+	is($writer->error_of(q{SET LOCAL mlcache.fault_points = 'filter-may-raise=error'; UPDATE lot SET price = price - 1}) ne '',
+		!!$may_raise, $may_raise ? '...in subtransactions' : '...without subtransactions');
+	$t->sql(q{SELECT mlcache.detach('lot')});
+}
+
 $t->stop;
 done_testing();
