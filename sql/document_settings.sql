@@ -99,6 +99,7 @@ SELECT count(*) FROM mlcache.attach_query('task:{id}', 'SELECT to_json(t) FROM t
 SELECT shown('task:1');
 CREATE FUNCTION stage_json(stage) RETURNS json STABLE LANGUAGE sql AS 'SELECT to_json(words) FROM label WHERE stage = $1::text';
 CREATE CAST (stage AS json) WITH FUNCTION stage_json;
+SELECT followed();
 SELECT shown('task:1');
 UPDATE label SET words = 'Waiting';
 SELECT shown('task:1');

@@ -38,11 +38,11 @@
 #include "pgstat.h"
 #include "redis/command.h"
 #include "delivery/remote/upstream.h"
+#include "rule/access.h"
 #include "rule/match.h"
 #include "session/link.h"
 #include "shm/delivery.h"
 #include "shm/segment.h"
-#include "storage/lmgr.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -177,7 +177,7 @@ compare_rule(void *arg)
 		return;
 
 	/* whoever alters the table goes first */
-	if (!ConditionalLockRelationOid(step->rule->relid, AccessShareLock))
+	if (!mlc_access_lock(step->rule, false))
 		return;
 	mlc_audit_names(step->audit, step->rule, step->remote, step->names, step->n);
 }
@@ -257,7 +257,7 @@ compare_lines(void *arg)
 {
 	L1Step	   *step = arg;
 
-	if (!ConditionalLockRelationOid(step->rule->relid, AccessShareLock))
+	if (!mlc_access_lock(step->rule, false))
 		return;
 	mlc_audit_l1(step->audit, step->rule, step->lines, step->n);
 }

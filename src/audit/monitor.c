@@ -129,15 +129,23 @@ is_raised(MlcFindingKind kind, const char *subject)
 	return mlc_alert_is_raised(history, kind, subject);
 }
 
+/* Each document has a transaction, so that no table stays locked while the next one is busy. */
 static void
-catch_up(void (*work) (void))
+catch_up(void)
 {
-	StartTransactionCommand();
-	PushActiveSnapshot(GetTransactionSnapshot());
-	(void) set_config_option("synchronous_commit", "local", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
-	work();
-	PopActiveSnapshot();
-	CommitTransactionCommand();
+	bool		more;
+
+	do
+	{
+		StartTransactionCommand();
+		PushActiveSnapshot(GetTransactionSnapshot());
+		(void) set_config_option("synchronous_commit", "local", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+		more = mlc_document_catch_up();
+		if (!more)
+			mlc_takeover_catch_up();
+		PopActiveSnapshot();
+		CommitTransactionCommand();
+	} while (more);
 }
 
 static void
@@ -154,8 +162,7 @@ watch(void *arg)
 											   history->nlooks, is_raised));
 	PopActiveSnapshot();
 	CommitTransactionCommand();
-	catch_up(mlc_document_catch_up);
-	catch_up(mlc_takeover_catch_up);
+	catch_up();
 }
 
 static int

@@ -219,7 +219,8 @@ open_rows(MlcRule *rule, bool probes)
 	rows->context = context;
 	rows->batch = AllocSetContextCreate(context, "mlcache audit batch",
 										ALLOCSET_DEFAULT_SIZES);
-	rows->relation = table_open(rule->relid, AccessShareLock);
+	(void) mlc_access_lock(rule, true);
+	rows->relation = table_open(rule->relid, NoLock);
 	look_at_columns(rows);
 	rows->is_sample = probes;
 	rows->probes = probes || (rule->template->verbatim && !rows->comparable);

@@ -121,6 +121,25 @@ check_servers(List **findings, const MlcRule *rule)
 							 mlc_hint_regclass(rule->relid)));
 }
 
+static MlcObstacle
+put_off_obstacle(const MlcRule *rule)
+{
+	StringInfo	tables = makeStringInfo();
+	MlcObstacle obstacle;
+
+	foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
+	{
+		if (strcmp(source->key, "#") == 0)
+			appendStringInfo(tables, "%s%s", tables->len > 0 ? ", " : "", table_name(source->relid));
+	}
+	obstacle.detail = psprintf("A migration has changed its query without locking all its tables."
+							   " The monitor follows that once no transaction uses them. Until then %s.",
+							   !rule->template->verbatim ? "it is not cached" :
+							   psprintf("it deletes more keys than it must%s%s", tables->len > 0 ? ": all at each change of " : "", tables->data));
+	obstacle.advice = pstrdup("End the long transactions on its tables. If they are never idle: SELECT mlcache.repair_rules();");
+	return obstacle;
+}
+
 static void
 check_rule(List **findings, MlcRule *rule)
 {
@@ -135,6 +154,8 @@ check_rule(List **findings, MlcRule *rule)
 		mlc_finding_add(findings, MLC_FINDING_IDENTITY, rule->key,
 						psprintf("The replica identity of %s does not hold every column of the key, so each UPDATE or DELETE removes all entries of the rule.",
 								 table_name(uncovered)), repair_advice());
+	if (obstacle.detail && mlc_written_is_put_off(rule->id))
+		obstacle = put_off_obstacle(rule);
 	if (!check_drift(findings, rule) && obstacle.detail)
 		mlc_finding_add(findings, MLC_FINDING_DOCUMENT, rule->key, obstacle.detail, obstacle.advice);
 	if (OidIsValid(silent))

@@ -250,7 +250,7 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 	return rule;
 }
 
-/* No transaction may write across the commit of a rule that this one has stored. */
+/* No transaction may write across the commit of a rule that this one has stored, but for a stopgap. */
 static void
 exclude_writers_of_new_rules(void)
 {
@@ -264,7 +264,8 @@ exclude_writers_of_new_rules(void)
 
 		if ((kind == RELKIND_RELATION || kind == RELKIND_PARTITIONED_TABLE) &&
 			!(tuple->t_data->t_infomask & HEAP_UPDATED) &&
-			TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data)))
+			TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data)) &&
+			!(mlc_rule_is_source(rule) && strcmp(rule->key, "#") == 0 && mlc_spi_is_unfollowed(rule->document)))
 			mlc_open_writers_exclude(rule);
 	}
 	mlc_catalog_end(scan);

@@ -5,7 +5,8 @@
  *
  * Locks: attaching and detaching exclude each other, and DDL on functions and
  * types that is yet to commit.  Writers of a table are held off while
- * its sources change, so each change is captured by the old ones or the new.
+ * its sources change, so each change is captured by the old ones or the new.  A user's DDL holds
+ * off no writers for that.  It leaves the sources alone, and adds a stopgap where one is missing.
  *
  *-------------------------------------------------------------------------
  */
@@ -35,6 +36,7 @@
 #include "ddl/formats.h"
 #include "ddl/identity.h"
 #include "ddl/locks.h"
+#include "ddl/open_writers.h"
 #include "ddl/ready.h"
 #include "ddl/rebind.h"
 #include "ddl/watch.h"
@@ -326,16 +328,16 @@ change_rules(List *tables, const char *sql)
 	"WITH d AS (UPDATE mlcache.document SET sources = %s, source_rules = %s::int[]" \
 	"    WHERE rule = %d RETURNING *)," \
 	"  head AS (SELECT r.* FROM mlcache.rule r JOIN d ON r.id = d.rule)," \
-	"  s AS (SELECT s.* FROM d, unnest(d.source_rules, %s, d.sources) s (id, capture))," \
+	"  s AS (SELECT s.*, CASE WHEN NOT %s THEN s.columns::name[] END AS counted FROM d, unnest(d.source_rules, %s, d.sources) s (id, capture))," \
 	"  gone AS (DELETE FROM mlcache.rule r USING head h" \
 	"    WHERE r.loader = h.loader AND r.id <> h.id AND r.id NOT IN (SELECT id FROM s))," \
-	"  kept AS (UPDATE mlcache.rule r SET columns = s.columns, filter = CASE r.capture WHEN 'trigger' THEN s.filter END" \
-	"    FROM s WHERE r.id = s.id AND r.columns IS NULL AND r.filter IS NULL AND (s.columns, s.filter) IS DISTINCT FROM (NULL, NULL))" \
+	"  kept AS (UPDATE mlcache.rule r SET columns = s.counted, filter = CASE r.capture WHEN 'trigger' THEN s.filter END" \
+	"    FROM s WHERE r.id = s.id AND (r.columns, r.filter) IS DISTINCT FROM (s.counted, CASE r.capture WHEN 'trigger' THEN s.filter END))" \
 	" INSERT INTO mlcache.rule (id, relation, key, action, consistency, capture, columns," \
 	"    loader, filter, on_unreachable, servers, secret)" \
 	" SELECT s.id, s.relation, s.key," \
 	"    CASE WHEN h.action = 'delete' AND s.reach = 'column' THEN 'delete' ELSE 'invalidate' END," \
-	"    h.consistency, s.capture, s.columns, h.loader," \
+	"    h.consistency, s.capture, s.counted, h.loader," \
 	"    CASE s.capture WHEN 'trigger' THEN s.filter END, h.on_unreachable, h.servers, " NEW_SECRET \
 	" FROM s, head h WHERE s.id NOT IN (SELECT id FROM mlcache.rule)"
 
@@ -349,14 +351,62 @@ change_rules(List *tables, const char *sql)
 	" SELECT o.id FROM n LEFT JOIN o ON (o.relation, o.key, o.filter, o.columns, o.nth)" \
 	"    IS NOT DISTINCT FROM (n.relation, n.key, n.filter, n.columns, n.nth) ORDER BY n.ordinality"
 
-List *
-mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how)
+/*
+ * A rule that reports every change of a table through WAL, so it needs neither a trigger nor a
+ * lock.  The document does not list it, and so the next sources take its place.
+ */
+#define ADD_STOPGAP \
+	"INSERT INTO mlcache.rule (id, relation, key, action, consistency, capture, loader, on_unreachable, servers, secret)" \
+	" SELECT %d, %u::oid, '#', 'invalidate', 'eventual', 'wal', loader, on_unreachable, servers, " NEW_SECRET \
+	" FROM mlcache.rule WHERE id = %d"
+
+static void
+add_stopgap(const MlcRule *rule, Oid relid)
+{
+	int32		id;
+
+	foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
+	{
+		if (source->relid == relid && strcmp(source->key, "#") == 0)
+			return;
+	}
+	id = mlc_attach_new_id();
+	(void) mlc_spi_run(psprintf(ADD_STOPGAP, id, relid, rule->id));
+	CommandCounterIncrement();
+	mlc_open_writers_note(mlc_rule_read(id));
+}
+
+static bool
+writers_are_locked_out(List *tables)
+{
+	List	   *locks = NIL;
+
+	for (int i = 0; i < list_length(tables); i++)
+		locks = mlc_locks_add_tree(locks, list_nth_oid(tables, i), ShareRowExclusiveLock);
+	foreach_ptr(MlcTableLock, lock, locks)
+	{
+		if (!mlc_locks_holds(lock->relid, lock->mode))
+			return false;
+	}
+	return true;
+}
+
+/* An application goes on with its own query, in which "*" takes in the columns that the view lacks. */
+static bool
+counts_all_columns(const MlcRule *rule)
+{
+	return rule->template->verbatim && mlc_written_read(rule->id)->drift != NULL;
+}
+
+bool
+mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result)
 {
 	List	   *sources = checked_sources(tree, rule->template, is_recorded(rule));
 	char	   *array = sources_sql(sources);
 	List	   *watched = watched_tables(rule->id);
 	bool		unfollowed = mlc_spi_is_unfollowed(rule->id);
-	List	   *changing = NIL;
+	List	   *gaining = NIL;
+	List	   *changing;
 	List	   *captures = NIL;
 	List	   *ids = NIL;
 	Bitmapset  *kept = NULL;
@@ -368,9 +418,11 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how)
 										" RETURNING sources = %s, capture, c.relowner",
 										mlc_spi_relations(lappend_oid(tree->relations, rule->relid)),
 										tree->functions.late_bound, rule->id, rule->relid, array)));
-	if (strcmp(row[0], "t") == 0 && !unfollowed && !(how & MLC_FOLLOW_ANEW) &&
+	if (result)
+		*result = sources;
+	if (strcmp(row[0], "t") == 0 && !unfollowed && !(how & MLC_FOLLOW_ANEW) && !rule->template->verbatim &&
 		list_length(mlc_rule_sources(rule->id)) == list_length(sources))
-		return sources;
+		return true;
 	foreach(lc, mlc_spi_run(psprintf(MATCH_SOURCES, rule->id, array)))
 	{
 		MlcSource  *source = list_nth(sources, foreach_current_index(lc));
@@ -382,10 +434,11 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how)
 		if (id)
 			kept = bms_add_member(kept, pg_strtoint32(id));
 		else
-			changing = list_append_unique_oid(changing, source->relid);
+			gaining = list_append_unique_oid(gaining, source->relid);
 		ids = lappend(ids, id);
 		captures = lappend(captures, pick_capture(rule, source, row[1]));
 	}
+	changing = list_copy(gaining);
 	foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
 	{
 		if (!bms_is_member(source->id, kept))
@@ -394,6 +447,13 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how)
 
 	if (how & MLC_FOLLOW_ROWS_ONLY)
 		changing = NIL;
+	if ((how & MLC_FOLLOW_IF_LOCKED) && !writers_are_locked_out(changing))
+	{
+		mlc_document_unfollow(rule);
+		foreach(lc, gaining)
+			add_stopgap(rule, lfirst_oid(lc));
+		return false;
+	}
 
 	/* An attempt that has to give way is to use up no ids. */
 	lock_writers(changing);
@@ -402,8 +462,9 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how)
 		if (lfirst(lc) == NULL)
 			lfirst(lc) = psprintf("%d", mlc_attach_new_id());
 	}
-	change_rules(changing, psprintf(REPLACE_SOURCES, array, mlc_spi_texts(ids), rule->id, mlc_spi_texts(captures)));
-	return sources;
+	change_rules(changing, psprintf(REPLACE_SOURCES, array, mlc_spi_texts(ids), rule->id,
+									counts_all_columns(rule) ? "true" : "false", mlc_spi_texts(captures)));
+	return true;
 }
 
 /* Gives a source the reach "all".  Its rule keeps its trigger, so no writer is waited for. */
@@ -700,7 +761,7 @@ complete(const MlcRule *rule, List *tables, int how)
 	MlcObstacle obstacle;
 
 	mlc_access_hand_over(rule, tables);
-	sources = mlc_document_follow(rule, mlc_document_read(rule), how | MLC_FOLLOW_BY_USER);
+	(void) mlc_document_follow(rule, mlc_document_read(rule), how | MLC_FOLLOW_BY_USER, &sources);
 	CommandCounterIncrement();
 	if ((obstacle = mlc_access_obstacle(rule)).detail != NULL)
 		ereport(ERROR,
@@ -787,7 +848,7 @@ mlc_document_rehearse(const MlcDeclaration *declaration)
 		bind_text(rule);
 	AtEOXact_GUC(true, nestlevel);
 	mlc_access_hand_over(rule, tables);
-	(void) mlc_document_follow(rule, mlc_document_read(rule), MLC_FOLLOW_BY_USER | MLC_FOLLOW_ROWS_ONLY);
+	(void) mlc_document_follow(rule, mlc_document_read(rule), MLC_FOLLOW_BY_USER | MLC_FOLLOW_ROWS_ONLY, NULL);
 	CommandCounterIncrement();
 	return rule;
 }

@@ -68,9 +68,15 @@ extern MlcTree *mlc_document_read(const MlcRule *rule);
 #define MLC_FOLLOW_ANEW 0x2
 /* Only the rows are stored, for a rehearsal. */
 #define MLC_FOLLOW_ROWS_ONLY 0x4
+/* It locks out no writers, so it is put off unless the transaction has done that. */
+#define MLC_FOLLOW_IF_LOCKED 0x8
 
-/* Makes the document's sources those of the tree, and returns them. */
-extern List *mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how);
+/*
+ * Makes the document's sources those of the tree, and stores these in *result unless that is
+ * NULL.  False if it has been put off: then the document is unfollowed, and each change of a
+ * table that lacks a source empties it.
+ */
+extern bool mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result);
 
 /* Stops the caching of a document, and leaves its sources nothing that could fail a write. */
 extern void mlc_document_unfollow(const MlcRule *rule);

@@ -10,8 +10,8 @@
  *
  * Locks: a command locks the views of the documents that it concerns, and no others.  It
  * holds its own table, so it must not wait for another, whose users may be waiting for
- * that.  What ddl/lock_ahead.c has not locked it takes only if it is free, and the monitor
- * finishes what it leaves.
+ * that.  It reads the definitions of other tables only if they are free, and never locks their
+ * writers out.  What that leaves undone is marked as unchecked, and the monitor finishes it.
  *
  *-------------------------------------------------------------------------
  */
@@ -62,6 +62,8 @@
 /* Functions have no subobjects.  rule/bound.c locks number 1. */
 #define DEFINITION 2
 
+#define LONGEST_REST 3			/* ticks of the monitor */
+
 /* What a command has touched. */
 typedef struct DdlChange
 {
@@ -80,6 +82,8 @@ typedef struct DdlChange
 	bool		only_keys;		/* it adds constraints, and no more */
 	bool		only_names;		/* it concerns no text but one that has a name */
 	bool		repairs;		/* it is no DDL: look at every document */
+	bool		may_lock;		/* it runs as work of ddl/locks.c, and may
+								 * lock writers out */
 } DdlChange;
 
 /* The new analysis of one document. */
@@ -92,7 +96,9 @@ typedef struct Renewal
 	bool		was_unfollowed;
 	MlcTree    *tree;			/* NULL until it has been read */
 	void		(*step) (struct Renewal *); /* see run_step() */
+	List	   *borrowed;		/* locks that the step releases */
 	bool		followed;		/* the analysis has succeeded */
+	bool		put_off;		/* the monitor is to finish it */
 } Renewal;
 
 /*
@@ -387,6 +393,7 @@ analyze(void *arg)
 {
 	Renewal    *renewal = arg;
 	MlcRule    *rule = renewal->rule;
+	int			how = 0;
 
 	for (int i = 0; i < rule->template->ncolumns; i++)
 		if (get_attnum(rule->relid, rule->template->columns[i]) != i + 1)
@@ -395,9 +402,12 @@ analyze(void *arg)
 					 errmsg("cannot rename parameter {%s}", rule->template->columns[i])));
 	lock_functions(rule);
 	renewal->tree = mlc_document_read(rule);
+	if (renewal->direct && mlc_access_may_detach(rule, GetUserId()))
+		how |= MLC_FOLLOW_BY_USER;
+	if (!renewal->change->may_lock && mlc_written_is_stored())
+		how |= MLC_FOLLOW_IF_LOCKED;
 	if (check_function_bodies || !renewal->tree->has_stand_in)
-		(void) mlc_document_follow(rule, renewal->tree,
-								   renewal->direct && mlc_access_may_detach(rule, GetUserId()) ? MLC_FOLLOW_BY_USER : 0);
+		renewal->put_off = !mlc_document_follow(rule, renewal->tree, how, NULL);
 }
 
 /*
@@ -474,27 +484,32 @@ static void
 step_with_tables(void *arg)
 {
 	Renewal    *renewal = arg;
-	List	   *borrowed = NIL;
 
+	mlc_locks_need(renewal->borrowed);
+	renewal->step(renewal);
+	mlc_locks_release(renewal->borrowed);
+}
+
+/* It is put off if a table is in use.  The objects of 1.1 cannot tell the monitor, so there it waits. */
+static void
+run_step(Renewal *renewal, void (*step) (Renewal *))
+{
+	if (!mlc_written_is_stored())
+	{
+		step(renewal);
+		return;
+	}
+	renewal->step = step;
+	renewal->borrowed = NIL;
 	foreach_ptr(MlcTableLock, lock, mlc_locks_add_reads(NIL, renewal->rule))
 	{
 		if (!mlc_locks_holds(lock->relid, lock->mode))
-			borrowed = lappend(borrowed, lock);
+			renewal->borrowed = lappend(renewal->borrowed, lock);
 	}
-	mlc_locks_need(borrowed);
-	renewal->step(renewal);
-	mlc_locks_release(borrowed);
-}
-
-/* False if a table is in use.  The objects of 1.1 cannot tell the monitor, so there it waits. */
-static bool
-run_step(Renewal *renewal, void (*step) (Renewal *))
-{
-	renewal->step = step;
-	if (mlc_written_is_stored())
-		return mlc_locks_run_briefly(step_with_tables, renewal);
-	step(renewal);
-	return true;
+	if (renewal->change->may_lock)
+		step_with_tables(renewal);
+	else if (!mlc_locks_run_briefly(step_with_tables, renewal))
+		renewal->put_off = true;
 }
 
 /*
@@ -509,7 +524,6 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 	bool		by_hand = list_member_oid(change->relations, rule->relid);
 	bool		unfollowed;
 	bool		due;
-	bool		busy = false;
 
 	if (written == NULL || (change->only_keys && written->last_query == NULL))
 		return;
@@ -539,19 +553,21 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 	if (aside)
 		(void) mlc_rebind(rule, aside);
 	else if (!by_hand)
-		busy = !run_step(&renewal, parse_text);
-	if (!busy && !renewal.changed && !unfollowed && !(change->repairs && change->owners))
+		run_step(&renewal, parse_text);
+	if (!renewal.put_off && !renewal.changed && !unfollowed && !(change->repairs && change->owners))
 	{
 		mark_unchecked(rule, false);
 		return;
 	}
-	if (!busy && (by_hand || !mlc_rebind_is_empty(rule->relid)))
-		busy = !run_step(&renewal, follow_view);
-	renewal.followed &= !busy;
-	mark_unchecked(rule, busy);
-	if (busy && !unfollowed)
+	if (!renewal.put_off && (by_hand || !mlc_rebind_is_empty(rule->relid)))
+		run_step(&renewal, follow_view);
+	renewal.followed &= !renewal.put_off;
+	mark_unchecked(rule, renewal.put_off);
+	if (renewal.put_off && !unfollowed)
 		ereport(NOTICE,
-				(errmsg("document '%s' is not cached until the open writers of its tables have ended", rule->key)));
+				(rule->template->verbatim ?
+				 errmsg("query '%s' deletes more keys until a background worker has followed this change", rule->key) :
+				 errmsg("document '%s' is not cached until a background worker has followed this change", rule->key)));
 	if (!renewal.followed)
 		mlc_document_unfollow(rule);
 	if (renewal.changed || renewal.followed == unfollowed)
@@ -670,7 +686,7 @@ mlc_document_after_setting(const AlterDatabaseSetStmt * stmt)
 void
 mlc_document_repair(void)
 {
-	DdlChange	change = {.owners = true,.repairs = true};
+	DdlChange	change = {.owners = true,.repairs = true,.may_lock = true};
 
 	if (!OidIsValid(mlc_spi_document_relid()))
 		return;
@@ -679,58 +695,96 @@ mlc_document_repair(void)
 
 /* ---- in the monitor ---- */
 
-static void
-list_unchecked(void *ids)
+/* The monitor's pass over the unchecked documents, and its rests between passes. */
+typedef struct CatchUp
 {
-	*(List **) ids = mlc_spi_run("SELECT rule FROM mlcache.document WHERE unchecked");
-}
+	int32		last;			/* the document that it has come to, or 0 */
+	bool		any_left;
+	uint64		changes;		/* mlc_rule_changes when it began */
+	int			rest;			/* calls to let pass after it; -1: all */
+	int			rested;
+} CatchUp;
+
+typedef struct Check
+{
+	MlcRule    *rule;
+	DdlChange	change;
+	bool		finished;
+} Check;
 
 /* Whoever has locked a table may need the view next, so we never wait for one while we hold the other. */
 static void
-check_one(void *id)
+check_locked(void *arg)
 {
-	DdlChange	change = {.repairs = true};
-	MlcRule    *rule = mlc_rule_read(pg_strtoint32(id));
-	List	   *reads;
+	Check	   *check = arg;
 
-	if (rule == NULL || get_rel_name(rule->relid) == NULL)
-		return;
-	reads = mlc_locks_add_reads(NIL, rule);
-	if (!mlc_locks_acquire(mlc_locks_add(list_copy(reads), rule->relid, ShareUpdateExclusiveLock), false))
-		return;
-	follow_document(rule, &change, NULL);
-	mlc_locks_release(reads);
+	mlc_locks_need(mlc_locks_add(mlc_locks_add_reads(NIL, check->rule), check->rule->relid, ShareUpdateExclusiveLock));
+	if (mlc_rule_exists(check->rule->id))
+		follow_document(check->rule, &check->change, NULL);
 }
 
-/* A document whose view is in use stays unchecked until the next call. */
+/* If writers are in the way, it does what DDL can, since the DDL may not have got that far. */
 static void
-check_one_briefly(void *id)
+check_one(void *arg)
 {
-	(void) mlc_locks_run_briefly(check_one, id);
+	Check	   *check = arg;
+
+	check->change.may_lock = true;
+	check->finished = mlc_locks_run_briefly(check_locked, check);
+	check->change.may_lock = false;
+	if (!check->finished)
+		(void) mlc_locks_run_briefly(check_locked, check);
 }
 
-void
-mlc_document_catch_up(void)
+/* False if it is worth another try. */
+static bool
+check_document(int32 id)
 {
-	static uint64 done_at = PG_UINT64_MAX;
-	uint64		changes = mlc_rule_changes;
-	List	   *ids = NIL;
+	Check		check = {.rule = mlc_rule_read(id),.change.repairs = true};
 	ErrorData  *error;
 
-	if (done_at == changes || XactReadOnly || !OidIsValid(mlc_rule_relid()) || !mlc_written_is_stored())
-		return;
-	if (mlc_locks_run_briefly(list_unchecked, &ids) && ids == NIL)
-		done_at = changes;
-	for (int i = 0; i < list_length(ids); i++)
-	{
-		char	  **row = list_nth(ids, i);
+	if (check.rule == NULL || get_rel_name(check.rule->relid) == NULL)
+		return false;
+	error = mlc_subxact_try_ddl(check_one, &check);
+	if (error == NULL || mlc_subxact_is_transient(error))
+		return check.finished;
+	ereport(WARNING,
+			(errcode(error->sqlerrcode),
+			 errmsg("mlcache: could not check the document of rule %d: %s", id, error->message)));
+	return true;
+}
 
-		error = mlc_subxact_try_ddl(check_one_briefly, row[0]);
-		if (error == NULL || mlc_subxact_is_transient(error))
-			continue;
-		ereport(WARNING,
-				(errcode(error->sqlerrcode),
-				 errmsg("mlcache: could not check the document of rule %s: %s", row[0], error->message)));
-		done_at = changes;
+bool
+mlc_document_catch_up(void)
+{
+	static CatchUp pass = {.changes = PG_UINT64_MAX};
+	List	   *next;
+	bool		any_left;
+
+	if (XactReadOnly || !OidIsValid(mlc_rule_relid()))
+		return false;
+	if (pass.last == 0)
+	{
+		if (pass.changes != mlc_rule_changes)
+			pass.rest = 0;
+		if (pass.rest < 0 || pass.rested++ < pass.rest || !mlc_written_is_stored())
+			return false;
+		pass.changes = mlc_rule_changes;
+		pass.any_left = false;
+		pass.rested = 0;
 	}
+	next = mlc_spi_run(psprintf("SELECT rule FROM mlcache.document WHERE unchecked AND rule > %d ORDER BY 1 LIMIT 1", pass.last));
+	if (next == NIL)
+	{
+		pass.last = 0;
+		pass.rest = pass.any_left ? Min(2 * pass.rest + 1, LONGEST_REST) : -1;
+		return false;
+	}
+	pass.last = pg_strtoint32(((char **) linitial(next))[0]);
+
+	/* An error must not lose the document. */
+	any_left = pass.any_left;
+	pass.any_left = true;
+	pass.any_left = !check_document(pass.last) || any_left;
+	return true;
 }

@@ -33,9 +33,11 @@ extern void mlc_document_put_back(List *all);
 
 /*
  * Finishes what a migration could not wait for, and looks for drift in what an older
- * dump has brought.  In a transaction of its own; it waits briefly, if at all.
+ * dump has brought.  It takes one document, in a transaction of its own, and queues for
+ * no table.  True if it is to be called again at once.  While tables stay in use, it lets more
+ * and more calls pass.
  */
-extern void mlc_document_catch_up(void);
+extern bool mlc_document_catch_up(void);
 
 /* Gives documents to the owners of their tables, and retries failed analyses. */
 extern void mlc_document_repair(void);

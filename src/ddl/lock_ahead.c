@@ -6,8 +6,8 @@
  * A migration of a table changes the views of its documents.  If it renames, retypes or drops
  * what a query uses, that query has to be parsed again before the commit, which locks its other
  * tables for reading.  To wait for any of these with the table locked would stop the application,
- * or deadlock with it.  So the statement waits for one lock at a time, and holds none of the
- * others meanwhile.
+ * or deadlock with it.  So if one is busy, the statement lets its table go, and gives way as our
+ * own calls do (ddl/locks.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -15,7 +15,9 @@
 
 #include "access/xact.h"
 #include "base/compat.h"
+#include "base/dry_run.h"
 #include "base/list.h"
+#include "base/subxact.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "ddl/document.h"
@@ -71,69 +73,45 @@ add_followers(List *locks, Oid table, const Node *node)
 	return locks;
 }
 
-/* Takes all of the locks, or else none and returns one that is busy. */
-static MlcTableLock *
-try_all(List *locks)
-{
-	List	   *taken = NIL;
-
-	foreach_ptr(MlcTableLock, lock, locks)
-	{
-		if (mlc_locks_holds(lock->relid, lock->mode))
-			continue;
-		if (!ConditionalLockRelationOid(lock->relid, lock->mode))
-		{
-			foreach_ptr(MlcTableLock, ours, taken)
-				UnlockRelationOid(ours->relid, ours->mode);
-			return lock;
-		}
-		taken = lappend(taken, lock);
-	}
-	return NULL;
-}
-
 static void
-await_lock(void *arg)
+need_locks(void *locks)
 {
-	const MlcTableLock *lock = arg;
-	bool		upgrades = mlc_locks_holds(lock->relid, AccessShareLock);
-
-	mlc_locks_check_deadlock(lock);
-	LockRelationOid(lock->relid, lock->mode);
-
-	/*
-	 * Somebody who waits for our weaker lock would make each further try
-	 * fail.
-	 */
-	if (!upgrades)
-		UnlockRelationOid(lock->relid, lock->mode);
+	mlc_locks_need(locks);
 }
 
-/*
- * The statement's own locks are waited for as without us.  Returns NULL, or the deadlock that
- * an older lock of the transaction has caused.
- */
+/* Returns NULL, or the deadlock that an older lock of the transaction has caused. */
+static ErrorData *
+give_way(void (*work) (void *), List *locks)
+{
+	ErrorData  *error = mlc_subxact_try_ddl(work, locks);
+
+	if (error && error->sqlerrcode != ERRCODE_T_R_DEADLOCK_DETECTED)
+		ReThrowError(error);
+	return error;
+}
+
+/* The statement's own locks are waited for as without us.  Loads then hold none of the others. */
 static ErrorData *
 lock_together(List *tables, List *locks)
 {
-	for (;;)
-	{
-		MlcTableLock *busy;
-		ErrorData  *deadlock;
-		ListCell   *lc;
+	ListCell   *lc;
 
-		foreach(lc, tables)
-			LockRelationOid(lfirst_oid(lc), AccessExclusiveLock);
-		busy = try_all(locks);
-		if (busy == NULL)
-			return NULL;
-		foreach(lc, tables)
-			UnlockRelationOid(lfirst_oid(lc), AccessExclusiveLock);
-		deadlock = mlc_locks_run_as_victim(await_lock, busy);
-		if (deadlock)
-			return deadlock;
-		CHECK_FOR_INTERRUPTS();
+	foreach(lc, tables)
+		LockRelationOid(lfirst_oid(lc), AccessExclusiveLock);
+	if (mlc_locks_acquire(locks, false))
+		return NULL;
+	foreach(lc, tables)
+	{
+		UnlockRelationOid(lfirst_oid(lc), AccessExclusiveLock);
+		locks = list_concat(mlc_locks_add(NIL, lfirst_oid(lc), AccessExclusiveLock), locks);
 	}
+	return give_way(need_locks, locks);
+}
+
+static void
+await_locks(void *locks)
+{
+	mlc_dry_run(need_locks, locks);
 }
 
 /*
@@ -144,18 +122,14 @@ static void
 await_documents_of_view(const RangeVar *name)
 {
 	Oid			view = get_relname_relid(name->relname, RangeVarGetCreationNamespace(name));
+	List	   *locks = NIL;
 
 	if (get_rel_relkind(view) != RELKIND_VIEW || !mlc_is_table_owner(view, GetUserId()))
 		return;
 	foreach_ptr(MlcRule, document, mlc_obstacles_documents_of(view))
-	{
-		MlcTableLock lock = {document->relid, ShareUpdateExclusiveLock};
-
-		if (ConditionalLockRelationOid(lock.relid, lock.mode))
-			UnlockRelationOid(lock.relid, lock.mode);
-		else
-			(void) mlc_locks_run_as_victim(await_lock, &lock);
-	}
+		locks = mlc_locks_add(locks, document->relid, ShareUpdateExclusiveLock);
+	if (locks != NIL)
+		(void) give_way(await_locks, locks);
 }
 
 /* The documents whose own views the statement names. */

@@ -50,7 +50,7 @@ typedef struct LockedWork
 {
 	void		(*work) (void *);
 	void	   *arg;
-	bool		brief;			/* it has one attempt */
+	bool		brief;			/* it never stands in a queue */
 	bool		divisible;		/* the user can do it one table at a time */
 	MemoryContext context;		/* of the locks */
 	List	   *locks;			/* all that it has asked for */
@@ -312,15 +312,7 @@ take_all(LockedWork *work, List *locks, int patience)
 	{
 		work->busy = lock;
 		if (!take_if_free(lock))
-		{
-			/*
-			 * Even a brief wait could meet the holder's one check for a
-			 * deadlock.
-			 */
-			if (work->brief && patience > 0 && holder_waits_for_us(lock))
-				patience = 0;
 			queue_for(lock, (int) (began + patience - mlc_clock_ms()));
-		}
 		if (work->divisible)
 			patience = Min(patience, DeadlockTimeout / 2);
 	}
@@ -522,11 +514,23 @@ mlc_locks_run_briefly(void (*work) (void *), void *arg)
 {
 	static int64 failed_at = 0;
 	LockedWork	locked = {.work = work,.arg = arg,.brief = true};
+	int64		deadline = 0;
+	ErrorData  *error;
 
-	/* A hundred documents of one busy table must not add their waits up. */
-	if (mlc_clock_ms() - failed_at > BRIEF_PATIENCE)
-		locked.patience = BRIEF_PATIENCE;
-	if (attempt(&locked) == NULL)
+	while ((error = attempt(&locked)) != NULL)
+	{
+		int64		now = mlc_clock_ms();
+
+		FreeErrorData(error);
+
+		/* A hundred documents of one busy table must not add their waits up. */
+		if (deadline == 0)
+			deadline = now - failed_at > REST * BRIEF_PATIENCE ? now + BRIEF_PATIENCE : now;
+		if (locked.busy == NULL || now >= deadline)
+			break;
+		mlc_process_nap(1);
+	}
+	if (error == NULL)
 		return true;
 	failed_at = mlc_clock_ms();
 	return false;
@@ -543,7 +547,7 @@ need_locks(void *locks)
 		if (!mlc_locks_holds(lock->relid, lock->mode))
 			missing = lappend(missing, remember(current, lock));
 	}
-	take_all(current, missing, current->brief ? current->patience : 0);
+	take_all(current, missing, 0);
 }
 
 void

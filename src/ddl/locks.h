@@ -43,8 +43,8 @@ extern void mlc_locks_run(void (*work) (void *), void *arg);
 extern Datum mlc_locks_call(PGFunction body, FunctionCallInfo fcinfo);
 
 /*
- * Runs work that can be left for later, in a subtransaction whose waits last a moment at
- * most.  Returns false if a lock was not free, and raises any other error.
+ * Runs work that can be left for later.  It looks for a moment at which all its locks are free,
+ * and queues for none.  Returns false if none has come in 100 ms, and raises any other error.
  */
 extern bool mlc_locks_run_briefly(void (*work) (void *), void *arg);
 

@@ -45,11 +45,9 @@
 #include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/equal.h"
-#include "rule/inval.h"
 #include "rule/match.h"
 #include "rule/rule.h"
 #include "rule/trust.h"
-#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/hsearch.h"
@@ -291,25 +289,11 @@ recorded_tables(Loader *loader, const MlcRule *rule)
 
 /* ---- loading ---- */
 
-/*
- * A migration locks a table and then the views of its documents, so a load must not
- * hold the view while it waits for a table.
- */
 static Relation
 open_relation(MlcRule *rule)
 {
-	LockRelationOid(rule->relid, AccessShareLock);
-	while (rule->document)
-	{
-		uint64		changes;
-
-		UnlockRelationOid(rule->relid, AccessShareLock);
-		mlc_access_lock_document(rule);
-		changes = mlc_inval_changes;
-		LockRelationOid(rule->relid, AccessShareLock);
-		if (changes == mlc_inval_changes)
-			break;
-	}
+	(void) mlc_access_lock(rule, true);
+	mlc_access_require_query(rule);
 	return table_open(rule->relid, NoLock);
 }
 

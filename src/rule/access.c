@@ -304,22 +304,73 @@ mlc_access_has_own_locale(const MlcRule *rule)
 
 /* ---- loads of documents ---- */
 
-void
-mlc_access_lock_document(const MlcRule *rule)
+/* The Oids of what a load locks.  A migration locks a table before the view, and so does this. */
+static List *
+relations_of_load(const MlcRule *rule)
 {
-	const RuleAccess *access;
+	const RuleAccess *access = look_up(rule);
+	List	   *relids = list_copy(access->tables);
 
-	/* The migration that is waited for may give the view other tables. */
-	do
+	foreach_ptr(MlcUse, use, access->uses->all)
 	{
-		access = look_up_all(rule);
-		foreach_ptr(MlcUse, use, access->uses->all)
-		{
-			if (use->class == RelationRelationId && !use->in_text)
-				LockRelationOid(use->object, AccessShareLock);
-		}
-	} while (access->known_at != mlc_inval_changes);
-	if (access->broken)
+		if (use->class == RelationRelationId)
+			relids = list_append_unique_oid(relids, use->object);
+	}
+	return lappend_oid(relids, rule->relid);
+}
+
+static void
+unlock_first(List *relids, int count)
+{
+	for (int i = 0; i < count; i++)
+		UnlockRelationOid(list_nth_oid(relids, i), AccessShareLock);
+}
+
+/* Locks all of them, or else none and returns one that is busy. */
+static Oid
+lock_if_free(List *relids)
+{
+	for (int i = 0; i < list_length(relids); i++)
+	{
+		if (ConditionalLockRelationOid(list_nth_oid(relids, i), AccessShareLock))
+			continue;
+		unlock_first(relids, i);
+		return list_nth_oid(relids, i);
+	}
+	return InvalidOid;
+}
+
+bool
+mlc_access_lock(const MlcRule *rule, bool wait)
+{
+	Oid			awaited = InvalidOid;
+
+	for (;;)
+	{
+		uint64		changes = mlc_inval_changes;
+		List	   *relids = rule->document ? relations_of_load(rule) : list_make1_oid(rule->relid);
+		Oid			busy = lock_if_free(relids);
+
+		if (OidIsValid(awaited))
+			UnlockRelationOid(awaited, AccessShareLock);
+		awaited = busy;
+		if (OidIsValid(busy) && !wait)
+			return false;
+		if (OidIsValid(busy))
+			LockRelationOid(busy, AccessShareLock);
+		else if (rule->document && changes != mlc_inval_changes)
+			unlock_first(relids, list_length(relids));	/* it may have other
+														 * tables now */
+		else
+			return true;
+		CHECK_FOR_INTERRUPTS();
+	}
+}
+
+void
+mlc_access_require_query(const MlcRule *rule)
+{
+	if (rule->document && look_up_all(rule)->broken)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the query of document '%s' does not fit the schema", rule->key),
@@ -433,10 +484,7 @@ mlc_access_hand_over(const MlcRule *rule, List *tables)
 		(has_privs_of_role(access->owner, heir) && missing_grant(access, heir)))
 		return;
 
-	/*
-	 * Readers lock the view before its tables, so they must not be waited
-	 * for.
-	 */
+	/* This mode waits for no reader. */
 	ATExecChangeOwner(rule->relid, heir, true, ShareUpdateExclusiveLock);
 	CommandCounterIncrement();
 }

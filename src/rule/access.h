@@ -39,10 +39,14 @@ extern bool mlc_access_has_own_locale(const MlcRule *rule);
 extern void mlc_access_put_on(MlcDisguise *disguise, const MlcRule *rule);
 
 /*
- * Locks the tables of a document, so that its view stays as it is.  Raises 55000 if
- * its query does not fit the schema.
+ * Locks the rule's relation for a load, and with the view of a document all that its query and
+ * its functions read.  It holds none of these while it waits for one, so it joins no deadlock,
+ * and whoever has locked a table finds the view free.  Without wait, false if one is busy.
  */
-extern void mlc_access_lock_document(const MlcRule *rule);
+extern bool mlc_access_lock(const MlcRule *rule, bool wait);
+
+/* Raises 55000 for a document whose query does not fit the schema. */
+extern void mlc_access_require_query(const MlcRule *rule);
 
 /* Sets the document's own settings, until the current GUC nest level ends. */
 extern void mlc_access_apply_settings(const MlcRule *rule);

@@ -42,3 +42,10 @@ mlc_written_read(int32 document)
 		written->parser = lappend(written->parser, ((char **) list_nth(rows, i))[4]);
 	return written;
 }
+
+bool
+mlc_written_is_put_off(int32 document)
+{
+	return mlc_written_is_stored() && mlc_spi_is_unfollowed(document) &&
+		mlc_spi_run(psprintf("SELECT FROM mlcache.document WHERE rule = %d AND unchecked", document)) != NIL;
+}

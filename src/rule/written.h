@@ -32,6 +32,9 @@ typedef struct MlcWritten
 /* Does mlcache.document have the columns of version 1.2? */
 extern bool mlc_written_is_stored(void);
 
+/* Has DDL left it to the monitor to give the document its sources? */
+extern bool mlc_written_is_put_off(int32 document);
+
 /* In the current context; NULL while a restore is yet to bring the row. */
 extern MlcWritten *mlc_written_read(int32 document);
 

@@ -66,7 +66,7 @@ for my $change ('ALTER TABLE shop ALTER name TYPE text', 'DROP TABLE visit',
 # The migration lets a session that has the view go on to the table.
 $application->query_safe("BEGIN; COMMENT ON VIEW $view IS NULL");
 $migration->query_until(qr/sent/, "\\echo sent\nALTER TABLE shop ALTER name TYPE text;\n");
-$t->is_soon($view_lock, 'AccessExclusiveLock', 'a migration waits for the view');
+$t->is_soon($view_lock, 'ShareUpdateExclusiveLock', 'a migration waits for the view');
 is($application->query_safe("SELECT count(*) FROM $view; COMMIT"), '0', 'and does not hold its table meanwhile');
 $migration->query_safe('');
 

@@ -107,6 +107,22 @@ sub locks_on
 		  . " AND relation = ANY ('{$tables}'::regclass[])");
 }
 
+# A statement that watches the monitor for two of its turns.
+sub monitor_never_queues
+{
+	my ($table) = @_;
+
+	return <<'SQL' =~ s/TABLE/$table/r;
+DO $$ BEGIN
+	WHILE (SELECT count(*) < 2 FROM mlcache.stat_history WHERE at > now()) LOOP
+		ASSERT NOT EXISTS (SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
+			WHERE NOT granted AND relation = 'TABLE'::regclass AND backend_type = 'mlcache monitor');
+		PERFORM pg_sleep(0.01);
+	END LOOP;
+END $$
+SQL
+}
+
 my $place = 0;
 my $replace = 'CREATE OR REPLACE FUNCTION loud(text) RETURNS text RETURN upper($1)';
 for ([ 0, 'ALTER TABLE product ADD note text' ], [ 0, q{ALTER TYPE state ADD VALUE 'closed'} ], [ 0, $replace ],
@@ -142,15 +158,7 @@ for ([ '', 'ADD note text' ], [ '', 'RENAME note TO remark' ], [ 'deadlock detec
 $application->run('BEGIN; LOCK ranking');
 $migration->run('ALTER TABLE product ADD spare text');
 is($t->sql('SELECT count(*) FROM mlcache.document WHERE unchecked'), 1, 'a document is left to the monitor');
-is($migration->error_of(<<'SQL'), '', 'which never queues for its table');
-DO $$ BEGIN
-	WHILE (SELECT count(*) < 2 FROM mlcache.stat_history WHERE at > now()) LOOP
-		ASSERT NOT EXISTS (SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
-			WHERE NOT granted AND relation = 'ranking'::regclass AND backend_type = 'mlcache monitor');
-		PERFORM pg_sleep(0.01);
-	END LOOP;
-END $$
-SQL
+is($migration->error_of(monitor_never_queues('ranking')), '', 'which never queues for its table');
 $application->run('END');
 is_cached('north:1', "KETTLE$place", 'and checks it once the table is free');
 
@@ -172,6 +180,29 @@ is($application->finish, '', 'two functions of a document are replaced at once')
 is_cached('south:1', 'own0', 'the document calls both');
 $application->run(q{UPDATE brand SET name = 'new'});
 is_cached('south:1', 'new0', 'and follows the new table');
+
+# A function comes to read a table that the migration has not locked.
+my $followed = 'SELECT count(*) FROM mlcache.document WHERE unchecked';
+
+$migration->run('BEGIN; CREATE OR REPLACE FUNCTION north.loud(text) RETURNS text STABLE RETURN (SELECT min(name) FROM north.brand)');
+is(locks_on('north.product, north.ranking, north.brand') =~ s/.*\|AccessShareLock\n?//gr, '', 'a replaced function locks no writer out');
+$application->run(q{BEGIN; UPDATE north.brand SET name = 'late'});
+$migration->run('COMMIT');
+like($t->sql(q{SELECT detail FROM mlcache.health() WHERE subject = 'north:{id}'}), qr/migration.*not cached/, 'health() says why');
+is($migration->error_of(monitor_never_queues('north.brand')), '', 'the monitor does not queue behind the writer');
+$application->run('COMMIT');
+$t->is_soon($followed, 0, 'and follows the function afterwards');
+is_cached('north:1', "late$place", 'the document is cached again');
+
+# A load waits for the table that its function reads, and the migration then wants the query's own.
+$migration->run('BEGIN; LOCK north.brand');
+ok($application->start(q{SELECT mlcache.get('north:2')}), 'a load waits for the table of its function');
+is($t->sql('SELECT count(*) FROM pg_locks JOIN pg_class c ON c.oid = relation'
+		  . " WHERE granted AND relnamespace = 'north'::regnamespace AND pid = " . $application->pid), 0, '...and holds no other');
+is($migration->error_of('ALTER TABLE north.brand ADD a int; ALTER TABLE north.product ADD a int; ROLLBACK') . $application->finish,
+	'', '...so both end');
+$migration->run('CREATE OR REPLACE FUNCTION north.loud(text) RETURNS text RETURN upper($1)');
+$t->is_soon($followed, 0, 'a table that is no longer read is let go');
 $_->run('RESET search_path') for $migration, $application;
 
 # ---------- a writer is open while its rows get another meaning ----------

@@ -3,6 +3,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use MlcJob;
 use MlcKeys;
 use Test::More;
 
@@ -103,6 +104,42 @@ like($t->messages('ALTER TABLE product DROP cat'), qr/WARNING.*deletes all keys/
 is(survivors('UPDATE product SET id = 2', @lists), 'list:lock', '...which then deletes all its keys');
 $t->sql('ALTER TABLE product ADD cat int DEFAULT 7');
 is(survivors('UPDATE product SET id = 3', @lists), 'list:8,list:lock', '...until it fits again');
+for ([ 'RENAME cat TO category', 'product', 'RENAME category TO cat' ], [ 'RENAME TO article', 'article', 'RENAME TO product' ])
+{
+	my ($rename, $table, $back) = @$_;
+
+	$t->messages("ALTER TABLE product $rename");
+	$t->apply("ALTER TABLE $table ADD price int");
+	is(survivors("UPDATE $table SET price = 5", @lists), 'list:8,list:lock', "a column that is added after $rename counts");
+	$t->messages("ALTER TABLE $table DROP price; ALTER TABLE $table $back");
+}
+
+# A view comes to join a table on which a batch is open.
+my ($batch, $early) = map { MlcJob->new($t) } 1 .. 2;
+my $why = q{SELECT detail FROM mlcache.health() WHERE subject = 'card:{id}'};
+my @cards = qw(card:1 card:2);
+
+$t->apply(<<'SQL');
+CREATE TABLE seller (id int PRIMARY KEY);
+CREATE TABLE rating (id int PRIMARY KEY, stars int);
+INSERT INTO seller VALUES (1), (2);
+INSERT INTO rating VALUES (1, 0), (2, 0), (3, 0);
+CREATE VIEW card AS SELECT id, 0 AS stars FROM seller;
+SELECT mlcache.attach_query('card:{id}', 'SELECT * FROM card WHERE id = {id}', 'delete');
+SQL
+$batch->run('BEGIN; UPDATE rating SET stars = 1 WHERE id = 3');
+$early->run('BEGIN; UPDATE rating SET stars = 1 WHERE id = 2');
+$t->apply('SET client_min_messages = warning; CREATE OR REPLACE VIEW card AS SELECT id, stars FROM seller JOIN rating USING (id)');
+$t->put(@cards);
+$early->run('COMMIT');
+$t->ok_soon(sub { $t->present('card:2') eq '' }, 'a writer that was open during the migration deletes its key');
+is(survivors('UPDATE rating SET stars = 2 WHERE id = 1', @cards), '', 'a change of the newly joined table deletes all keys');
+like($t->sql($why), qr/deletes more.*rating/, '...and health() says why');
+$batch->run('COMMIT');
+$t->is_soon($why, '', 'the monitor follows once the batch has ended');
+$t->apply("SELECT mlcache.invalidate('fence')");
+is(survivors('UPDATE rating SET stars = 3 WHERE id = 1', @cards), 'card:2', '...and a change deletes only its key');
+
 like($t->messages('DROP VIEW "list:{c}_document"'), qr/WARNING: .*no longer deleted/, 'DROP VIEW warns');
 is(severity('query dropped'), 'warning', '...and gives a finding');
 is($t->messages("$list; SELECT mlcache.detach_query('list:{c}')") . severity('query dropped'), '',
