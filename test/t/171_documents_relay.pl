@@ -200,5 +200,20 @@ my $indexes = "SELECT advice FROM mlcache.health() WHERE subject LIKE 'slow%' AN
 $t->sql($t->sql($indexes));
 is($t->sql($indexes), '', 'which ends the finding');
 
+# A way back has been read, and waits for a table that is being renamed.
+my $offset = -s $t->node->logfile;
+
+$t->set_relay_conf($patient);
+fill('page:9', 'page:20');
+my $stop = $t->hold('relay-lookup-read');
+
+$t->set_relay_fault('relay-lookup-read=wait');
+rename_agency(9);
+$t->wait_held('relay-lookup-read');
+$t->sql('SET client_min_messages = error; ALTER TABLE actor RENAME TO player');
+$stop->quit;
+$t->wait_applied;
+is($t->count_log(qr/way back of document 'page:.*failed/, $offset), 0, 'a way back follows a table that is renamed under it');
+
 $t->stop;
 done_testing();

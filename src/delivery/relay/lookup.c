@@ -16,6 +16,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
 #include "base/subxact.h"
@@ -27,6 +28,7 @@
 #include "delivery/relay/lookup.h"
 #include "rule/access.h"
 #include "rule/spi.h"
+#include "rule/written.h"
 #include "shm/trouble.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -41,6 +43,7 @@
 #define REST 10					/* times as long as a failure took */
 #define CANCEL_AGAIN 10			/* ms */
 #define LOCK_WAIT 30			/* ms */
+#define REREADS 3				/* of a query that names what is not there */
 #define SLOW_SHARE 5			/* a fifth of the timeout counts as slow */
 
 static const MlcTroubleKind slow = {.name = "slow way back",.lifetime = 300};
@@ -178,6 +181,7 @@ search(MlcLookup *lookup, MlcBatch *batch, MlcVersion version)
 	if (!mlc_rule_exists(lookup->source) || (rule = mlc_rule_by_id(lookup->document->id)) == NULL)
 		return false;
 
+	MLC_FAULT("relay-lookup-read");
 	mlc_access_put_on(&disguise, rule);
 	mlc_source_pin_names();
 	if (rule->template->verbatim)
@@ -249,7 +253,12 @@ report(void *arg)
 
 	begin_transaction(0);
 	row = read_source(lookup, "relation, missing_index");
-	if (row != NULL && (error != NULL || row[1] != NULL))
+
+	/*
+	 * Until the monitor has followed DDL, the query may be outdated.  That
+	 * has its own finding.
+	 */
+	if (row != NULL && (error != NULL || row[1] != NULL) && !mlc_written_is_put_off(lookup->document->id))
 	{
 		if (is_locked)
 			advice = "Look for long locks on its tables.";
@@ -279,6 +288,13 @@ attempt(void (*work) (void *), void *arg)
 	return error;
 }
 
+static bool
+names_nothing(const ErrorData *error)
+{
+	return ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION ||
+		error->sqlerrcode == ERRCODE_UNDEFINED_SCHEMA;
+}
+
 MlcLookupResult
 mlc_lookup_run(MlcLookup *lookup, MlcBatch *batch, MlcVersion version, long limit)
 {
@@ -288,6 +304,13 @@ mlc_lookup_run(MlcLookup *lookup, MlcBatch *batch, MlcVersion version, long limi
 	if (lookup->overflowed || began < lookup->not_before)
 		return MLC_LOOKUP_FAILED;
 	lookup->error = attempt(run_search, &run);
+
+	/* DDL may have renamed what the query names since it was read. */
+	for (int i = 0; i < REREADS && lookup->error && names_nothing(lookup->error); i++)
+	{
+		lookup->read_at = PG_UINT64_MAX;
+		lookup->error = attempt(run_search, &run);
+	}
 	lookup->took = TimestampDifferenceMilliseconds(began, GetCurrentTimestamp());
 	if (lookup->error && lookup->error->sqlerrcode == ERRCODE_QUERY_CANCELED)
 		return MLC_LOOKUP_LATE;
