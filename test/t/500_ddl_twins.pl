@@ -3,6 +3,9 @@
 # Each statement is cancelled and terminated midway.  Then it runs on both, and may take no
 # further lock that docs/reference/migrations.md does not list.  Some locks are released at once, or taken
 # by the commit.  To find those, another session blocks all locks but the expected ones.
+#
+# Then all run once more beside steady loads and writers, with documents that call functions.
+# Each must end, honour lock_timeout, and cause the application no error.
 use strict;
 use warnings;
 use FindBin;
@@ -261,6 +264,65 @@ for my $sql (@statements)
 	$t->wait_applied;
 	is($observer->run($amiss), '', "leaves every key right: $sql");
 }
+
+# ---------- beside an application ----------
+
+$t->sql("CREATE SCHEMA busy; SET search_path = busy; $tables" . <<'SQL');
+CREATE FUNCTION place_of(bigint) RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT place FROM busy.ranking WHERE id = $1); END';
+CREATE FUNCTION sold(bigint) RETURNS bigint STABLE LANGUAGE sql AS 'SELECT sum(n) FROM busy.sale WHERE id = $1';
+CREATE FUNCTION bonus(bigint) RETURNS int STABLE RETURN 0;
+CREATE TABLE public.running AS SELECT 0 AS n;
+CREATE TABLE public.failure (statement text, message text);
+CREATE PROCEDURE public.steadily(statements text[]) LANGUAGE plpgsql AS $$
+DECLARE
+	statement text;
+BEGIN
+	WHILE EXISTS (TABLE public.running) LOOP
+		FOREACH statement IN ARRAY statements LOOP
+			BEGIN
+				EXECUTE statement;
+			EXCEPTION WHEN OTHERS THEN
+				INSERT INTO public.failure VALUES (statement, SQLERRM);
+			END;
+			PERFORM pg_sleep(0.005 + 0.01 * random());
+			COMMIT;
+		END LOOP;
+	END LOOP;
+END $$;
+SQL
+my @kinds = $ENV{MLC_LONG} ? sort keys %rules : qw(loader strong);
+my %documents = (joined => $document =~ s/TABLE/item/r, called => 'SELECT n, place_of(id), sold(id), bonus(id) FROM item WHERE id = {id}');
+
+$observer->run("SET LOCAL search_path = busy; SELECT mlcache.$_" =~ s/TABLE/item/gr)
+  for (map { "attach('item', 'busy_$_:{id}', $rules{$_})" } @kinds),
+  map { "attach_query('busy_$_:{id}', '$documents{$_}', shape => 'row')" } sort keys %documents;
+
+# Keys without a row are misses every time.
+my @loads = map { "SELECT mlcache.get('busy_$_:101'), mlcache.get('busy_$_:' || (1000 + 1e8 * random())::int)" } @kinds, sort keys %documents;
+my @writes = map { "UPDATE busy.$_ WHERE id = 101" } 'item SET n = n + 1', 'sale SET n = n + 1', 'ranking SET place = place + 1';
+my @application = map { [ MlcJob->new($t), $_ ] } (\@loads, [ reverse @loads ], \@writes) x ($ENV{MLC_LONG} ? 3 : 1);
+
+$_->[0]->submit('CALL public.steadily(ARRAY[' . join(',', map { "\$\$$_\$\$" } @{ $_->[1] }) . '])') for @application;
+$migration->run('SET search_path = busy');
+for my $sql ('CREATE OR REPLACE FUNCTION bonus(bigint) RETURNS int STABLE RETURN (SELECT max(place) FROM listed)',
+	@statements, 'DROP FUNCTION bonus; CREATE FUNCTION bonus(bigint) RETURNS int STABLE RETURN 1')
+{
+	# An open transaction has loaded, or has only the views.
+	for my $open ($sql =~ $needs_own_transaction ? () : (join(';', @loads),
+			join(';', map { qq{COMMENT ON VIEW busy."busy_$_:{id}_document" IS NULL} } sort keys %documents)))
+	{
+		$blocker->run("BEGIN; $open");
+		like($migration->error_of("BEGIN; SET LOCAL lock_timeout = '5 ms'; $sql"), qr/^$|lock timeout/, "honours lock_timeout: $sql");
+		$_->run('ROLLBACK') for $migration, $blocker;
+	}
+	is($migration->error_of($sql), '', "ends beside the application: $sql");
+}
+$t->sql('DELETE FROM running');
+is(join('', map { $_->[0]->finish } @application) . $t->sql('SELECT DISTINCT * FROM failure'), '', 'the application has had no error');
+$t->wait_applied;
+is($t->sql("SELECT mlcache.get('busy_$_:101')::json ->> 'n' = n::text AND n > 0 FROM busy.item WHERE id = 101"), 't', "busy_$_ is right")
+  for @kinds, sort keys %documents;
+
 $t->is_soon(q{SELECT string_agg(finding, ', ') FROM mlcache.health() WHERE finding ~ 'document|rule|trigger'}, '', 'all rules work in the end');
 is($t->count_log(qr/terminated by signal|TRAP:|deadlock detected/, 0), 0, 'nothing has crashed or deadlocked');
 

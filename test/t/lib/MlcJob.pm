@@ -26,6 +26,15 @@ sub pid
 	return $self->{pid};
 }
 
+# Sends the statements, and returns at once.
+sub submit
+{
+	my ($self, $sql) = @_;
+
+	$self->{wire}->put('Q', "$sql\0");
+	return;
+}
+
 # Sends the statements.  Returns true once they wait for another session, or false once they have ended.
 sub start
 {
@@ -64,7 +73,7 @@ sub error_of
 {
 	my ($self, $sql) = @_;
 
-	$self->{wire}->put('Q', "$sql\0");
+	$self->submit($sql);
 	return $self->finish;
 }
 
