@@ -154,6 +154,12 @@ mlc_call_keep_shapes(const char *ns, const MlcArgs *rules)
 }
 
 static inline MlcCall *
+mlc_call_unfed(const char *ns, const MlcArgs *templates)
+{
+	return mlc_call("mlc_unfed", "+", "sA", ns, templates);
+}
+
+static inline MlcCall *
 mlc_call_utf8(const char *ns, bool set)
 {
 	return mlc_call("mlc_utf8", "i", "sd", ns, set);

@@ -20,6 +20,7 @@
 #include "access/tableam.h"
 #include "access/xact.h"
 #include "base/compat.h"
+#include "base/list.h"
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
 #include "mb/pg_wchar.h"
@@ -44,11 +45,17 @@ static MemoryContext context = NULL;
 static List *formers = NIL;
 static uint64 read_at = 0;		/* mlc_inval_changes when they were read */
 
+Oid
+mlc_detached_relid(void)
+{
+	return get_relname_relid("detached", get_namespace_oid("mlcache", true));
+}
+
 /* Opens the table and reads it into formers.  NULL: there is no such table. */
 static Relation
 open_and_read(LOCKMODE mode)
 {
-	Oid			relid = get_relname_relid("detached", get_namespace_oid("mlcache", true));
+	Oid			relid = mlc_detached_relid();
 	Relation	table = OidIsValid(relid) ? try_table_open(relid, mode) : NULL;
 	uint64		changes = mlc_inval_changes;
 	SysScanDesc scan;
@@ -81,6 +88,20 @@ open_and_read(LOCKMODE mode)
 	systable_endscan(scan);
 	read_at = changes;
 	return table;
+}
+
+List *
+mlc_detached_all(void)
+{
+	Relation	table = open_and_read(AccessShareLock);
+	List	   *templates = NIL;
+	MlcKeyError error;
+
+	if (table)
+		table_close(table, AccessShareLock);
+	foreach_ptr(Former, former, formers)
+		templates = lappend(templates, mlc_key_parse_any(former->text, &error));
+	return templates;
 }
 
 static bool

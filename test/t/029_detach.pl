@@ -67,6 +67,10 @@ for my $skip (0, 1)
 	$t->sql("SELECT mlcache.detach('a')");
 	$t->wait_applied;
 	is(keys_of('a:*'), '', 'purged');
+
+	# Redis itself refuses the keys of a detached rule.
+	$t->sql('DELETE FROM mlcache.detached');
+	$t->wait_applied;
 	$hold->quit;
 	like($reader->query_safe('COMMIT') // '', qr/./s, 'the reader has its row');
 	$reader->quit;

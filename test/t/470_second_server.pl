@@ -146,6 +146,34 @@ is(leases('row:1'), 'lease quarantined', 'a server that the rule has left takes 
 apply("SELECT mlcache.set_servers('row:{id}', '{redis2}')");
 is(leases('row:1'), 'quarantined lease', '...until the rule returns');
 apply("SELECT mlcache.detach('item', 'row:{id}')");
+is(leases('row:1'), 'quarantined quarantined', 'no server takes fills of a detached rule');
+is(leases('row:1:cart'), 'lease lease', '...but of free keys beside it');
+apply("SELECT mlcache.attach('item', 'row:{n}', servers => '{redis}')");
+is(leases('row:1'), 'lease quarantined', '...and of a rule that gives its keys again');
+apply("SELECT mlcache.detach('item', 'row:{n}')");
+apply('DELETE FROM mlcache.detached');
+is(leases('row:1'), 'lease lease', '...or once they are free keys');
+
+my $early = $t->lease('away:1');
+
+apply("SELECT mlcache.attach('item', 'away:{id}', servers => '{redis2}')");
+is($t->fill_lease($early, $t->load_row('item:1')), 'refused', 'a lease from before the rule fills nothing');
+is(leases('away:1'), 'quarantined lease', 'a server that a rule never had takes no fills');
+is(leases('away:total'), 'lease lease', '...except of keys that no row gives');
+$t->redis->command('FUNCTION', 'FLUSH');
+$t->wait_published;
+is(leases('away:1'), 'quarantined lease', '...also after it has lost its memory');
+apply("SELECT mlcache.detach('item', 'away:{id}')");
+
+apply("SELECT mlcache.attach('item', tag => 'of:{id}:rows', servers => '{redis}')");
+for ([ 'of:7:rows', 'lease quarantined' ], [ 'of:7:cells', 'lease lease' ], [ 'of:rows', 'lease lease' ])
+{
+	my ($tag, $answers) = @$_;
+	my @call = ('FCALL', 'mlc_get_tagged', 2, 'page', 'mlc:tag:' . $t->ns . ":t:$tag", 'program', 1, $t->ns, 0);
+
+	is(join(' ', map { $_->command(@call)->[0] } $t->redis, $other), $answers, "leases with the tag $tag");
+}
+apply("SELECT mlcache.set_servers('of:{id}:rows', NULL)");
 
 $t->sql(<<'SQL');
 CREATE ROLE stranger;

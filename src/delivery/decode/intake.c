@@ -379,7 +379,7 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 	}
 	else if (mlc_batch_goes_last(event->op))
 		add_to(current, copy, event);
-	else if (add_key(copy, event, mlc_cost_kind(rule)) &&
+	else if (add_key(copy, event, mlc_cost_kind(rule)) && !mlc_rulebook_is_outdated &&
 			 (mlc_batch_is_full(current) || mlc_batch_is_full(weak)))
 	{
 		cut_batch();

@@ -27,11 +27,13 @@
 #include "commit/handover.h"
 #include "delivery/decode/large.h"
 #include "delivery/decode/plugin.h"
+#include "delivery/decode/rulebook.h"
 #include "http/listing.h"
 #include "model/readtag.h"
 #include "nodes/parsenodes.h"
 #include "replication/logical.h"
 #include "replication/output_plugin.h"
+#include "rule/detached.h"
 #include "rule/disguise.h"
 #include "rule/match.h"
 #include "rule/payload.h"
@@ -628,7 +630,7 @@ bool
 mlc_decode_wants(Relation relation)
 {
 	return mlc_rule_lookup(relation) != NULL ||
-		RelationGetRelid(relation) == mlc_rule_relid();
+		RelationGetRelid(relation) == mlc_rule_relid() || RelationGetRelid(relation) == mlc_detached_relid();
 }
 
 static bool
@@ -729,6 +731,16 @@ passes_over(LogicalDecodingContext *ctx, const MlcRule *rule, bool lacks_rows)
 	return true;
 }
 
+/* Rows have left the relation.  If it is mlcache.detached, their keys may be filled again. */
+static void
+notice_freed_templates(LogicalDecodingContext *ctx, Relation relation)
+{
+	DecodeData *data = ctx->output_plugin_private;
+
+	if (data->sink && RelationGetRelid(relation) == mlc_detached_relid())
+		mlc_rulebook_is_outdated = true;
+}
+
 static void
 change_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 		  Relation relation, ReorderBufferChange *change)
@@ -739,8 +751,12 @@ change_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 	int			nestlevel = -1;
 	bool		lacks_rows;
 
-	if (rules == NULL && !mlc_decode_wants(relation))
+	if (rules == NULL && RelationGetRelid(relation) != mlc_rule_relid())
+	{
+		if (change->action != REORDER_BUFFER_CHANGE_INSERT)
+			notice_freed_templates(ctx, relation);
 		return;
+	}
 	lacks_rows = data->sink && mlc_large_lacks_rows(data->txn, MLC_CHANGE_FILE(change));
 
 	/* the relay has pinned its settings; a session that peeks has not */
@@ -770,8 +786,8 @@ truncate_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, int nrelations,
 		MlcRelationRules *rules = mlc_rule_lookup(relations[i]);
 
 		if (rules == NULL)
-			continue;
-		for (int j = 0; j < rules->nbindings; j++)
+			notice_freed_templates(ctx, relations[i]);
+		for (int j = 0; rules && j < rules->nbindings; j++)
 			purge_now(ctx, rules->bindings[j].rule, "Its table was truncated.");
 	}
 }

@@ -33,6 +33,7 @@ typedef struct RuleCopies
 bool		mlc_rulebook_is_outdated = false;
 
 static HTAB *by_id = NULL;
+static uint64 loads = 0;
 static List *all = NIL;
 static List *deleting = NIL;	/* those that have ever had that action */
 
@@ -92,6 +93,13 @@ void
 mlc_rulebook_renew(MlcRelayRule *entry, const MlcRule *rule)
 {
 	if (rule->id > MLC_RULE_FREE && !equal(entry->servers, mlc_rulebook_servers_of(rule)))
+		mlc_rulebook_is_outdated = true;
+
+	/*
+	 * The last load knew nothing of this, and servers must hear what they are
+	 * not fed.
+	 */
+	if (entry->loaded_in == loads ? rule->is_gone : rule->is_new && rule->nservers > 0)
 		mlc_rulebook_is_outdated = true;
 	if (entry->key)
 		renew_template(entry, rule->template);
@@ -192,11 +200,13 @@ mlc_rulebook_read_holds(MlcRelayRule *entry)
 void
 mlc_rulebook_load(List *rules)
 {
+	loads++;
 	foreach_ptr(MlcRule, rule, rules)
 	{
 		MlcRelayRule *entry = mlc_rulebook_enter(rule);
 		MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
 
+		entry->loaded_in = loads;
 		list_free(entry->servers);
 		entry->servers = mlc_rulebook_servers_of(rule);
 		MemoryContextSwitchTo(old);

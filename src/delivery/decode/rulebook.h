@@ -26,7 +26,8 @@ typedef struct MlcRelayRule
 	char	   *names_glob;		/* of its keys, and all that is named by them */
 	int64		ttl;			/* ms; 0: none */
 	int64		stale;			/* ms that what is removed is kept; 0: not */
-	int64		table_stale;	/* of delivery/relay/edge.c: the longest on its tables, */
+	int64		table_stale;	/* of delivery/relay/edge.c: the longest on
+								 * its tables, */
 	bool		table_deletes;	/* and whether a rule there deletes */
 	MlcConsistency consistency;
 	bool		degrade;		/* strong, but a commit may leave no marks */
@@ -36,6 +37,7 @@ typedef struct MlcRelayRule
 	bool		replicate;		/* its events make entries */
 	List	   *servers;		/* their Oids; NIL: all */
 	List	   *held;			/* those on which it is not confirmed */
+	uint64		loaded_in;		/* the last load of the rules that had it */
 	uint32		origin;			/* as in MlcRule */
 	Oid			fetch_server;	/* one more that its tags go to, or InvalidOid */
 	List	   *except;			/* of a variant: servers that are left out */

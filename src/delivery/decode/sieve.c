@@ -52,6 +52,7 @@
 #include "delivery/decode/sieve.h"
 #include "miscadmin.h"
 #include "replication/snapbuild.h"
+#include "rule/detached.h"
 #include "storage/standbydefs.h"
 #include "utils/fmgroids.h"
 #include "utils/inval.h"
@@ -157,7 +158,7 @@ need_of_relation(Oid relid, SieveFile *entry)
 	 * been dropped since, such as the copy that pg_repack makes of
 	 * mlcache.rule.
 	 */
-	if (relid != mlc_rule_relid() && !get_rel_relispartition(relid) &&
+	if (relid != mlc_rule_relid() && relid != mlc_detached_relid() && !get_rel_relispartition(relid) &&
 		mlc_rule_of_table(relid) == NIL)
 		return NEED_NOTHING;
 	relation = RelationIdGetRelation(relid);

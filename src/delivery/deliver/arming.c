@@ -34,6 +34,7 @@
 #include "delivery/deliver/shape.h"
 #include "delivery/deliver/tenure.h"
 #include "delivery/deliver/term.h"
+#include "delivery/deliver/unfed.h"
 #include "lock/keeper.h"
 #include "miscadmin.h"
 #include "redis/calls_deliver.h"
@@ -253,8 +254,8 @@ go_live(MlcTarget *target, bool armed)
 static bool
 finish_connecting(MlcTarget *target, bool armed)
 {
-	if (!mlc_purge_remember(target) || !mlc_shape_tell_all(target) || !mlc_frontier_read_clock(target) ||
-		!resume_stream(target))
+	if (!mlc_purge_remember(target) || !mlc_shape_tell_all(target) || !mlc_unfed_tell(target) ||
+		!mlc_frontier_read_clock(target) || !resume_stream(target))
 		return false;
 	go_live(target, armed);
 	target->stat->reconnects++;

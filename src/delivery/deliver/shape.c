@@ -15,7 +15,6 @@
 #include "base/utf8.h"
 #include "catalog/pg_type.h"
 #include "delivery/decode/catalogs.h"
-#include "delivery/decode/rulebook.h"
 #include "delivery/deliver/shape.h"
 #include "redis/calls_state.h"
 #include "rule/rule.h"
@@ -79,11 +78,9 @@ kind_of(Oid relid, const char *column, int *size)
 	}
 }
 
-static void
-add_shape(MlcCommand *cmd, const MlcRule *rule)
+void
+mlc_shape_add(MlcCommand *cmd, const MlcTemplate *template, Oid relid)
 {
-	const MlcTemplate *template = rule->template;
-
 	/* Literals and columns take turns, and a literal comes first. */
 	if (template->nparts == 0 || template->parts[0].is_column)
 		return;
@@ -95,7 +92,7 @@ add_shape(MlcCommand *cmd, const MlcRule *rule)
 		mlc_command_add(cmd, part->text, part->len);
 		if (!part->is_column)
 			continue;
-		mlc_command_add_cstr(cmd, kind_of(rule->relid, part->text, &size));
+		mlc_command_add_cstr(cmd, kind_of(relid, part->text, &size));
 		mlc_command_add_int(cmd, size);
 		if (i + 1 == template->nparts || part[1].is_column)
 			mlc_command_add_cstr(cmd, "");
@@ -114,13 +111,6 @@ recorded_documents(void)
 	return ids;
 }
 
-/* Nothing would remove an entry of a rule whose changes go elsewhere. */
-static bool
-takes_no_fills(const MlcTarget *target, const MlcRule *rule)
-{
-	return !mlc_rulebook_names(mlc_rulebook_enter(rule), target->server->serverid);
-}
-
 /* Queues the call for one rule; NULL: it is gone. */
 static void
 append_call(MlcTarget *target, int32 id, const MlcRule *rule, List *recorded)
@@ -128,8 +118,8 @@ append_call(MlcTarget *target, int32 id, const MlcRule *rule, List *recorded)
 	MlcArgs    *shape = mlc_call_args(NULL, 0);
 
 	if (rule)
-		add_shape(shape, rule);
-	if (shape->argc > 0 && (rule->template->verbatim || takes_no_fills(target, rule)))
+		mlc_shape_add(shape, rule->template, rule->relid);
+	if (shape->argc > 0 && rule->template->verbatim)
 		mlc_command_add_cstr(shape, "delete");
 	else if (shape->argc > 0 && rule->consistency == MLC_STRONG)
 		mlc_command_add_cstr(shape, "strong");

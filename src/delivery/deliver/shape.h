@@ -12,6 +12,9 @@
 
 #include "delivery/deliver/target.h"
 
+/* Appends the shape of a template as mlc_shape takes it.  Without a table, a column may be anything. */
+extern void mlc_shape_add(MlcCommand *cmd, const MlcTemplate *template, Oid relid);
+
 /*
  * These tell the server of all rules, or of one that may be gone.  They read
  * the catalogs and wait for the replies.  False: the target is down.

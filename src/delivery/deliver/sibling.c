@@ -94,18 +94,6 @@ mlc_sibling_yield(const MlcServer *server, Oid sibling)
 	return false;
 }
 
-bool
-mlc_sibling_any_yields_to(const MlcServer *server, const MlcRelayRule *rule)
-{
-	foreach_ptr(MlcTarget, other, mlc_targets)
-	{
-		if (other->sibling && other->sibling->serverid == server->serverid &&
-			(rule == NULL || mlc_rulebook_names(rule, other->server->serverid)))
-			return true;
-	}
-	return false;
-}
-
 void
 mlc_sibling_report(const MlcTarget *target)
 {

@@ -33,9 +33,6 @@ extern MlcServer *mlc_sibling_find_server(Oid serverid, MlcSibling **sibling);
 /* Gives the server a private namespace, from the relay's next turn on.  False: it cannot. */
 extern bool mlc_sibling_yield(const MlcServer *server, Oid sibling);
 
-/* Has any server left its namespace to this one?  If a rule is given, one that it goes to. */
-extern bool mlc_sibling_any_yields_to(const MlcServer *server, const MlcRelayRule *rule);
-
 /* Keeps telling health() of a private namespace. */
 extern void mlc_sibling_report(const MlcTarget *target);
 

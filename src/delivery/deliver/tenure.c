@@ -323,7 +323,7 @@ mlc_tenure_is_outdated(MlcTarget *target)
 	if (target->tenure->loads == loads)
 		return false;
 	(void) templates_of(target, &hash);
-	if (hash != target->tenure->templates || mlc_sibling_any_yields_to(target->server, NULL))
+	if (hash != target->tenure->templates)
 		return true;
 	target->tenure->loads = loads;
 	return false;

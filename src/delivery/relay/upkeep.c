@@ -20,12 +20,12 @@
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/probe.h"
 #include "delivery/deliver/purge.h"
-#include "delivery/deliver/shape.h"
 #include "delivery/deliver/sibling.h"
 #include "delivery/deliver/single.h"
 #include "delivery/deliver/spare.h"
 #include "delivery/deliver/tenure.h"
 #include "delivery/deliver/term.h"
+#include "delivery/deliver/unfed.h"
 #include "delivery/deliver/void.h"
 #include "miscadmin.h"
 #include "redis/endpoint.h"
@@ -226,6 +226,7 @@ mlc_upkeep_load(void)
 		(void) mlc_rulebook_enter(&free_rule);
 		load_destinations();
 		send_tags_to_first_server(rules);
+		mlc_unfed_load(rules);
 		mlc_edge_load(rules);
 		mlc_tenure_loaded(rules);
 	}
@@ -250,6 +251,7 @@ mlc_upkeep_load_rules(void)
 	mlc_rulebook_load(rules);
 	if (rules != NIL)
 		send_tags_to_first_server(rules);
+	mlc_unfed_load(rules);
 	mlc_catalogs_end();
 	mlc_catalogs_forget();
 }
@@ -291,9 +293,8 @@ check_target(MlcTarget *target)
 	if (mlc_tenure_is_outdated(target))
 	{
 		mlc_flow_finish();
-		if (mlc_target_is_reached(target) && mlc_pipeline_drain(target) && mlc_tenure_claim(target) &&
-			mlc_sibling_any_yields_to(target->server, NULL))
-			(void) mlc_shape_tell_all(target);
+		if (mlc_target_is_reached(target) && mlc_pipeline_drain(target))
+			(void) mlc_tenure_claim(target);
 	}
 
 	if (mlc_probe_run(target))

@@ -10,6 +10,10 @@
 -- another spelling ("042" for 42) must not cache it there, so its fill is
 -- refused.
 --
+-- The relay also says which keys and tags this Redis is not fed: those of rules
+-- that go to other servers, and of rules that are detached.  Nothing would remove
+-- their entries, so nobody gets a lease for one, and no lease fills one.
+--
 -- An entry under a key of no rule names its namespace in the nonce field of
 -- its guard, behind an '@'.  Other namespaces neither read nor remove it.
 -- ======================================================================
@@ -18,6 +22,10 @@ do
 	-- By namespace: shapes by rule, shapes by first literal and rule, and the
 	-- lengths of those literals.
 	local known = {}
+
+	-- By namespace, what it is not fed: shapes as above in elsewhere and in
+	-- detached, and in tags the literals between the columns of each tag.
+	local unfed = {}
 
 	-- ---------- kinds of columns ----------
 
@@ -260,6 +268,42 @@ do
 			any_fit(known[ns], key, function(shape, texts) return shape.delete and has_types(shape, texts) end)
 	end
 
+	-- The keys of a detached rule may be those of another rule by now.
+	function keyspace.is_unfed(ns, key)
+		local of = unfed[ns]
+		return of and (any_fit(of.elsewhere, key, function(shape, texts, escaped)
+			return (escaped or shape.delete) and has_types(shape, texts)
+		end) or is_given(of.detached, key) and not is_given(known[ns], key))
+	end
+
+	local function has_literals(tag, literals)
+		local at, last = #literals[1] + 1, literals[#literals]
+		if #literals == 1 or sub(tag, 1, at - 1) ~= literals[1] then
+			return tag == literals[1]
+		end
+		for i = 2, #literals - 1 do
+			local from = find(tag, literals[i], at, true)
+			if not from then
+				return false
+			end
+			at = from + #literals[i]
+		end
+		return #tag - #last + 1 >= at and sub(tag, #tag - #last + 1) == last
+	end
+
+	function keyspace.has_unfed_tags(ns)
+		return unfed[ns] and #unfed[ns].tags > 0
+	end
+
+	function keyspace.is_unfed_tag(ns, tag)
+		for _, literals in ipairs(unfed[ns].tags) do
+			if has_literals(tag, literals) then
+				return true
+			end
+		end
+		return false
+	end
+
 	-- What the guard of a new entry is to say of its owner, if anything.
 	function keyspace.stamp(ns, key)
 		return known[ns] and not is_given(known[ns], key) and '@' .. ns or nil
@@ -309,9 +353,33 @@ do
 
 	-- ---------- what the relay tells ----------
 
+	local function no_shapes()
+		return {by_rule = {}, by_head = {}, lengths = {}}
+	end
+
 	local function shapes_of(ns)
-		known[ns] = known[ns] or {by_rule = {}, by_head = {}, lengths = {}}
+		known[ns] = known[ns] or no_shapes()
 		return known[ns]
+	end
+
+	local function add(shapes, shape)
+		shapes.by_rule[shape.rule] = shape
+		shapes.by_head[shape.head] = shapes.by_head[shape.head] or {}
+		shapes.by_head[shape.head][shape.rule] = shape
+		shapes.lengths[#shape.head] = true
+	end
+
+	-- Gives the shape the columns that stand in args from first to last.
+	local function read_columns(shape, args, first, last)
+		for i = first, last, 4 do
+			if i + 3 > last or not KINDS[args[i + 1]] then
+				arg_error('a column has a name, a known kind, a size and a literal')
+			end
+			shape[#shape + 1] = {
+				name = args[i], kind = KINDS[args[i + 1]], size = tonumber(args[i + 2]), after = args[i + 3]
+			}
+		end
+		return shape
 	end
 
 	local function forget(shapes, rule)
@@ -323,7 +391,7 @@ do
 
 	-- For a namespace that has lost its claim.  Its shapes would slow down the hits of all others.
 	function keyspace.forget(ns)
-		known[ns] = nil
+		known[ns], unfed[ns] = nil, nil
 	end
 
 	-- 0 keys; ns, rule...: forgets the shapes of all other rules.
@@ -353,24 +421,41 @@ do
 		local shape = head and {
 			head = head, rule = rule, strong = flag == 'strong', recorded = flag == 'recorded', delete = flag == 'delete'
 		}
-		for i = 4, #args, 4 do
-			if not args[i + 3] or not KINDS[args[i + 1]] then
-				arg_error('a column has a name, a known kind, a size and a literal')
-			end
-			shape[#shape + 1] = {
-				name = args[i], kind = KINDS[args[i + 1]], size = tonumber(args[i + 2]), after = args[i + 3]
-			}
-		end
+		read_columns(shape, args, 4, #args)
 		local shapes = shapes_of(ns)
 		forget(shapes, rule)
 		if shape then
-			shapes.by_rule[rule] = shape
-			shapes.by_head[head] = shapes.by_head[head] or {}
-			shapes.by_head[head][rule] = shape
-			shapes.lengths[#head] = true
+			add(shapes, shape)
 			shapes.any_recorded = shapes.any_recorded or shape.recorded
 			shapes.any_delete = shapes.any_delete or shape.delete
 		end
+		return redis.status_reply('OK')
+	end
+
+	-- 0 keys; ns, then for each template: kind, n, and n arguments.  Replaces what the
+	-- namespace is not fed.  The kinds 'key', 'delete' and 'detached' take a shape as
+	-- mlc_shape does, and 'tag' takes the literals around its columns.
+	local function mlc_unfed(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 1, 1000000)
+		local of = {elsewhere = no_shapes(), detached = no_shapes(), tags = {}}
+		local at = 2
+		while at <= #args do
+			local kind, n = args[at], find(args[at + 1] or '', '^[1-9]%d*$') and tonumber(args[at + 1])
+			local last = n and at + 1 + n
+			if not n or last > #args then
+				arg_error('a template has a kind, a count and so many arguments')
+			elseif kind == 'tag' then
+				of.tags[#of.tags + 1] = {unpack(args, at + 2, last)}
+			elseif kind == 'key' or kind == 'delete' or kind == 'detached' then
+				add(kind == 'detached' and of.detached or of.elsewhere,
+					read_columns({head = args[at + 2], rule = at, delete = kind == 'delete'}, args, at + 3, last))
+			else
+				arg_error('kind must be key, delete, detached or tag')
+			end
+			at = last + 1
+		end
+		unfed[need_name('namespace', args[1])] = #args > 1 and of or nil
 		return redis.status_reply('OK')
 	end
 
@@ -385,6 +470,7 @@ do
 	end
 
 	register('mlc_shape', mlc_shape, 'allow-oom')
+	register('mlc_unfed', mlc_unfed, 'allow-oom')
 	register('mlc_keep_shapes', mlc_keep_shapes, 'allow-oom')
 	register('mlc_utf8', mlc_utf8, 'allow-oom')
 end

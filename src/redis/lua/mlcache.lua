@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3701
+local VERSION = 3702
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -1023,7 +1023,7 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 		return {'hit', payload, sub(text, 1, 24), sub(text, 26, 49), applied}
 	end
 
-	if keyspace.is_only_deleted(ns, key) then
+	if keyspace.is_only_deleted(ns, key) or keyspace.is_unfed(ns, key) then
 		return {'quarantined'}
 	end
 
@@ -1152,7 +1152,8 @@ local function mlc_fill(keys, args)
 		return 'refused'
 	end
 	local outside = not keyspace.is_loader(token)
-	if outside and keyspace.is_misspelled(ns, key, not absent and payload, guard.tags ~= '') then
+	if keyspace.is_unfed(ns, key) or
+		outside and keyspace.is_misspelled(ns, key, not absent and payload, guard.tags ~= '') then
 		redis.call('UNLINK', name)
 		return 'refused'
 	end

@@ -73,15 +73,19 @@ end
 
 local TAG_SEED = 116		-- 't', the kind of index
 
--- The number of the tag whose index it is, nil where it is no tag's: as
--- mlc_l1_tag() in l1/gate.c counts it, and the two must agree.
-local function tag_of(index, ns)
+-- The tag whose index it is, nil where it is no tag's.
+local function tag_text(index, ns)
 	local prefix = ns .. ':t:'
 	local rest = match(index, '^mlc:tag:(.*)$') or match(index, '^mlc:state:{%d+}tag:(.*)$')
-	if not rest or sub(rest, 1, #prefix) ~= prefix then
+	return rest and sub(rest, 1, #prefix) == prefix and keyspace.unescape(sub(rest, #prefix + 1)) or nil
+end
+
+-- Its number: as mlc_l1_tag() in l1/gate.c counts it, and the two must agree.
+local function tag_of(index, ns)
+	local tag = tag_text(index, ns)
+	if not tag then
 		return nil
 	end
-	local tag = keyspace.unescape(sub(rest, #prefix + 1))
 	local number = TAG_SEED
 	for i = 1, #tag do
 		number = (number * 257 + byte(tag, i)) % 65521
@@ -293,6 +297,12 @@ local function mlc_get_tagged(keys, args)
 	local now = now_ms()
 	if not is_armed(ns, nonce) or not applied or barriers.stands(ns, applied) or evicts_marks(now) then
 		return {'unarmed'}
+	end
+	for i = 2, keyspace.has_unfed_tags(ns) and #keys or 0 do
+		local tag = tag_text(keys[i], ns)
+		if tag and keyspace.is_unfed_tag(ns, tag) then
+			return {'quarantined'}
+		end
 	end
 	local found = redis.call('MGET', key, name)
 	local answer = look(ns, key, name, found[1], found[2], token, lease_ms, nonce, applied, applying,
