@@ -30,6 +30,7 @@
 #include "audit/worker.h"
 #include "base/clock.h"
 #include "base/guc.h"
+#include "base/redact.h"
 #include "base/subxact.h"
 #include "commit/xact.h"
 #include "common/hashfn.h"
@@ -153,8 +154,8 @@ attempt(void (*step) (void *arg), void *arg, MlcLink *link, const char *what)
 		mlc_conn_close(link->conn);
 	ereport(LOG,
 			(errcode(error->sqlerrcode),
-			 errmsg("mlcache: %s could not be audited: %s", what, error->message),
-			 error->detail ? errdetail("%s", error->detail) : 0));
+			 errmsg("mlcache: %s could not be audited: %s", what, mlc_redact_message(error)),
+			 mlc_redact_detail(error) ? errdetail("%s", error->detail) : 0));
 }
 
 /* What the names of one rule stand for. */

@@ -19,6 +19,7 @@
 #include "access/tableam.h"
 #include "audit/rows.h"
 #include "base/compat.h"
+#include "base/redact.h"
 #include "base/subxact.h"
 #include "catalog/pg_inherits.h"
 #include "ddl/unique.h"
@@ -505,12 +506,17 @@ report_failure(const MlcRule *rule, const MlcCopy *copy, const ErrorData *error)
 	bool		is_new = mlc_trouble_report(MyDatabaseId, &mlc_rows_unaudited, rule->key,
 											"Its loader fails for keys that are cached, so they were not compared.",
 											psprintf("SELECT * FROM mlcache.audit(%s); -- warns of the error", mlc_hint_regclass(rule->relid)));
+	bool		is_auditor = MyBackendType == B_BG_WORKER;
 
-	/* A key of the application may be a secret, and the error may quote it. */
-	if ((is_new && !rule->template->verbatim) || MyBackendType != B_BG_WORKER)
+	/*
+	 * A key of the application may be a secret.  The caller of audit() may
+	 * read the rows.
+	 */
+	if ((is_new && !rule->template->verbatim) || !is_auditor)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
-				 errmsg("keys of cache rule '%s' could not be audited: %s", rule->key, error->message),
+				 errmsg("keys of cache rule '%s' could not be audited: %s", rule->key,
+						is_auditor ? mlc_redact_message(error) : error->message),
 				 errdetail("The first is \"%.*s\".", (int) copy->keylen, copy->key)));
 }
 

@@ -18,6 +18,7 @@
 #include "access/xact.h"
 #include "base/guc.h"
 #include "base/process.h"
+#include "base/redact.h"
 #include "base/subxact.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
@@ -444,10 +445,9 @@ try_keys(void *arg, int from, int to)
 	hot->to = to;
 	error = mlc_subxact_try_outside(warm_keys, hot);
 	if (error && to - from == 1)
-	{
-		error->elevel = LOG;
-		ThrowErrorData(error);
-	}
+		ereport(LOG,
+				(errcode(error->sqlerrcode),
+				 errmsg("mlcache: a hot key could not be loaded: %s", mlc_redact_message(error))));
 	return error;
 }
 

@@ -10,6 +10,7 @@
  */
 #include "postgres.h"
 
+#include "base/redact.h"
 #include "miscadmin.h"
 #include "shm/trouble.h"
 #include "shm/uncached.h"
@@ -52,20 +53,7 @@ mlc_uncached_report_unloaded(const char *key, uint32 keylen)
 char *
 mlc_uncached_explain(const ErrorData *error)
 {
-	int			category = ERRCODE_TO_CATEGORY(error->sqlerrcode);
-
-	/*
-	 * Other messages may quote values that a monitor has no right to read, so
-	 * they are shown without their arguments.
-	 */
-	bool		harmless = category == ERRCODE_PROGRAM_LIMIT_EXCEEDED ||
-	category == ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION;
-	const char *message = harmless ? error->message : error->message_id;
-
-	if (message == NULL || strcmp(message, "%s") == 0)
-		message = "a function raised an error";
-	return psprintf("The value could not be made: %s (SQLSTATE %s).", message,
-					unpack_sql_state(error->sqlerrcode));
+	return psprintf("The value could not be made: %s.", mlc_redact_message(error));
 }
 
 bool

@@ -19,6 +19,7 @@
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
+#include "base/redact.h"
 #include "base/subxact.h"
 #include "catalog/pg_type.h"
 #include "document/source.h"
@@ -266,7 +267,7 @@ report(void *arg)
 			advice = row[1] ? row[1] : "Raise mlcache.document_timeout.";
 		detail = psprintf("Finding the documents of changed rows of %s %s.%s", row[0],
 						  is_locked ? "met a locked table" :
-						  is_slow ? psprintf("took %ld ms", lookup->took) : psprintf("failed: %s", error->message),
+						  is_slow ? psprintf("took %ld ms", lookup->took) : psprintf("failed: %s", mlc_redact_message(error)),
 						  error ? " All documents were removed instead." : "");
 		if (mlc_trouble_report(MyDatabaseId, is_slow ? &slow : &failed, lookup->document->key, detail, advice))
 			ereport(LOG,

@@ -12,6 +12,7 @@
 
 #include "access/xlog.h"
 #include "base/fault.h"
+#include "base/redact.h"
 #include "writeback/flusher/pass.h"
 #include "writeback/merge/flush.h"
 #include "writeback/merge/horizon.h"
@@ -66,7 +67,7 @@ mlc_pass_report(const char *subject, ErrorData *error)
 								error->hint ? error->hint : "The changes are kept, and tried again until the cause is removed."))
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
-				 errmsg("could not flush changes of %s: %s", subject, error->message)));
+				 errmsg("could not flush changes of %s: %s", subject, mlc_redact_message(error))));
 }
 
 static void
