@@ -191,6 +191,23 @@ $t->is_soon(sub { count('m:*') }, 2, 'and are loaded by the next relay');
 $t->sql('UPDATE "Order" SET n = n WHERE id = 500');
 $t->is_soon(sub { $redis->command('HEXISTS', 'mlc:state:' . $t->ns, 'reloading') }, 0, 'the one after it needs no refill');
 
+# Migrations leave dead rows in the catalogs, for which the slot gives up its window.
+$t->sql("SELECT mlcache.pause('redis')");
+$t->wait_state('paused');
+$t->set_relay_conf('mlcache.slot_max_dead_rows = 0');
+$changed = $t->sql('UPDATE m SET mood = mood; SELECT pg_current_wal_insert_lsn()');
+$t->sql('CREATE TABLE passing (); DROP TABLE passing');
+$session = MlcSession->new($t);
+$session->ask('BEGIN; LOCK TABLE m');
+$t->sql("SELECT mlcache.resume('redis')");
+$t->wait_for('the slot to pass them', sub { $t->slot("confirmed_flush_lsn > '$changed'") eq 't' });
+is($redis->command('HEXISTS', 'mlc:state:' . $t->ns, 'reloading'), 1, 'the slot passes waiting rows only once Redis knows of them');
+$t->set_conf('mlcache.relay_enabled = off');
+$t->wait_for('the relay and the refiller to end', sub { $t->relay_pid . refiller() eq '' });
+$session->quit;
+$t->clear_fault;
+$t->is_soon(sub { count('m:*') }, 2, '...so that they are loaded after all');
+
 $t->sql(<<'SQL');
 CREATE TABLE f (id int UNIQUE, shown int, hidden int);
 ALTER TABLE f REPLICA IDENTITY FULL;

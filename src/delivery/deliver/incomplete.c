@@ -21,11 +21,14 @@
 #include "model/keytype.h"
 #include "redis/calls_state.h"
 
+#define SLOW_RELOADS 1000		/* ms */
+
 /* What a target was last told of the queue of reloads. */
 typedef struct ReloadsTold
 {
 	char		nonce[MLC_NONCE_LEN + 1];
 	bool		waiting;
+	bool		knows;			/* that reloads wait, by its answer */
 } ReloadsTold;
 
 static ReloadsTold reloads_told[MLC_MAX_TARGETS];
@@ -102,16 +105,19 @@ mlc_incomplete_all(MlcTarget *target)
 static bool
 read_reloading(MlcTarget *target, MlcReply *reply, void *arg)
 {
+	ReloadsTold *told = arg;
+
 	if (reply->type == MLC_REPLY_ERROR)
 		return false;
+	told->knows = told->waiting;
 	if (reply->integer == 1)
 		mlc_incomplete_wake_refiller();
 	return true;
 }
 
 /*
- * A new relay decodes the redelivery window again, and so queues recent rows by itself.  A
- * refill is worth its scan only if the queue has not been empty for a good part of that time.
+ * Until Redis knows that reloads wait, the slot keeps their commits, and a new relay queues them
+ * by itself.  A refill is worth its scan only if the queue has not been empty for a while.
  */
 static bool
 reloads_are_slow(void)
@@ -126,7 +132,7 @@ reloads_are_slow(void)
 		emptied = pg_atomic_read_u64(&mlc_relay->reloaded);
 		since = mlc_clock_ms();
 	}
-	return mlc_clock_ms() - since >= mlc_redelivery_window / 10;
+	return mlc_clock_ms() - since >= Min(mlc_redelivery_window / 10, SLOW_RELOADS);
 }
 
 void
@@ -139,7 +145,19 @@ mlc_incomplete_tell_reloads(MlcTarget *target, const char *nonce)
 		return;
 	strlcpy(told->nonce, nonce, sizeof(told->nonce));
 	told->waiting = waiting;
+	told->knows = false;
 	if (any_replicates())
 		mlc_pipeline_ask(target, mlc_call_reloading(target->server->ns, MyStartTimestamp, waiting),
-						 read_reloading, NULL);
+						 read_reloading, told);
+}
+
+bool
+mlc_incomplete_all_know_reloads(void)
+{
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (mlc_target_is_live(target) && !reloads_told[target->number].knows)
+			return !any_replicates();
+	}
+	return true;
 }

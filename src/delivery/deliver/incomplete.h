@@ -24,6 +24,9 @@ extern bool mlc_incomplete_all(MlcTarget *target);
  */
 extern void mlc_incomplete_tell_reloads(MlcTarget *target, const char *nonce);
 
+/* Would the next relay have every live target refilled for those? */
+extern bool mlc_incomplete_all_know_reloads(void);
+
 /* Has the refiller look for incomplete rules, if any rule replicates. */
 extern void mlc_incomplete_wake_refiller(void);
 

@@ -29,6 +29,7 @@
 #include "delivery/deliver/tenure.h"
 #include "delivery/relay/confirm.h"
 #include "delivery/relay/edge.h"
+#include "delivery/relay/refresh.h"
 #include "storage/standby.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
@@ -78,7 +79,7 @@ mlc_confirm_lowest(void)
 		}
 		lowest = Min(lowest, target->frontier->known.lsn);
 	}
-	return mlc_repeat_limit(lowest);
+	return mlc_refresh_limit(mlc_repeat_limit(lowest));
 }
 
 /* The bytes of WAL that the slot may hold; PG_UINT64_MAX: any number. */

@@ -16,8 +16,10 @@
 #include "base/list.h"
 #include "base/wal.h"
 #include "common/hashfn.h"
+#include "delivery/decode/slot.h"
 #include "delivery/deliver/aside.h"
 #include "delivery/deliver/destination.h"
+#include "delivery/deliver/incomplete.h"
 #include "lib/ilist.h"
 #include "delivery/relay/refresh.h"
 #include "shm/reloads.h"
@@ -52,6 +54,7 @@ static dlist_head others = DLIST_STATIC_INIT(others);
 /* Replicas that were loaded while some live target gave no leases, and wait for that one. */
 static dlist_head postponed = DLIST_STATIC_INIT(postponed);
 static int	nreplicas = 0;		/* wishes for replicas, posted or not */
+static XLogRecPtr wished_after; /* no commit of theirs begins before this */
 
 /* The end of WAL after replicas were last loaded: any, and by hash of the key. */
 static XLogRecPtr last_reload = InvalidXLogRecPtr;
@@ -136,6 +139,15 @@ enqueue(Wish *wish, dlist_head *queue, bool first)
 	wish->postponed = queue == &postponed;
 }
 
+/* A position before the event's commit.  What is delivered again counts as applied already. */
+static XLogRecPtr
+position_before(const MlcBatchEvent *event)
+{
+	XLogRecPtr	applied = pg_atomic_read_u64(&mlc_relay->applied_lsn);
+
+	return applied < event->version.lsn ? applied : mlc_slot_confirmed();
+}
+
 static void
 add_wish(const MlcBatchEvent *event)
 {
@@ -161,7 +173,8 @@ add_wish(const MlcBatchEvent *event)
 	if (event->rule->replicate && !wish->replica)
 	{
 		wish->replica = true;
-		nreplicas++;
+		if (nreplicas++ == 0)
+			wished_after = position_before(event);
 	}
 	else if (wish->queued && !wish->postponed)
 		return;
@@ -185,6 +198,14 @@ mlc_refresh_queue(MlcBatch *batch, bool answered)
 		add_wish(&batch->events[i]);
 	}
 	tell();
+}
+
+XLogRecPtr
+mlc_refresh_limit(XLogRecPtr lsn)
+{
+	if (nreplicas == 0 || mlc_incomplete_all_know_reloads())
+		return lsn;
+	return Min(lsn, wished_after);
 }
 
 /* ---- the mailbox ---- */

@@ -27,4 +27,7 @@ extern bool mlc_refresh_is_due(void);
  */
 extern void mlc_refresh_run(void);
 
+/* How far the slot may go, so that no row of "replicate" that waits here is lost with the relay. */
+extern XLogRecPtr mlc_refresh_limit(XLogRecPtr lsn);
+
 #endif							/* MLC_RELAY_REFRESH_H */
