@@ -6,7 +6,8 @@
  * Each record is a file in the directory "mlcache" of the data directory.  Its
  * name holds the fields of MlcVisit, so a change of state is one rename.  Its
  * content is the server's name and then the name and value of each setting, each
- * ended by a NUL.  That includes the password, as the catalog beside it does.
+ * ended by a NUL.  That includes the password, as the catalog beside it does.  The
+ * relay's note comes last, in the form of a setting.
  *
  * Files are used since they outlive DROP EXTENSION and DROP DATABASE, and can be
  * read without a database.
@@ -28,6 +29,7 @@
 #include "storage/fd.h"
 
 #define DIRECTORY "mlcache"
+#define NOTE "first purges"		/* the name of no option */
 
 static const char *const endings[] = {"used", "moved", "left", "refused"};
 
@@ -142,27 +144,6 @@ write_file(const char *path, StringInfo content)
 		complain("write", temporary);
 }
 
-void
-mlc_visit_record(const MlcServer *server, MlcVisitState state, uint64 id)
-{
-	MlcVisit	visit = {MyDatabaseId, server->serverid, server->place, id, state};
-	StringInfo	old = read_file(path_of(&visit));
-	StringInfo	content = makeStringInfo();
-	ListCell   *lc;
-
-	appendBinaryStringInfo(content, server->name, strlen(server->name) + 1);
-	foreach(lc, server->settings)
-	{
-		DefElem    *def = lfirst(lc);
-		const char *value = defGetString(def);
-
-		appendBinaryStringInfo(content, def->defname, strlen(def->defname) + 1);
-		appendBinaryStringInfo(content, value, strlen(value) + 1);
-	}
-	if (old->len != content->len || memcmp(old->data, content->data, old->len) != 0)
-		write_file(path_of(&visit), content);
-}
-
 /* The next text of a record; "" behind the last. */
 static char *
 next_text(StringInfo content)
@@ -171,6 +152,80 @@ next_text(StringInfo content)
 
 	content->cursor = Min(content->cursor + (int) strlen(text) + 1, content->len);
 	return text;
+}
+
+static void
+add_text(StringInfo content, const char *text)
+{
+	appendBinaryStringInfo(content, text, (int) strlen(text) + 1);
+}
+
+/* As mlc_visit_note(). */
+static char *
+find_note(StringInfo content)
+{
+	if (content->len == 0)
+		return content->data;
+	(void) next_text(content);
+	while (content->cursor < content->len)
+	{
+		char	   *option = next_text(content);
+		char	   *value = next_text(content);
+
+		if (strcmp(option, NOTE) == 0)
+			return value;
+	}
+	return NULL;
+}
+
+/* A NULL note leaves that as it is. */
+static void
+store(const MlcServer *server, const MlcVisit *visit, const char *note)
+{
+	StringInfo	old = read_file(path_of(visit));
+	StringInfo	content = makeStringInfo();
+	ListCell   *lc;
+
+	add_text(content, server->name);
+	foreach(lc, server->settings)
+	{
+		DefElem    *def = lfirst(lc);
+
+		add_text(content, def->defname);
+		add_text(content, defGetString(def));
+	}
+	if (note != NULL || (note = find_note(old)) != NULL)
+	{
+		add_text(content, NOTE);
+		add_text(content, note);
+	}
+	if (old->len != content->len || memcmp(old->data, content->data, old->len) != 0)
+		write_file(path_of(visit), content);
+}
+
+void
+mlc_visit_record(const MlcServer *server, MlcVisitState state, uint64 id)
+{
+	MlcVisit	visit = {MyDatabaseId, server->serverid, server->place, id, state};
+
+	store(server, &visit, NULL);
+}
+
+char *
+mlc_visit_note(const MlcServer *server)
+{
+	MlcVisit   *visit = mlc_visit_find(server, MLC_VISIT_USED);
+
+	return find_note(visit ? read_file(path_of(visit)) : makeStringInfo());
+}
+
+void
+mlc_visit_set_note(const MlcServer *server, const char *note)
+{
+	MlcVisit   *visit = mlc_visit_find(server, MLC_VISIT_USED);
+
+	if (visit)
+		store(server, visit, note);
 }
 
 MlcServer *
@@ -186,7 +241,8 @@ mlc_visit_server(const MlcVisit *visit)
 		char	   *option = next_text(content);
 		Node	   *value = (Node *) makeString(next_text(content));
 
-		settings = lappend(settings, makeDefElem(option, value, -1));
+		if (strcmp(option, NOTE) != 0)
+			settings = lappend(settings, makeDefElem(option, value, -1));
 	}
 	server = mlc_server_make(visit->dbid, visit->serverid, name, settings);
 	return server->place == visit->place ? server : NULL;

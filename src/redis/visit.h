@@ -43,6 +43,15 @@ extern MlcVisit *mlc_visit_find(const MlcServer *server, MlcVisitState state);
 /* Writes this database's record of a server durably, unless it is up to date. */
 extern void mlc_visit_record(const MlcServer *server, MlcVisitState state, uint64 id);
 
+/*
+ * A text that the record of a server in use keeps for the relay.  It is empty at first, and
+ * without a record.  NULL: the record is of format 1.6 or older.
+ */
+extern char *mlc_visit_note(const MlcServer *server);
+
+/* Replaces that text durably, if there is such a record. */
+extern void mlc_visit_set_note(const MlcServer *server, const char *note);
+
 /* The server as it was recorded, or NULL if the record is gone or damaged. */
 extern MlcServer *mlc_visit_server(const MlcVisit *visit);
 

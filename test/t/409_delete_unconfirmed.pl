@@ -127,6 +127,12 @@ $t->without_relay(sub {
 	$t->messages("CREATE SERVER three FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=2', namespace 'three')");
 });
 is($t->present(@logins), $all, 'a new server gets no purge from before its time');
+
+$t->apply("SELECT mlcache.set_servers('session:{id}', '{redis,two}')");
+$t->without_relay(sub {
+	$t->messages("TRUNCATE session; SELECT mlcache.set_servers('session:{id}', NULL)");
+});
+is($t->present(@logins), $all, 'nor does one that a rule gains');
 $t->sql('DROP SERVER three');
 $redis->command('SELECT', 1);
 $t->wait_for('the last deletion', sub { !$redis->command(qw(FCALL mlc_repeat_from 0 two)) });

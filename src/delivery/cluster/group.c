@@ -310,14 +310,14 @@ rewound(MlcDestination *destination)
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
 		if (shows && is_ahead(target))
-			mlc_arming_go_back(target, target->frontier->applied, NULL);
+			mlc_arming_go_back(target, target->frontier->applied);
 	}
 	group->failed = false;
 }
 
 /* A master has joined that has applied so much.  Takes the others back where needed. */
 static void
-align_masters(MlcGroup *group, MlcVersion lowest, bool purged)
+align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 {
 	List	   *masters = group->destination.targets;
 	bool		shows;
@@ -326,7 +326,7 @@ align_masters(MlcGroup *group, MlcVersion lowest, bool purged)
 	shows = redelivery_shows(masters);
 	foreach_ptr(MlcTarget, target, masters)
 	{
-		if (!purged && mlc_target_is_live(target) &&
+		if (purged == MLC_NOT_PURGED && mlc_target_is_live(target) &&
 			mlc_version_compare(target->frontier->applied, lowest) < 0)
 			lowest = target->frontier->applied;
 	}
@@ -334,15 +334,15 @@ align_masters(MlcGroup *group, MlcVersion lowest, bool purged)
 	{
 		if (!mlc_target_is_live(target))
 			continue;
-		if (group->moved && purged && !mlc_master(target)->fresh)
+		if (group->moved && purged != MLC_NOT_PURGED && !mlc_master(target)->fresh)
 		{
-			mlc_arming_go_back(target, lowest, "Slots came from a master that had to be purged.");
+			mlc_arming_purge(target, lowest, "Slots came from a master that had to be purged.", purged);
 			mlc_master(target)->fresh = mlc_target_is_live(target);
 		}
 		else if (group->moved && mlc_version_compare(lowest, target->frontier->applied) < 0)
-			mlc_arming_go_back(target, lowest, NULL);
+			mlc_arming_go_back(target, lowest);
 		else if (shows && is_ahead(target))
-			mlc_arming_go_back(target, target->frontier->applied, NULL);
+			mlc_arming_go_back(target, target->frontier->applied);
 	}
 	if (is_complete(&group->destination))
 		group->moved = false;
@@ -353,14 +353,14 @@ connect_master(MlcDestination *destination, MlcTarget *target)
 {
 	MlcMaster  *master = mlc_master(target);
 	bool		replaced;
-	bool		purged = false;
+	MlcPurgeKind purged = MLC_NOT_PURGED;
 
 	if (!mlc_place_state(target, &replaced) ||
 		!(replaced ? mlc_arming_continue(target) : mlc_arming_connect(target, master->is_added, &purged)))
 		return false;
 	if (!replaced)
-		master->fresh = purged;
-	align_masters((MlcGroup *) destination, target->frontier->applied, purged && !master->is_added);
+		master->fresh = purged != MLC_NOT_PURGED;
+	align_masters((MlcGroup *) destination, target->frontier->applied, master->is_added ? MLC_NOT_PURGED : purged);
 	master->is_added = false;
 	return mlc_target_is_live(target);
 }

@@ -12,6 +12,7 @@
 
 #include "base/list.h"
 #include "delivery/cluster/map.h"
+#include "delivery/deliver/joining.h"
 #include "delivery/deliver/pipeline.h"
 #include "utils/memutils.h"
 
@@ -284,5 +285,6 @@ mlc_map_discover(MlcDestination *destination)
 		mlc_destination_drop_target(destination, &master->target);
 	}
 	destination->unsure = destination->targets == NIL;
+	mlc_joining_review(destination->server);
 	return NULL;
 }

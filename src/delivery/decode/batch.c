@@ -215,8 +215,9 @@ mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 
 /* A rule has at most one purge of all its keys, and one of parts. */
 static MlcBatchEvent *
-need_purge(MlcBatch *batch, MlcRelayRule *rule, bool of_parts, MlcVersion version)
+need_purge(MlcBatch *batch, MlcRelayRule *rule, bool of_parts, MlcVersion version, List *servers)
 {
+	MemoryContext old = MemoryContextSwitchTo(batch->context);
 	MlcBatchEvent *purge = NULL;
 
 	foreach_ptr(MlcBatchEvent, other, batch->purges)
@@ -226,29 +227,30 @@ need_purge(MlcBatch *batch, MlcRelayRule *rule, bool of_parts, MlcVersion versio
 	}
 	if (purge == NULL)
 	{
-		MemoryContext old = MemoryContextSwitchTo(batch->context);
-
 		purge = palloc0(sizeof(MlcBatchEvent));
 		purge->op = MLC_OP_TRUNCATE;
 		purge->rule = rule;
 		purge->parts = of_parts ? makeStringInfo() : NULL;
+		purge->servers = list_copy(servers);
 		batch->purges = lappend(batch->purges, purge);
-		MemoryContextSwitchTo(old);
 	}
+	else if (purge->servers != NIL)
+		purge->servers = servers == NIL ? NIL : list_concat_unique_oid(purge->servers, servers);
+	MemoryContextSwitchTo(old);
 	purge->version = version;
 	batch->applying = mlc_version_later(batch->applying, version);
 	return purge;
 }
 
-void
-mlc_batch_purge_parts(MlcBatch *batch, MlcRelayRule *rule, const StringInfoData *parts, MlcVersion version)
+static void
+purge_parts(MlcBatch *batch, MlcRelayRule *rule, const StringInfoData *parts, MlcVersion version, List *servers)
 {
-	appendBinaryStringInfo(need_purge(batch, rule, true, version)->parts, parts->data, parts->len);
+	appendBinaryStringInfo(need_purge(batch, rule, true, version, servers)->parts, parts->data, parts->len);
 	batch->bytes += parts->len;
 }
 
-void
-mlc_batch_purge(MlcBatch *batch, MlcRelayRule *rule, MlcVersion version)
+static void
+purge_all(MlcBatch *batch, MlcRelayRule *rule, MlcVersion version, List *servers)
 {
 	/* A purge that may be held back cannot stand in for earlier events. */
 	bool		keeps_events = mlc_rulebook_deletes(rule) && rule->gone;
@@ -263,7 +265,19 @@ mlc_batch_purge(MlcBatch *batch, MlcRelayRule *rule, MlcVersion version)
 		event->dead = true;
 		drop_payload(batch, event);
 	}
-	(void) need_purge(batch, rule, false, version);
+	(void) need_purge(batch, rule, false, version, servers);
+}
+
+void
+mlc_batch_purge_parts(MlcBatch *batch, MlcRelayRule *rule, const StringInfoData *parts, MlcVersion version)
+{
+	purge_parts(batch, rule, parts, version, rule->decoded_servers);
+}
+
+void
+mlc_batch_purge(MlcBatch *batch, MlcRelayRule *rule, MlcVersion version)
+{
+	purge_all(batch, rule, version, rule->decoded_servers);
 }
 
 void
@@ -302,9 +316,9 @@ mlc_batch_merge(MlcBatch *batch, MlcBatch *from)
 	foreach_ptr(MlcBatchEvent, purge, from->purges)
 	{
 		if (purge->parts)
-			mlc_batch_purge_parts(batch, purge->rule, purge->parts, purge->version);
+			purge_parts(batch, purge->rule, purge->parts, purge->version, purge->servers);
 		else
-			mlc_batch_purge(batch, purge->rule, purge->version);
+			purge_all(batch, purge->rule, purge->version, purge->servers);
 	}
 	for (int i = 0; i < from->nevents; i++)
 	{

@@ -74,6 +74,7 @@ mlc_rulebook_variant(const MlcRelayRule *entry, const char *signature)
 	variant->template = signature ? mlc_keytype_parse(signature) : NULL;
 	variant->fetch_server = InvalidOid;
 	variant->servers = list_copy(entry->servers);
+	variant->decoded_servers = list_copy(entry->decoded_servers);
 	variant->held = list_copy(entry->held);
 	MemoryContextSwitchTo(old);
 	return variant;
@@ -87,6 +88,19 @@ mlc_rulebook_servers_of(const MlcRule *rule)
 	for (int i = 0; i < rule->nservers; i++)
 		servers = lappend_oid(servers, get_foreign_server_oid(rule->servers[i], true));
 	return servers;
+}
+
+void
+mlc_rulebook_meet(MlcRelayRule *entry, const MlcRule *rule)
+{
+	MemoryContext old;
+
+	if (!mlc_rulebook_deletes(entry) || rule == NULL)
+		return;
+	list_free(entry->decoded_servers);
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	entry->decoded_servers = mlc_rulebook_servers_of(rule);
+	MemoryContextSwitchTo(old);
 }
 
 void

@@ -36,6 +36,8 @@ typedef struct MlcRelayRule
 	bool		read_sets;		/* it stands for those of a server */
 	bool		replicate;		/* its events make entries */
 	List	   *servers;		/* their Oids; NIL: all */
+	List	   *decoded_servers;	/* under "delete": those that it had when
+									 * decoding last met it */
 	List	   *held;			/* those on which it is not confirmed */
 	uint64		loaded_in;		/* the last load of the rules that had it */
 	uint32		origin;			/* as in MlcRule */
@@ -58,6 +60,9 @@ extern MlcRelayRule *mlc_rulebook_enter(const MlcRule *rule);
 
 /* Takes the options over that can be altered.  A purge of the rule must follow. */
 extern void mlc_rulebook_renew(MlcRelayRule *entry, const MlcRule *rule);
+
+/* Decoding meets the rule, or a source of it, with the servers that it had then.  NULL is ignored. */
+extern void mlc_rulebook_meet(MlcRelayRule *entry, const MlcRule *rule);
 
 /* Returns a lasting copy with this signature, which may be NULL, for one purge. */
 extern MlcRelayRule *mlc_rulebook_variant(const MlcRelayRule *entry, const char *signature);

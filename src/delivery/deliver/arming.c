@@ -28,6 +28,7 @@
 #include "delivery/deliver/dialect.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/incomplete.h"
+#include "delivery/deliver/joining.h"
 #include "delivery/deliver/layout.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/purge.h"
@@ -40,7 +41,6 @@
 #include "redis/calls_deliver.h"
 #include "redis/calls_state.h"
 #include "redis/claim.h"
-#include "redis/visit.h"
 #include "rule/spi.h"
 #include "shm/commits.h"
 #include "storage/procarray.h"
@@ -48,16 +48,12 @@
 #define SLICE 100				/* ms that a purge keeps other servers waiting */
 #define COPY_WAIT 1000			/* ms after which copies of locks are overdue */
 
-/* Ends the nonce of a first purge, so that one which is cut off is still the first. */
-#define FIRST_MARK 'z'
-
 struct MlcArming
 {
 	MlcCommits *commits;		/* whose marks may be lost; NULL: they are
 								 * over */
 	List	   *prepared;		/* xids that were prepared when those ended */
 	XLogRecPtr	goal;			/* counts once they are */
-	bool		was_used;		/* its server was ours before this connection */
 	uint32		copies;			/* the request to the lock keeper */
 	int64		requested_at;
 	bool		copies_overdue;
@@ -66,12 +62,9 @@ struct MlcArming
 static const char *const too_old = "It is further behind than the redelivery window.";
 
 MlcArming *
-mlc_arming_create(const MlcServer *server)
+mlc_arming_create(void)
 {
-	MlcArming  *arming = palloc0(sizeof(MlcArming));
-
-	arming->was_used = mlc_visit_find(server, MLC_VISIT_USED) != NULL;
-	return arming;
+	return palloc0(sizeof(MlcArming));
 }
 
 static char *
@@ -96,34 +89,32 @@ empty_and_begin(MlcTarget *target, MlcVersion applied)
 	/* The masters of a cluster go live in one turn (delivery/relay/upkeep.c). */
 	bool		awaits_others = target->server->options.nseeds > 0 && mlc_arming_is_scanning(target);
 
-	if (!MLC_FAULT_SKIP("relay-purge") && (!mlc_purge_all(target, target->emptying.is_first) || awaits_others))
+	if (!MLC_FAULT_SKIP("relay-purge") &&
+		(!mlc_purge_all(target, mlc_joining_is_pending(target, false)) || awaits_others))
 		return false;
 	memset(&target->emptying, 0, sizeof(MlcEmptying));
 	if (!begin(target, mlc_frontier_new_nonce(), applied))
 		return false;
+	mlc_joining_end(target);
 	target->stat->purges++;
 	return true;
 }
 
 static bool
-start_over(MlcTarget *target, MlcVersion applied, const char *reason, bool is_first)
+start_over(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKind kind)
 {
 	char	   *nonce = mlc_frontier_new_nonce();
 
 	ereport(LOG,
 			(errmsg("mlcache: server \"%s\" is purged", target->label),
 			 errdetail("%s", reason)));
-	if (is_first)
-	{
-		nonce[MLC_NONCE_LEN - 1] = FIRST_MARK;
-		target->frontier->joined_at = mlc_wal_insert_end();
-	}
+	if (kind == MLC_PURGED_FIRST)
+		mlc_joining_begin(target);
 	mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
 	if (!mlc_target_call(target, mlc_call_disarm(target->server->ns, nonce, system_identifier())) ||
 		!mlc_incomplete_all(target))
 		return false;
 	MLC_FAULT("relay-purge");
-	target->emptying.is_first = is_first;
 	return empty_and_begin(target, applied);
 }
 
@@ -316,14 +307,14 @@ discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
  * Names in another encoding take a second scan.
  */
 static bool
-may_purge_in_slices(const MlcTarget *target, bool is_first)
+may_purge_in_slices(const MlcTarget *target, MlcPurgeKind kind)
 {
 	foreach_ptr(MlcTarget, other, mlc_targets)
 	{
 		if (other->server == target->server && mlc_target_is_live(other))
 			return false;
 	}
-	return mlc_target_any_live() && (is_first || target->server->options.nseeds == 0) && !mlc_utf8_converts;
+	return mlc_target_any_live() && (kind == MLC_PURGED_FIRST || target->server->options.nseeds == 0) && !mlc_utf8_converts;
 }
 
 bool
@@ -345,7 +336,7 @@ mlc_arming_next_slice(MlcTarget *target)
 }
 
 bool
-mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
+mlc_arming_connect(MlcTarget *target, bool is_added, MlcPurgeKind *purged)
 {
 	MlcReply   *reply;
 	MlcStateAnswer *state;
@@ -353,11 +344,12 @@ mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 	const char *reason;
 	bool		armed = false;
 	bool		pending;
-	bool		is_first;
 
-	*purged = mlc_target_is_emptying(target);
-	if (*purged)
+	if (mlc_target_is_emptying(target))
+	{
+		*purged = mlc_joining_is_pending(target, false) ? MLC_PURGED_FIRST : MLC_PURGED_AGAIN;
 		return mlc_arming_next_slice(target);
+	}
 	if (!mlc_tenure_claim(target) ||
 		(reply = mlc_target_call(target, mlc_call_state(target->server->ns))) == NULL)
 		return false;
@@ -373,17 +365,19 @@ mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 			return false;
 		reason = "Another relay has armed it under this namespace.";
 	}
-	*purged = reason != NULL;
-
-	/* A purge stands in for lost commits, and is repeated like them. */
-	if (reason && is_added)
+	*purged = mlc_joining_is_pending(target, state->sysid[0] != '\0') ? MLC_PURGED_FIRST : MLC_PURGED_AGAIN;
+	if (reason == NULL)
+	{
+		*purged = MLC_NOT_PURGED;
+		mlc_joining_end(target);
+	}
+	else if (is_added)
 		reason = "It is a new master, and got keys before the relay knew of it.";
-	else if (reason && (target->arming->was_used || state->sysid[0] != '\0') && !strchr(state->nonce, FIRST_MARK))
-		target->frontier->has_lost_keys = true;
-	target->frontier->was_outdated = reason == too_old && !is_added;
-	target->arming->was_used = true;
-	is_first = !is_added && !target->frontier->has_lost_keys;
-	if (reason && may_purge_in_slices(target, is_first))
+
+	/* Such a purge stands in for lost commits, and is repeated like them. */
+	target->frontier->has_lost_keys |= *purged == MLC_PURGED_AGAIN;
+	target->frontier->was_outdated = reason == too_old;
+	if (reason && may_purge_in_slices(target, *purged))
 	{
 		target->emptying.applied = mlc_intake_position();
 		target->emptying.pause_at = mlc_clock_ms() + SLICE;
@@ -392,7 +386,7 @@ mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 		mlc_target_set_state(target, MLC_TARGET_DOWN);
 	}
 	if (reason)
-		return start_over(target, mlc_intake_position(), reason, is_first) && finish_connecting(target, false);
+		return start_over(target, mlc_intake_position(), reason, *purged) && finish_connecting(target, false);
 	if (pending)
 		return begin(target, mlc_frontier_new_nonce(), applied) && finish_connecting(target, false);
 	return adopt(target, state, applied, &armed) && finish_connecting(target, armed);
@@ -404,24 +398,17 @@ mlc_arming_continue(MlcTarget *target)
 	return mlc_tenure_claim(target) && finish_connecting(target, false);
 }
 
-/* A master that was purged for the first time has lost none, and nor have the others through it. */
-static bool
-has_lost_keys(const MlcServer *server)
+void
+mlc_arming_go_back(MlcTarget *target, MlcVersion applied)
 {
-	foreach_ptr(MlcTarget, target, mlc_targets)
-	{
-		if (target->server == server && target->frontier->has_lost_keys)
-			return true;
-	}
-	return false;
+	if (mlc_pipeline_drain(target) && begin(target, mlc_frontier_new_nonce(), applied))
+		go_live(target, false);
 }
 
 void
-mlc_arming_go_back(MlcTarget *target, MlcVersion applied, const char *reason)
+mlc_arming_purge(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKind kind)
 {
-	if (mlc_pipeline_drain(target) &&
-		(reason ? start_over(target, applied, reason, !has_lost_keys(target->server)) && resume_stream(target) :
-		 begin(target, mlc_frontier_new_nonce(), applied)))
+	if (mlc_pipeline_drain(target) && start_over(target, applied, reason, kind) && resume_stream(target))
 		go_live(target, false);
 }
 

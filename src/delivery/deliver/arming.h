@@ -14,14 +14,21 @@
 
 typedef struct MlcArming MlcArming;
 
-extern MlcArming *mlc_arming_create(const MlcServer *server);
+typedef enum MlcPurgeKind
+{
+	MLC_NOT_PURGED,
+	MLC_PURGED_FIRST,			/* see joining.c */
+	MLC_PURGED_AGAIN
+} MlcPurgeKind;
+
+extern MlcArming *mlc_arming_create(void);
 
 /*
  * Makes the target live.  It goes on from what Redis has applied if that can be
  * caught up.  Otherwise it is purged, and begins at the relay's position.
  * is_added: it has joined a cluster, and replaces no master that could have lost changes.
  */
-extern bool mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged);
+extern bool mlc_arming_connect(MlcTarget *target, bool is_added, MlcPurgeKind *purged);
 
 /*
  * Beside other servers that purge goes in slices, which follow while it is scanning.  A master
@@ -33,11 +40,11 @@ extern bool mlc_arming_next_slice(MlcTarget *target);
 /* As mlc_arming_connect(), for one whose frontier the caller has set.  It is not armed. */
 extern bool mlc_arming_continue(MlcTarget *target);
 
-/*
- * Disarms a live target until all after applied has been delivered again.  If a
- * reason is given, it is purged as well.
- */
-extern void mlc_arming_go_back(MlcTarget *target, MlcVersion applied, const char *reason);
+/* Disarms a live target until all after applied has been delivered again. */
+extern void mlc_arming_go_back(MlcTarget *target, MlcVersion applied);
+
+/* The same, and it is purged as well. */
+extern void mlc_arming_purge(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKind kind);
 
 /* Could delivering a batch again create entries on this idle target? */
 extern bool mlc_arming_replicates(MlcTarget *target);

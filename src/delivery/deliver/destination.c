@@ -58,7 +58,7 @@ mlc_destination_add_target(MlcDestination *destination)
 	target->term = mlc_term_create();
 	target->spare = mlc_spare_create();
 	target->tenure = palloc0(sizeof(MlcTenure));
-	target->arming = mlc_arming_create(destination->server);
+	target->arming = mlc_arming_create();
 	target->reopen = mlc_reopen_create();
 	if (destination->targets != NIL)
 		target->sibling = ((MlcTarget *) linitial(destination->targets))->sibling;

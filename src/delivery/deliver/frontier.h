@@ -28,7 +28,6 @@ typedef struct MlcFrontier
 	XLogRecPtr	refill_held;	/* the same, of those that a refill waits for */
 	bool		has_lost_keys;	/* that were to be deleted again (repeat.c) */
 	bool		was_outdated;	/* it came with entries too old to catch up */
-	XLogRecPtr	joined_at;		/* the end of WAL at its first purge, if any */
 
 	/* For read sets.  Times are those of mlc_clock_ms(). */
 	int64		current_at;		/* it has the removals of all commits until

@@ -30,6 +30,7 @@
 #include "delivery/decode/catalogs.h"
 #include "delivery/deliver/dialect.h"
 #include "delivery/deliver/frontier.h"
+#include "delivery/deliver/joining.h"
 #include "delivery/deliver/layout.h"
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/shape.h"
@@ -357,16 +358,15 @@ mlc_purge_log(MlcRelayRule *rule, const char *reason)
 				 errdetail("%s", reason)));
 }
 
-/* A new server begins at the relay's position, which after a restart lies a redelivery window back. */
+/*
+ * Is it from before the rule had this server?  A new server begins at the relay's position, which after
+ * a restart lies a redelivery window back.  Events go to the servers that their rule has by now.
+ */
 static bool
 is_before_first_purge(const MlcBatchEvent *purge, Oid server)
 {
-	foreach_ptr(MlcTarget, target, mlc_targets)
-	{
-		if (target->server->serverid == server && purge->version.lsn <= target->frontier->joined_at)
-			return true;
-	}
-	return false;
+	return mlc_joining_came_after(server, purge->version.lsn) ||
+		(purge->servers != NIL && !list_member_oid(purge->servers, server));
 }
 
 bool

@@ -37,7 +37,7 @@ extern bool mlc_purge_all(MlcTarget *target, bool spares_held);
 
 /*
  * Is it the first or last purge of a rule that is not confirmed on this server, or one from before
- * the server's own first purge?  Reads the catalogs.
+ * the rule had the server?  Reads the catalogs.
  */
 extern bool mlc_purge_is_held(const MlcBatchEvent *purge, Oid server);
 

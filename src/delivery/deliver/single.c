@@ -37,7 +37,7 @@ static void queue_step(MlcTarget *target, MlcBulk *bulk);
 static bool
 connect_target(MlcDestination *destination, MlcTarget *target)
 {
-	bool		purged;
+	MlcPurgeKind purged;
 
 	((Single *) destination)->unstreamed = NULL;
 	return mlc_arming_connect(target, false, &purged);

@@ -29,7 +29,6 @@ typedef struct MlcEmptying
 								 * there is no such purge */
 	MlcCursor	indexes;
 	MlcCursor	keys;
-	bool		is_first;		/* it stands in for no lost change */
 } MlcEmptying;
 
 typedef struct MlcTarget

@@ -35,6 +35,7 @@
 #include "shm/delivery.h"
 #include "storage/procarray.h"
 #include "utils/memutils.h"
+#include "utils/snapmgr.h"
 
 #define RECORDS_A_TURN 50000	/* of WAL, before the relay does anything else */
 #define POLL_EVERY 256			/* records or events between looks at the
@@ -117,6 +118,8 @@ outgrow(MlcRelayRule *rule)
 	if (stat)
 		pg_atomic_fetch_add_u64(&stat->purges, 1);
 	rule->purge_reason = MLC_PURGE_TOO_LARGE;
+	if (mlc_rulebook_deletes(rule) && HistoricSnapshotActive())
+		mlc_rulebook_meet(rule, mlc_rule_by_id(rule->id));
 	mlc_edge_purge(rule);
 	mlc_intake_outgrow(rule);
 	if (rule->read_sets)
@@ -193,6 +196,7 @@ purge_difference(const MlcRule *rule, List *servers, List *except, bool gained)
 	if (except == NIL || (servers != NIL && list_difference_oid(servers, except) == NIL))
 		return;
 	copy = mlc_rulebook_variant(copy, copy->signature);
+	copy->decoded_servers = NIL;
 	old = MemoryContextSwitchTo(TopMemoryContext);
 	copy->servers = list_copy(servers);
 	copy->except = list_copy(except);

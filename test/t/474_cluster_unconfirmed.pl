@@ -1,0 +1,64 @@
+# Each master of a cluster has one first purge, which spares an unconfirmed rule however it is cut off.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use Test::More;
+
+my $t = MlcKeys->new('cluster_unconfirmed', cluster => { replicas => 0 }, conf => "mlcache.delete_delays = '1ms'");
+my $cluster = $t->redis;
+my @masters = $cluster->masters;
+my @logins = map { "session:$_" } 101 .. 130;
+
+sub states { return @{ $_[0]->command('KEYS', 'mlc:state:*' . $t->ns) } }
+
+# How many are left once every master has been purged, and nothing is to be deleted again.
+sub logins
+{
+	$t->wait_for('all masters', sub { !grep { !states($_) } $cluster->masters });
+	$t->apply("SELECT mlcache.invalidate('fence')");
+	$t->wait_for('the last deletion', sub { !grep { $_->command('FCALL', 'mlc_repeat_from', 0, $t->ns) } $cluster->masters });
+	return scalar grep { $t->present($_) } @logins;
+}
+
+$t->put(@logins);
+$t->sql("CREATE TABLE session (id int PRIMARY KEY); SELECT mlcache.pause('redis')");
+like($t->messages("SELECT mlcache.attach('session', 'session:{id}', action => 'delete')"), qr/held back/, 'the rule is held');
+
+my ($last) = grep { $cluster->owner(16383) == $_ } @masters;
+
+$last->command(qw(CLIENT PAUSE 600000 WRITE));
+$t->sql("SELECT mlcache.resume('redis')");
+$t->wait_log(qr/server "redis\S+" is connected/);
+
+my $relay = $t->running_relay;
+
+$t->sql("SELECT pg_terminate_backend($relay)");
+$t->wait_for('its end', sub { !kill 0, $relay });
+$last->command(qw(CLIENT UNPAUSE));
+is(logins(), 30, 'a relay that ends between two masters leaves the next one a first purge');
+
+sub grow
+{
+	my ($key) = @_;
+	my $node = $cluster->add_node;
+
+	$cluster->move_slot($cluster->slot($key), $node);
+	$cluster->wait_ok;
+	return $node;
+}
+
+grow($logins[0]);
+is(logins(), 30, 'a new master has its own');
+
+my $added;
+
+$t->without_relay(sub { $added = grow($logins[1]) });
+is(logins(), 30, '...also if it came while no relay ran');
+
+$added->command('DEL', states($added));
+$t->is_soon(sub { $t->present($logins[1]) }, '', 'a master that has lost its state has no second one');
+
+$t->stop;
+done_testing();
