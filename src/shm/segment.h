@@ -170,10 +170,6 @@ typedef struct MlcRelayShared
 	uint64		refills_seen;	/* refiller: so many it has dealt with; lock */
 	TimestampTz refill_again_at;	/* refiller: one has failed; 0: none; lock */
 	pid_t		refiller_pid;	/* the refiller itself; lock */
-	pg_atomic_uint64 decoding;	/* relay: start of the record that it decodes
-								 * just now; 0: none */
-	XLogRecPtr	died_at;		/* relay: where its predecessors died, */
-	int			deaths;			/* and how often in a row */
 	pg_atomic_uint64 sweeps;	/* anybody: marks may have lost their owner */
 	pg_atomic_uint64 closings;	/* anybody: commits that have closed a rule */
 	pg_atomic_uint64 prepared;	/* strong transactions that began to PREPARE */

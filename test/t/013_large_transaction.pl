@@ -108,7 +108,7 @@ is(purged('BEGIN; SAVEPOINT a; UPDATE plain SET n = 5; ROLLBACK TO a; UPDATE pla
 # The rows of the inner savepoint are gone, and only a witness tells of the last one.
 my $nested = 'BEGIN; SAVEPOINT a; SAVEPOINT b; UPDATE plain SET n = 6 WHERE id < 8000; RELEASE b; ROLLBACK TO a;'
   . ' UPDATE plain SET n = n + 1 WHERE id = 8000; COMMIT';
-is(purged($nested, 'plain'), 'purged', 'a dropped row has a witness in its own subtransaction');
+is(purged($nested, 'plain'), 'purged', 'a dropped row has a witness, though the first ones were rolled back');
 $t->set_relay_fault('large-witness=skip');
 is(purged($nested, 'plain'), 'kept', '...without which its entry stays old');
 $t->clear_fault;

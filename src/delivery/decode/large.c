@@ -8,10 +8,14 @@
  * unless cost.c finds a purge dearer, the table with the most rows is cut off: its further
  * rows are dropped, and the plugin purges its rules at the first row that it sees of it.
  *
- * This needs no catalogs, so it also works behind DDL.  The plugin must see a row
- * wherever one was dropped, under the rules of that moment.  So one row of each file
- * is queued as a witness in each subtransaction, and after each change of the
- * catalogs.  Rows of catalogs, which mlcache.rule is one of, are never dropped.
+ * Bytes are counted too.  PostgreSQL spills a transaction to disk, but then reads back 4,096
+ * changes at a time, however wide, and that for all its subtransactions at once.  So only
+ * the narrow rows of a top transaction are free.
+ *
+ * This needs no catalogs, so it also works behind DDL.  The plugin must hear of a table
+ * whose rows were dropped, under the rules of that moment.  So the top transaction gets a
+ * row without a tuple as a witness, for each file and after each change of the catalogs.
+ * Rows of catalogs, which mlcache.rule is one of, are never dropped.
  *
  * Two decodings of one transaction may decide differently.  Either result is right,
  * and so is one on top of a part of the other.
@@ -28,12 +32,17 @@
 #include "utils/memutils.h"
 
 #define FEW_ROWS 1000			/* that a transaction queues without a tally */
+#define NARROW 4096				/* bytes of a row that may be free */
+#define CHANGE_BYTES 192		/* that a queued row takes beside its tuples */
+#define LEAST_MEMORY (16 * 1024)	/* kB, however low mlcache.relay_work_mem
+									 * is */
 #define MOST_EXTRA_BYTES (48 * 1024 * 1024) /* queued past the limit */
 
 typedef struct LargeTable
 {
 	Oid			table;			/* hash key */
 	int64		rows;
+	Size		bytes;
 	TransactionId cut_in;		/* invalid: its rows are queued */
 } LargeTable;
 
@@ -42,7 +51,7 @@ typedef struct LargeFile
 	MlcRelFile	file;			/* hash key */
 	LargeTable *table;			/* that its rows count for, or NULL */
 	LargeTable *owner;			/* whose TOAST it holds, or NULL */
-	TransactionId witnessed;	/* the last one whose witness was queued */
+	bool		witnessed;
 	uint32		ninvalidations; /* of the top transaction, at that time */
 } LargeFile;
 
@@ -53,6 +62,7 @@ typedef struct LargeTally
 	HTAB	   *tables;
 	HTAB	   *files;
 	int64		rows;			/* of the tables that are not cut off */
+	Size		bytes;			/* that a replay may read back at once */
 	int			ncut;
 	MlcCost		cost;
 	Size		size;			/* of its queue in memory, at the last row */
@@ -71,6 +81,18 @@ mlc_large_limit(int purges)
 	int			limit = Max(mlc_purge_threshold >> Min(purges, 30), Min(mlc_purge_threshold, FEW_ROWS));
 
 	return Max(limit, mlc_large_cdn_backlog);
+}
+
+Size
+mlc_large_queue_limit(void)
+{
+	return (Size) Max(mlc_relay_work_mem, LEAST_MEMORY) * 1024 / 2;
+}
+
+Size
+mlc_large_row_limit(void)
+{
+	return mlc_large_queue_limit() / 2;
 }
 
 static LargeTally *
@@ -109,36 +131,58 @@ make_tally(TransactionId xid)
 	return tally;
 }
 
+static LargeTally *
+need_tally(TransactionId xid)
+{
+	LargeTally *tally = find_tally(xid);
+
+	return tally ? tally : make_tally(xid);
+}
+
+/* What the record adds to the bytes that a replay may read back at once. */
+static Size
+charge_of(const MlcLargeRecord *record)
+{
+	if (record->xid != record->txn->xid)
+		return record->bytes + record->chunk_bytes + (Size) record->rows * CHANGE_BYTES;
+	return record->bytes > (Size) record->rows * NARROW ? record->bytes : 0;
+}
+
 /* NULL while the transaction is small.  Until then its private pointer is the count. */
 static LargeTally *
 tally_for(const MlcLargeRecord *record)
 {
 	uintptr_t	rows = (uintptr_t) record->txn->output_plugin_private;
-	LargeTally *tally;
 
-	if (likely(rows < FEW_ROWS))
+	if (likely(rows < FEW_ROWS && charge_of(record) <= NARROW && !record->is_stand_in))
 	{
 		record->txn->output_plugin_private = DatumGetPointer(rows + record->rows);
 		return NULL;
 	}
-	tally = find_tally(record->txn->xid);
-	return tally ? tally : make_tally(record->txn->xid);
+	return need_tally(record->txn->xid);
 }
 
 static void
-cut_largest(LargeTally *tally, LargeTable *largest, TransactionId xid)
+cut_off(LargeTally *tally, LargeTable *table, TransactionId xid)
+{
+	tally->rows -= table->rows;
+	tally->ncut++;
+	table->rows = 0;
+	table->bytes = 0;
+	table->cut_in = xid;
+}
+
+static LargeTable *
+find_largest(LargeTally *tally, LargeTable *largest, bool by_bytes)
 {
 	HASH_SEQ_STATUS status;
 	LargeTable *table;
 
 	hash_seq_init(&status, tally->tables);
 	while ((table = hash_seq_search(&status)) != NULL)
-		if (table->rows > largest->rows)
+		if (by_bytes ? table->bytes > largest->bytes : table->rows > largest->rows)
 			largest = table;
-	tally->rows -= largest->rows;
-	tally->ncut++;
-	largest->rows = 0;
-	largest->cut_in = xid;
+	return largest;
 }
 
 static bool
@@ -156,7 +200,7 @@ enter_file(LargeTally *tally, MlcRelFile key)
 	if (!found)
 	{
 		file->table = file->owner = NULL;
-		file->witnessed = InvalidTransactionId;
+		file->witnessed = false;
 	}
 	return file;
 }
@@ -178,11 +222,22 @@ is_too_large(LargeTally *tally, const MlcLargeRecord *record)
 	return tally->extra_bytes > MOST_EXTRA_BYTES || !mlc_cost_favors_delivery(&tally->cost);
 }
 
+/* What was queued before a cut stays, so each cut leaves the other tables half of a reserve. */
+static bool
+is_too_heavy(const LargeTally *tally, Size charge)
+{
+	Size		limit = mlc_large_queue_limit();
+
+	return charge > 0 && tally->bytes + charge > limit + limit / 4 - (limit / 4 >> Min(tally->ncut, 30)) &&
+		!MLC_FAULT_SKIP("large-bytes");
+}
+
 /* A file stays with its first table, or the plugin might not hear of a cut. */
 static LargeFile *
 count(LargeTally *tally, const MlcLargeRecord *record)
 {
 	LargeFile  *file = enter_file(tally, record->file);
+	Size		charge = charge_of(record);
 
 	if (file->table == NULL)
 	{
@@ -192,41 +247,47 @@ count(LargeTally *tally, const MlcLargeRecord *record)
 		if (!found)
 		{
 			file->table->rows = 0;
+			file->table->bytes = 0;
 			file->table->cut_in = InvalidTransactionId;
 		}
 	}
 	if (is_cut(file->table))
 		return file;
+	file->table->bytes += charge;
+	if (record->is_stand_in)
+		cut_off(tally, file->table, record->xid);
+	while (!is_cut(file->table) && is_too_heavy(tally, charge))
+		cut_off(tally, find_largest(tally, file->table, true), record->xid);
+	if (is_cut(file->table))
+		return file;
+	tally->bytes += charge;
+	if (record->any_number)
+		return file;
 	file->table->rows += record->rows;
 	tally->rows += record->rows;
 	if (is_too_large(tally, record))
-		cut_largest(tally, file->table, record->xid);
+		cut_off(tally, find_largest(tally, file->table, false), record->xid);
 	return file;
 }
 
-bool
-mlc_large_drops(const MlcLargeRecord *record)
+MlcLargeVerdict
+mlc_large_judge(const MlcLargeRecord *record)
 {
 	LargeTally *tally = tally_for(record);
 	LargeFile  *file;
 
 	if (likely(tally == NULL) || memcmp(&tally->catalog, &record->file, sizeof(MlcRelFile)) == 0)
-		return false;
+		return MLC_LARGE_QUEUE;
 	file = count(tally, record);
 	if (!is_cut(file->table))
-		return false;
+		return MLC_LARGE_QUEUE;
 	if (record->toast)
 		enter_file(tally, *record->toast)->owner = file->table;
-	else if (file->witnessed == record->xid && file->ninvalidations == record->txn->ninvalidations)
-		return true;
-	else if (TransactionIdIsValid(file->witnessed) && MLC_FAULT_SKIP("large-witness"))
-		return true;
-	if (record->is_certain)
-	{
-		file->witnessed = record->xid;
-		file->ninvalidations = record->txn->ninvalidations;
-	}
-	return false;
+	if (file->witnessed && file->ninvalidations == record->txn->ninvalidations)
+		return MLC_LARGE_DROP;
+	file->witnessed = true;
+	file->ninvalidations = record->txn->ninvalidations;
+	return MLC_LARGE_WITNESS;
 }
 
 static LargeFile *
@@ -248,10 +309,7 @@ mlc_large_drops_chunks(const ReorderBufferTXN *txn, MlcRelFile toast)
 void
 mlc_large_note_catalog(const ReorderBufferTXN *txn, MlcRelFile file)
 {
-	LargeTally *tally = find_tally(txn->xid);
-
-	if (tally)
-		tally->catalog = file;
+	need_tally(txn->xid)->catalog = file;
 }
 
 bool

@@ -20,6 +20,12 @@ extern int	mlc_large_cdn_backlog;
 /* How many changes a transaction delivers whatever it costs, once it has purged so many rules. */
 extern int	mlc_large_limit(int purges);
 
+/* The bytes that a wide value or record may take.  Rendering and sending make several copies. */
+extern Size mlc_large_row_limit(void);
+
+/* The bytes of changes that the reorder buffer may hold, and as many that a replay may read back. */
+extern Size mlc_large_queue_limit(void);
+
 /* A record of WAL that is about to be queued. */
 typedef struct MlcLargeRecord
 {
@@ -30,11 +36,22 @@ typedef struct MlcLargeRecord
 	int			rows;
 	MlcCostKind cost;			/* of each */
 	bool		is_certain;		/* if it is queued, the plugin gets to see it */
-	const		MlcRelFile *toast;	/* where its queued chunks lie, or NULL */
+	bool		any_number;		/* only bytes may cut its table off */
+	bool		is_stand_in;	/* for a record that cannot be queued */
+	Size		bytes;			/* of its tuples */
+	const		MlcRelFile *toast;	/* where its chunks lie, or NULL */
+	Size		chunk_bytes;	/* of those that were queued */
 } MlcLargeRecord;
 
-/* Counts the record.  True: it need not be queued. */
-extern bool mlc_large_drops(const MlcLargeRecord *record);
+typedef enum MlcLargeVerdict
+{
+	MLC_LARGE_QUEUE,
+	MLC_LARGE_DROP,
+	MLC_LARGE_WITNESS			/* drop it, and queue a witness in its place */
+} MlcLargeVerdict;
+
+/* Counts the record. */
+extern MlcLargeVerdict mlc_large_judge(const MlcLargeRecord *record);
 
 /* Do the TOAST chunks in this file belong to rows that are dropped? */
 extern bool mlc_large_drops_chunks(const ReorderBufferTXN *txn, MlcRelFile toast);

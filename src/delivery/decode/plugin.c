@@ -25,8 +25,10 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "commit/handover.h"
+#include "delivery/decode/deaths.h"
 #include "delivery/decode/large.h"
 #include "delivery/decode/plugin.h"
+#include "delivery/decode/reorder.h"
 #include "delivery/decode/rulebook.h"
 #include "http/listing.h"
 #include "model/readtag.h"
@@ -170,8 +172,10 @@ begin_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 	data->txn = txn;
 	data->version.tli = mlc_decode_timeline(txn->final_lsn);
 	data->version.lsn = txn->end_lsn;
-	if (data->sink)
-		data->sink->begin(txn, data->version);
+	if (data->sink == NULL)
+		return;
+	mlc_deaths_note_transaction(txn);
+	data->sink->begin(txn, data->version);
 }
 
 static void purge(LogicalDecodingContext *ctx, const MlcRule *rule, const char *reason);
@@ -758,6 +762,10 @@ change_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 		return;
 	}
 	lacks_rows = data->sink && mlc_large_lacks_rows(data->txn, MLC_CHANGE_FILE(change));
+
+	/* What the witness stood for was rolled back. */
+	if (!lacks_rows && mlc_reorder_is_witness(change))
+		return;
 
 	/* the relay has pinned its settings; a session that peeks has not */
 	if (data->sink == NULL)

@@ -24,13 +24,14 @@
  * queued as a witness.
  *
  * Rows that are wanted are counted by large.c, which drops those of a table that
- * has too many in one transaction.
+ * has too many or too wide ones in one transaction.
  *
  * The reorder buffer must not get half of a change, should the answer turn in
- * the middle.  So the first TOAST chunk of a row decides for the others, a row
- * whose chunks were queued is queued, and the end of a speculative insertion
- * goes where its row went.  A row that is queued without its chunks looks like
- * one with unchanged TOAST.
+ * the middle.  So the first TOAST chunk of a row decides for the others, and the
+ * end of a speculative insertion goes where its row went.  Chunks that were queued
+ * are discarded if their row is dropped, or if its values are too large to be put
+ * together.  A row that is queued without its chunks looks like one with
+ * unchanged TOAST.
  *
  * A transaction, its top transaction and its invalidations are read from private
  * fields of the reorder buffer.  These are compared with each record that changes
@@ -47,10 +48,14 @@
 #include "base/fault.h"
 #include "catalog/partition.h"
 #include "catalog/storage_xlog.h"
+#include "delivery/decode/deaths.h"
 #include "delivery/decode/large.h"
 #include "delivery/decode/plugin.h"
+#include "delivery/decode/reorder.h"
+#include "delivery/decode/savepoints.h"
 #include "delivery/decode/sieve.h"
 #include "miscadmin.h"
+#include "replication/decode.h"
 #include "replication/snapbuild.h"
 #include "rule/detached.h"
 #include "storage/standbydefs.h"
@@ -82,10 +87,22 @@ typedef struct SieveFile
 /* What became of a transaction's last record for a file. */
 typedef struct SieveRow
 {
-	TransactionId xid;			/* hash key */
+	TransactionId xid;
 	MlcRelFile	file;
 	bool		dropped;
 } SieveRow;
+
+/* The TOAST chunks that have come for a transaction's next rows. */
+typedef struct SieveChunks
+{
+	TransactionId xid;			/* hash key */
+	MlcRelFile	file;
+	bool		dropped;		/* none of them is in the queue */
+	Size		bytes;			/* of those that were queued */
+	Size		raw_bytes;		/* of their values, as far as rows have told */
+	Oid			first_value;	/* the ids of those values lie between these */
+	Oid			last_value;
+} SieveChunks;
 
 /* A top transaction that has changed catalogs. */
 typedef struct SieveAuthor
@@ -110,6 +127,7 @@ static HTAB *open_rows = NULL;	/* of which only TOAST chunks have come */
 static HTAB *speculations = NULL;	/* xids whose dropped row awaits its end */
 static SieveRow last_row;
 static bool buffer_differs = false;
+static bool is_stand_in = false;	/* the record at hand must not be queued */
 
 static HTAB *
 renew(HTAB *table, Size keysize, Size entrysize)
@@ -250,15 +268,11 @@ ask_history(LogicalDecodingContext *ctx, SieveFile *entry, SieveAuthor *author,
 static ReorderBufferTXN *
 top_transaction(LogicalDecodingContext *ctx)
 {
-	ReorderBuffer *buffer = ctx->reorder;
 	TransactionId xid = XLogRecGetXid(ctx->reader);
 	TransactionId top = XLogRecGetTopXid(ctx->reader);
-	ReorderBufferTXN *txn;
+	ReorderBufferTXN *txn = mlc_reorder_find(ctx->reorder, xid);
 
-	/* This call leaves the transaction in the buffer's cache of one. */
-	(void) ReorderBufferXidHasCatalogChanges(buffer, xid);
-	txn = buffer->by_txn_last_txn;
-	if (buffer_differs || buffer->by_txn_last_xid != xid || txn == NULL || txn->xid != xid)
+	if (buffer_differs || txn == NULL)
 		return NULL;
 	if (txn->toptxn && !MLC_FAULT_SKIP("sieve-top"))
 		txn = txn->toptxn;
@@ -360,85 +374,123 @@ is_unwanted(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file, boo
  * Counts rows that are wanted.  A CDN is spared a purge of everything where they
  * may have few keys.
  */
-static bool
-is_surplus(LogicalDecodingContext *ctx, MlcLargeRecord record)
+static MlcLargeVerdict
+judge_wanted(LogicalDecodingContext *ctx, MlcLargeRecord *record)
 {
-	SieveFile  *entry = files_are_stale ? NULL : hash_search(files, &record.file, HASH_FIND, NULL);
+	SieveFile  *entry = files_are_stale ? NULL : hash_search(files, &record->file, HASH_FIND, NULL);
 
-	record.txn = top_transaction(ctx);
-	if (record.txn == NULL || (mlc_large_cdn_backlog > 0 && (entry == NULL || entry->shares_keys)))
-		return false;
-	record.table = entry && OidIsValid(entry->root) ? entry->root : MLC_REL_FILE_NUMBER(record.file);
-	record.cost = entry ? entry->cost : MLC_COST_UNKNOWN;
-	return mlc_large_drops(&record);
+	record->txn = top_transaction(ctx);
+	if (record->txn == NULL)
+		return MLC_LARGE_QUEUE;
+	mlc_deaths_note_transaction(record->txn);
+	record->any_number = mlc_large_cdn_backlog > 0 && (entry == NULL || entry->shares_keys);
+	record->table = entry && OidIsValid(entry->root) ? entry->root : MLC_REL_FILE_NUMBER(record->file);
+	record->cost = entry ? entry->cost : MLC_COST_UNKNOWN;
+	record->is_stand_in = is_stand_in;
+	record->bytes = XLogRecGetDataLen(ctx->reader) + XLogRecGetBlock(ctx->reader, 0)->data_len;
+	return mlc_large_judge(record);
+}
+
+static void
+discard_chunks(LogicalDecodingContext *ctx, SieveChunks *chunks)
+{
+	if (!chunks->dropped)
+		mlc_reorder_discard_chunks(ctx, chunks->xid);
+	chunks->dropped = true;
 }
 
 static bool
 drops_chunk(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file)
 {
 	bool		found;
-	SieveRow   *row = hash_search(open_rows, &xid, HASH_ENTER, &found);
+	SieveChunks *chunks;
 
-	if (!found || memcmp(&row->file, &file, sizeof(file)) != 0)
+	if (is_stand_in)
+		return true;
+	chunks = hash_search(open_rows, &xid, HASH_ENTER, &found);
+	if (!found || memcmp(&chunks->file, &file, sizeof(file)) != 0)
 	{
 		ReorderBufferTXN *txn = top_transaction(ctx);
 
-		row->file = file;
-		row->dropped = is_unwanted(ctx, xid, file, false) || (txn && mlc_large_drops_chunks(txn, file));
+		chunks->file = file;
+		chunks->dropped = is_unwanted(ctx, xid, file, false) || (txn && mlc_large_drops_chunks(txn, file));
+		chunks->bytes = chunks->raw_bytes = 0;
+		chunks->first_value = OID_MAX;
+		chunks->last_value = InvalidOid;
 	}
-	return row->dropped;
+	if (chunks->bytes > mlc_large_row_limit() && !MLC_FAULT_SKIP("large-value"))
+		discard_chunks(ctx, chunks);
+	if (chunks->dropped)
+		return true;
+	chunks->bytes += XLogRecGetBlock(ctx->reader, 0)->data_len;
+	chunks->first_value = Min(chunks->first_value, mlc_reorder_chunk_value(ctx->reader));
+	chunks->last_value = Max(chunks->last_value, mlc_reorder_chunk_value(ctx->reader));
+	return false;
 }
 
-/* Were chunks of this row queued, and for which file?  last: no more records belong to them. */
+/* chunks are those that have come for these rows, or NULL. */
 static bool
-has_chunks(TransactionId xid, bool last, MlcRelFile * toast)
+drops_rows(LogicalDecodingContext *ctx, MlcLargeRecord record, SieveChunks *chunks)
 {
-	SieveRow   *row = hash_get_num_entries(open_rows) == 0 ? NULL :
-	hash_search(open_rows, &xid, HASH_FIND, NULL);
-	bool		queued = row != NULL && !row->dropped;
+	MlcLargeVerdict verdict = MLC_LARGE_DROP;
+	bool		has_chunks = chunks != NULL && !chunks->dropped;
 
-	if (queued)
-		*toast = row->file;
-	if (row && last)
-		hash_search(open_rows, &xid, HASH_REMOVE, NULL);
-	return queued;
+	if (chunks && chunks->bytes > 0)
+	{
+		record.toast = &chunks->file;
+		record.chunk_bytes = chunks->bytes;
+		chunks->bytes = 0;
+	}
+	if (has_chunks || !is_unwanted(ctx, record.xid, record.file, record.is_certain))
+		verdict = judge_wanted(ctx, &record);
+	if (has_chunks)
+	{
+		/* Compressed values are put together in room for their full size. */
+		chunks->raw_bytes += mlc_reorder_raw_size(ctx->reader, chunks->first_value, chunks->last_value);
+		if (verdict != MLC_LARGE_QUEUE || (chunks->raw_bytes > mlc_large_row_limit() && !MLC_FAULT_SKIP("large-value")))
+			discard_chunks(ctx, chunks);
+	}
+	if (verdict == MLC_LARGE_WITNESS && !MLC_FAULT_SKIP("large-witness"))
+		mlc_reorder_queue_witness(ctx, record.txn->xid, record.file);
+	return verdict != MLC_LARGE_QUEUE;
 }
 
+/* last: no more records belong to the chunks that have come. */
 static bool
-drops_rows(LogicalDecodingContext *ctx, MlcLargeRecord record)
+drops_with_chunks(LogicalDecodingContext *ctx, MlcLargeRecord record, bool last)
 {
-	return (record.toast == NULL && is_unwanted(ctx, record.xid, record.file, record.is_certain)) ||
-		is_surplus(ctx, record);
+	SieveChunks *chunks = hash_get_num_entries(open_rows) == 0 ? NULL :
+	hash_search(open_rows, &record.xid, HASH_FIND, NULL);
+	bool		dropped = drops_rows(ctx, record, chunks);
+
+	if (chunks && last)
+		hash_search(open_rows, &record.xid, HASH_REMOVE, NULL);
+	return dropped;
 }
 
-/* Remembers the answer for mlc_sieve_repeats(). */
+/* Remembers the answer for repeats_last_row(). */
 static bool
-drops_row(LogicalDecodingContext *ctx, MlcLargeRecord record)
+remember_row(const MlcLargeRecord *record, bool dropped)
 {
-	last_row.xid = record.xid;
-	last_row.file = record.file;
-	last_row.dropped = drops_rows(ctx, record);
-	return last_row.dropped;
+	last_row.xid = record->xid;
+	last_row.file = record->file;
+	last_row.dropped = dropped;
+	return dropped;
 }
 
 static bool
 drops_new_row(LogicalDecodingContext *ctx, MlcLargeRecord record, bool last)
 {
-	MlcRelFile	toast;
-
-	record.toast = has_chunks(record.xid, last, &toast) ? &toast : NULL;
-	return drops_row(ctx, record);
+	return remember_row(&record, drops_with_chunks(ctx, record, last));
 }
 
 static bool
 drops_speculation(LogicalDecodingContext *ctx, MlcLargeRecord record)
 {
-	MlcRelFile	toast;
 	bool		dropped;
 
-	record.toast = has_chunks(record.xid, true, &toast) ? &toast : NULL;
 	record.is_certain = false;
-	dropped = drops_rows(ctx, record);
+	dropped = drops_with_chunks(ctx, record, true);
 	hash_search(speculations, &record.xid, dropped ? HASH_ENTER : HASH_REMOVE, NULL);
 	return dropped;
 }
@@ -483,17 +535,13 @@ drops_record(LogicalDecodingContext *ctx, MlcOriginId origin)
 		case XLOG_HEAP_HOT_UPDATE:
 			return drops_new_row(ctx, row, true);
 		case XLOG_HEAP_CONFIRM:
-			if (ends_speculation(xid))
-				return true;
-
-			/* The row that was queued is a witness now. */
-			row.rows = 0;
-			(void) is_surplus(ctx, row);
-			return false;
+			return ends_speculation(xid);
 		case XLOG_HEAP_DELETE:
 			if (((xl_heap_delete *) data)->flags & XLH_DELETE_IS_SUPER)
 				return ends_speculation(xid);
-			return drops_row(ctx, row);
+
+			/* An update deletes old chunks between its new ones and its row. */
+			return remember_row(&row, drops_rows(ctx, row, NULL));
 		default:
 			return false;
 	}
@@ -518,8 +566,9 @@ is_plain_row(XLogReaderState *record)
 	}
 }
 
-bool
-mlc_sieve_repeats(XLogReaderState *record)
+/* Is the record a row like the one that was just dropped? */
+static bool
+repeats_last_row(XLogReaderState *record)
 {
 	MlcRelFile	file;
 
@@ -533,12 +582,13 @@ mlc_sieve_repeats(XLogReaderState *record)
 void
 mlc_sieve_begin(LogicalDecodingContext *ctx)
 {
-	open_rows = renew(open_rows, sizeof(TransactionId), sizeof(SieveRow));
+	open_rows = renew(open_rows, sizeof(TransactionId), sizeof(SieveChunks));
 	speculations = renew(speculations, sizeof(TransactionId), sizeof(TransactionId));
 	creations = renew(creations, sizeof(SieveCreation), sizeof(SieveCreation));
 	last_row.dropped = false;
 	files_are_stale = true;
 	mlc_large_forget(InvalidTransactionId);
+	mlc_savepoints_forget(InvalidTransactionId);
 	ctx->callbacks.filter_by_origin_cb = drops_record;
 }
 
@@ -588,8 +638,8 @@ buffer_agrees(LogicalDecodingContext *ctx, uint8 info)
 		 memcmp(txn->invalidations + txn->ninvalidations - sent->nmsgs, sent->msgs, sent->nmsgs * sizeof(sent->msgs[0])) == 0);
 }
 
-void
-mlc_sieve_seen(LogicalDecodingContext *ctx)
+static void
+note_decoded(LogicalDecodingContext *ctx)
 {
 	XLogReaderState *record = ctx->reader;
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
@@ -629,4 +679,21 @@ mlc_sieve_seen(LogicalDecodingContext *ctx)
 	forget_before(authors, oldest);
 	forget_before(creations, oldest);
 	mlc_large_forget(oldest);
+	mlc_savepoints_forget(oldest);
+}
+
+void
+mlc_sieve_decode(LogicalDecodingContext *ctx, bool stands_in)
+{
+	int			configured = logical_decoding_work_mem;
+
+	if (repeats_last_row(ctx->reader))
+		return;
+	is_stand_in = (!buffer_differs && mlc_savepoints_fold(ctx)) || stands_in;
+
+	/* An error ends the relay, so nothing has to put this back then. */
+	logical_decoding_work_mem = (int) Min((Size) configured, mlc_large_queue_limit() / 1024);
+	LogicalDecodingProcessRecord(ctx, ctx->reader);
+	logical_decoding_work_mem = configured;
+	note_decoded(ctx);
 }

@@ -16,13 +16,10 @@
 extern void mlc_sieve_begin(LogicalDecodingContext *ctx);
 
 /*
- * Is the record a row like the one that was just dropped?  Then it need
- * not be decoded at all.
+ * Decodes the record that the reader holds, if it is needed.  stands_in: it is a row
+ * that stands for a record which was too long to read.
  */
-extern bool mlc_sieve_repeats(XLogReaderState *record);
-
-/* To be called for each record of WAL, after it has been decoded. */
-extern void mlc_sieve_seen(LogicalDecodingContext *ctx);
+extern void mlc_sieve_decode(LogicalDecodingContext *ctx, bool stands_in);
 
 /* A relation has changed. */
 extern void mlc_sieve_invalidated(void);

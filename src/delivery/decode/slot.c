@@ -22,11 +22,12 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "delivery/decode/deaths.h"
+#include "delivery/decode/oversize.h"
 #include "delivery/decode/sieve.h"
 #include "delivery/decode/slot.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "replication/decode.h"
 #include "replication/logical.h"
 #include "replication/slot.h"
 #include "shm/segment.h"
@@ -37,7 +38,6 @@
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
-#define MAX_DEATHS 2			/* over one record of WAL */
 #define SHORT_TRANSACTION 2000	/* ms */
 
 static LogicalDecodingContext *decoding = NULL;
@@ -45,6 +45,10 @@ static XLogRecPtr read_up_to = InvalidXLogRecPtr;	/* flushed, and read */
 static XLogRecPtr started_at = InvalidXLogRecPtr;
 static uint64 dead_rows = 0;
 static bool positioned = false; /* has a record been read since the rewind? */
+static XLogRecPtr oversize_at = InvalidXLogRecPtr;	/* has this read met such
+													 * a record? */
+static XLogRecPtr must_read = InvalidXLogRecPtr;	/* one that cannot be
+													 * passed over */
 static bool ran_out = false;	/* has this read wanted more than is flushed? */
 
 /*
@@ -88,7 +92,21 @@ read_page(XLogReaderState *state, XLogRecPtr targetPagePtr, int reqLen,
 	return count;
 }
 
-/* The same, for finding the start point, where waiting is the task. */
+/* The same, but it ends the read at the second page of a record that is too long. */
+static int
+read_page_within_limit(XLogReaderState *state, XLogRecPtr targetPagePtr, int reqLen,
+					   XLogRecPtr targetRecPtr, char *cur_page)
+{
+	int			count = read_page(state, targetPagePtr, reqLen, targetRecPtr, cur_page);
+
+	if (count < 0 || targetRecPtr == must_read || !mlc_oversize_continues(cur_page, targetPagePtr, targetRecPtr))
+		return count;
+	oversize_at = targetRecPtr;
+	ran_out = true;
+	return -1;
+}
+
+/* As read_page(), for finding the start point, where waiting is the task. */
 static int
 read_page_wait(XLogReaderState *state, XLogRecPtr targetPagePtr, int reqLen,
 			   XLogRecPtr targetRecPtr, char *cur_page)
@@ -131,25 +149,23 @@ create(const char *name)
 	DecodingContextFindStartpoint(ctx);
 	FreeDecodingContext(ctx);
 	ReplicationSlotPersist();
+	(void) mlc_deaths_open(name);
 }
 
 void
 mlc_slot_check_deaths(void)
 {
-	XLogRecPtr	died_at = pg_atomic_exchange_u64(&mlc_relay->decoding, 0);
+	const char *name = mlc_slot_name(MyDatabaseId);
+	XLogRecPtr	died_at = SearchNamedReplicationSlot(name, true) ? mlc_deaths_open(name) : InvalidXLogRecPtr;
 
-	if (died_at == InvalidXLogRecPtr || died_at != mlc_relay->died_at)
-		mlc_relay->deaths = 0;
-	mlc_relay->died_at = died_at;
-	if (died_at == InvalidXLogRecPtr || ++mlc_relay->deaths < MAX_DEATHS)
+	if (died_at == InvalidXLogRecPtr)
 		return;
-	mlc_relay->deaths = 0;
 	ereport(WARNING,
 			(errcode(ERRCODE_INTERNAL_ERROR),
 			 errmsg("mlcache: WAL at %X/%X cannot be decoded",
 					LSN_FORMAT_ARGS(died_at)),
 			 errdetail("The slot is made anew, and every cache of this database is purged."),
-			 errhint("The errors of the relays before tell why.")));
+			 errhint("Two relays have died there, and the log tells why. If they were killed for want of memory, lower mlcache.relay_work_mem.")));
 	mlc_slot_drop();
 }
 
@@ -209,6 +225,7 @@ mlc_slot_set_failover(void)
 void
 mlc_slot_drop(void)
 {
+	mlc_deaths_close();
 	if (decoding)
 	{
 		FreeDecodingContext(decoding);
@@ -255,7 +272,7 @@ mlc_slot_rewind(MlcSink *sink, XLogRecPtr start)
 		start = Max(start, mlc_decode_timeline_begin());
 	mlc_decode_sink = sink;
 	decoding = CreateDecodingContext(start, NIL, false,
-									 XL_ROUTINE(.page_read = read_page,
+									 XL_ROUTINE(.page_read = read_page_within_limit,
 												.segment_open = wal_segment_open,
 												.segment_close = wal_segment_close),
 									 NULL, NULL, NULL);
@@ -289,12 +306,31 @@ mlc_slot_dead_rows(void)
 	return dead_rows;
 }
 
+/* Returns what mlc_slot_read() does. */
+static bool
+pass_oversize(void)
+{
+	XLogReaderState *reader = decoding->reader;
+	MlcOversizeResult result = mlc_oversize_pass(reader, oversize_at, read_page);
+
+	if (result == MLC_OVERSIZE_MUST_READ)
+		must_read = oversize_at;
+	if (result != MLC_OVERSIZE_PASSED)
+		return result == MLC_OVERSIZE_MUST_READ;
+	mlc_sieve_decode(decoding, true);
+	pfree(reader->record);
+	reader->record = NULL;
+	XLogBeginRead(reader, reader->EndRecPtr);
+	positioned = true;
+	return true;
+}
+
 bool
 mlc_slot_read(void)
 {
 	ResourceOwner owner = CurrentResourceOwner;
 	char	   *error = NULL;
-	XLogRecord *record;
+	bool		has_read;
 	MemoryContext old;
 
 	/* at the end of what is flushed: the reader would begin the page anew */
@@ -308,6 +344,7 @@ mlc_slot_read(void)
 		if (end >= flushed)
 		{
 			read_up_to = flushed;
+			mlc_deaths_note_rest();
 			return false;
 		}
 	}
@@ -316,10 +353,10 @@ mlc_slot_read(void)
 	old = MemoryContextSwitchTo(decoding->context);
 
 	/* WAL that is not there kills as surely as what cannot be decoded */
-	pg_atomic_write_u64(&mlc_relay->decoding,
-						decoding->reader->EndRecPtr);
+	mlc_deaths_note_record(decoding->reader->EndRecPtr);
 	ran_out = false;
-	record = XLogReadRecord(decoding->reader, &error);
+	oversize_at = InvalidXLogRecPtr;
+	has_read = XLogReadRecord(decoding->reader, &error) != NULL;
 
 	/* Early minor releases of 15 report a half-flushed record as an error. */
 	if (error && !ran_out)
@@ -327,19 +364,20 @@ mlc_slot_read(void)
 				(errcode(ERRCODE_DATA_CORRUPTED),
 				 errmsg("could not read WAL at %X/%X: %s",
 						LSN_FORMAT_ARGS(decoding->reader->EndRecPtr), error)));
-	if (record != NULL && !mlc_sieve_repeats(decoding->reader))
+	if (has_read)
 	{
-		pg_atomic_write_u64(&mlc_relay->decoding,
-							decoding->reader->ReadRecPtr);
-		LogicalDecodingProcessRecord(decoding, decoding->reader);
-		mlc_sieve_seen(decoding);
+		mlc_sieve_decode(decoding, false);
 		count_dead_row(decoding->reader);
 		positioned = true;
 	}
-	pg_atomic_write_u64(&mlc_relay->decoding, 0);
+	else if (oversize_at != InvalidXLogRecPtr)
+		has_read = pass_oversize();
+	mlc_deaths_note_record(InvalidXLogRecPtr);
+	if (!has_read)
+		mlc_deaths_note_rest();
 	CurrentResourceOwner = owner;
 	MemoryContextSwitchTo(old);
-	return record != NULL;
+	return has_read;
 }
 
 XLogRecPtr

@@ -17,6 +17,7 @@
 #include "base/process.h"
 #include "base/wal.h"
 #include "delivery/decode/catalogs.h"
+#include "delivery/decode/deaths.h"
 #include "delivery/decode/intake.h"
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/term.h"
@@ -149,6 +150,7 @@ end_after_error(void)
 	ErrorData  *error;
 	bool		internal;
 
+	mlc_deaths_note_error();
 	MemoryContextSwitchTo(TopMemoryContext);
 	error = CopyErrorData();
 	internal = error->sqlerrcode == ERRCODE_INTERNAL_ERROR;

@@ -1,0 +1,37 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/decode/reorder.h
+ *	  What the sieve does to the reorder buffer beside dropping records.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DECODE_REORDER_H
+#define MLC_DECODE_REORDER_H
+
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "replication/logical.h"
+
+/* The transaction or subtransaction with this xid; NULL if the buffer has none. */
+extern ReorderBufferTXN *mlc_reorder_find(ReorderBuffer *buffer, TransactionId xid);
+
+/* Queues a witness: an update of the file that has no new tuple, which only those of catalogs lack. */
+extern void mlc_reorder_queue_witness(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file);
+
+static inline bool
+mlc_reorder_is_witness(const ReorderBufferChange *change)
+{
+	return change->action == REORDER_BUFFER_CHANGE_UPDATE && change->data.tp.newtuple == NULL;
+}
+
+/* Has the replay forget the TOAST chunks that the transaction has queued before the present record. */
+extern void mlc_reorder_discard_chunks(LogicalDecodingContext *ctx, TransactionId xid);
+
+/* The id of the value that the record's TOAST chunk belongs to. */
+extern Oid	mlc_reorder_chunk_value(XLogReaderState *record);
+
+/* The uncompressed size of the values with these ids that the record's new rows point to, or more. */
+extern Size mlc_reorder_raw_size(XLogReaderState *record, Oid first, Oid last);
+
+#endif							/* MLC_DECODE_REORDER_H */
