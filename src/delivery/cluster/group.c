@@ -315,14 +315,33 @@ rewound(MlcDestination *destination)
 	group->failed = false;
 }
 
+/* Is a master away that may yet turn out to have lost something? */
+static bool
+awaits_master(MlcDestination *destination)
+{
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (!mlc_target_is_reached(target) && !mlc_target_is_emptying(target) && target->state != MLC_TARGET_GIVEN_UP)
+			return true;
+	}
+	return destination->unsure;
+}
+
 /* A master has joined that has applied so much.  Takes the others back where needed. */
 static void
 align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 {
 	List	   *masters = group->destination.targets;
 	bool		shows;
+	bool		purges_all;
 
 	mlc_aside_drop(masters);
+
+	/*
+	 * A master that is purged in slices joins anew, and must then not have
+	 * this one purged in turn.
+	 */
+	purges_all = purged != MLC_NOT_PURGED && !awaits_master(&group->destination);
 	shows = redelivery_shows(masters);
 	foreach_ptr(MlcTarget, target, masters)
 	{
@@ -336,7 +355,7 @@ align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 			continue;
 		if (group->moved && purged != MLC_NOT_PURGED && !mlc_master(target)->fresh)
 		{
-			mlc_arming_purge(target, lowest, "Slots came from a master that had to be purged.", purged);
+			mlc_arming_purge(target, lowest, "Slots came from a master that had to be purged.", purged, purges_all);
 			mlc_master(target)->fresh = mlc_target_is_live(target);
 		}
 		else if (group->moved && mlc_version_compare(lowest, target->frontier->applied) < 0)
@@ -344,7 +363,7 @@ align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 		else if (shows && is_ahead(target))
 			mlc_arming_go_back(target, target->frontier->applied);
 	}
-	if (is_complete(&group->destination))
+	if (is_complete(&group->destination) || (purges_all && !awaits_master(&group->destination)))
 		group->moved = false;
 }
 

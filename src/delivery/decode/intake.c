@@ -29,6 +29,7 @@
 #include "delivery/decode/expiring.h"
 #include "delivery/decode/intake.h"
 #include "delivery/decode/large.h"
+#include "delivery/decode/rewind.h"
 #include "delivery/decode/slot.h"
 #include "miscadmin.h"
 #include "model/keytype.h"
@@ -145,6 +146,7 @@ mlc_intake_begin(const ReorderBufferTXN *txn, MlcVersion version)
 	xact.nkeys = xact.bytes = xact.largest = xact.overtime_since = 0;
 	memset(&xact.cost, 0, sizeof(xact.cost));
 	ntransactions++;
+	mlc_rewind_note_commit(version.lsn);
 	mlc_batch_add_xid(current, txn->xid);
 }
 
@@ -365,6 +367,7 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 	MlcRelayRule *copy = mlc_rulebook_enter(rule);
 
 	xact.had_events = true;
+	mlc_rewind_note_event(event, mlc_rule_is_source(rule));
 	if (mlc_rule_is_source(rule))
 		return false;			/* delivery/relay/round.c finds its keys later */
 	if (event->op == MLC_OP_TRUNCATE)

@@ -24,6 +24,7 @@
 #include "base/guc.h"
 #include "delivery/decode/deaths.h"
 #include "delivery/decode/oversize.h"
+#include "delivery/decode/rewind.h"
 #include "delivery/decode/sieve.h"
 #include "delivery/decode/slot.h"
 #include "miscadmin.h"
@@ -279,7 +280,7 @@ mlc_slot_rewind(MlcSink *sink, XLogRecPtr start)
 	mlc_decode_sink = NULL;
 	keep_rows();
 	mlc_sieve_begin(decoding);
-	XLogBeginRead(decoding->reader, MyReplicationSlot->data.restart_lsn);
+	XLogBeginRead(decoding->reader, mlc_rewind_begin_at(start));
 	started_at = start;
 	read_up_to = InvalidXLogRecPtr;
 	positioned = false;
@@ -318,6 +319,7 @@ pass_oversize(void)
 	if (result != MLC_OVERSIZE_PASSED)
 		return result == MLC_OVERSIZE_MUST_READ;
 	mlc_sieve_decode(decoding, true);
+	mlc_rewind_note_record(decoding);
 	pfree(reader->record);
 	reader->record = NULL;
 	XLogBeginRead(reader, reader->EndRecPtr);
@@ -368,6 +370,7 @@ mlc_slot_read(void)
 	{
 		mlc_sieve_decode(decoding, false);
 		count_dead_row(decoding->reader);
+		mlc_rewind_note_record(decoding);
 		positioned = true;
 	}
 	else if (oversize_at != InvalidXLogRecPtr)

@@ -23,6 +23,7 @@
 #include "base/wal.h"
 #include "delivery/decode/catalogs.h"
 #include "delivery/decode/intake.h"
+#include "delivery/decode/rewind.h"
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/arming.h"
 #include "delivery/deliver/dialect.h"
@@ -46,6 +47,8 @@
 #include "storage/procarray.h"
 
 #define SLICE 100				/* ms that a purge keeps other servers waiting */
+#define LONGEST_REWIND 500		/* ms, as estimated, for which they wait
+								 * instead */
 #define COPY_WAIT 1000			/* ms after which copies of locks are overdue */
 
 struct MlcArming
@@ -60,6 +63,7 @@ struct MlcArming
 };
 
 static const char *const too_old = "It is further behind than the redelivery window.";
+static const char *const too_slow = "Catching it up would hold up the other servers.";
 
 MlcArming *
 mlc_arming_create(void)
@@ -302,19 +306,54 @@ discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
 	return true;
 }
 
+/* Would going back so far cost much more than going back at all? */
+static bool
+is_long_ago(MlcVersion applied)
+{
+	return mlc_rewind_estimate(applied.lsn) - mlc_rewind_estimate(mlc_intake_position().lsn) > LONGEST_REWIND;
+}
+
 /*
- * Keys move between the masters of a cluster, so it must be new, with none of them live.
- * Names in another encoding take a second scan.
+ * Slices are for the sake of other servers.  Afterwards decoding goes back to the live masters
+ * of the same cluster, which call nothing applied while one is away.  Names in another encoding
+ * take a second scan.
  */
 static bool
-may_purge_in_slices(const MlcTarget *target, MlcPurgeKind kind)
+may_purge_in_slices(const MlcTarget *target)
 {
+	bool		others_wait = false;
+
 	foreach_ptr(MlcTarget, other, mlc_targets)
 	{
-		if (other->server == target->server && mlc_target_is_live(other))
+		if (!mlc_target_is_live(other))
+			continue;
+		if (other->server == target->server && is_long_ago(other->frontier->applied))
+			return false;
+		others_wait |= other->server != target->server;
+	}
+	return others_wait && !mlc_utf8_converts;
+}
+
+static void
+begin_slices(MlcTarget *target, MlcVersion applied)
+{
+	target->emptying.applied = applied;
+	target->emptying.pause_at = mlc_clock_ms() + SLICE;
+
+	/* The slot must wait for it, even if it was given up. */
+	mlc_target_set_state(target, MLC_TARGET_DOWN);
+}
+
+/* A purge would take the keys of rules that are not confirmed, which is worse than a delay. */
+static bool
+is_too_slow_to_catch_up(const MlcTarget *target, MlcVersion applied)
+{
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
+	{
+		if (mlc_rulebook_is_held(rule, target->server->serverid))
 			return false;
 	}
-	return mlc_target_any_live() && (kind == MLC_PURGED_FIRST || target->server->options.nseeds == 0) && !mlc_utf8_converts;
+	return is_long_ago(applied) && may_purge_in_slices(target);
 }
 
 bool
@@ -359,6 +398,8 @@ mlc_arming_connect(MlcTarget *target, bool is_added, MlcPurgeKind *purged)
 	reason = gap(state, &applied);
 	if (reason == NULL && mlc_shape_is_unconverted(target))
 		reason = "Its entries are not in UTF-8.";
+	if (reason == NULL && is_too_slow_to_catch_up(target, applied))
+		reason = too_slow;
 	if (target->stat->served && state->armed && !mlc_frontier_is_own_nonce(state->nonce))
 	{
 		if (!mlc_tenure_stolen(target))
@@ -376,15 +417,9 @@ mlc_arming_connect(MlcTarget *target, bool is_added, MlcPurgeKind *purged)
 
 	/* Such a purge stands in for lost commits, and is repeated like them. */
 	target->frontier->has_lost_keys |= *purged == MLC_PURGED_AGAIN;
-	target->frontier->was_outdated = reason == too_old;
-	if (reason && may_purge_in_slices(target, *purged))
-	{
-		target->emptying.applied = mlc_intake_position();
-		target->emptying.pause_at = mlc_clock_ms() + SLICE;
-
-		/* The slot must wait for it, even if it was given up. */
-		mlc_target_set_state(target, MLC_TARGET_DOWN);
-	}
+	target->frontier->was_outdated = reason == too_old || reason == too_slow;
+	if (reason && may_purge_in_slices(target))
+		begin_slices(target, mlc_intake_position());
 	if (reason)
 		return start_over(target, mlc_intake_position(), reason, *purged) && finish_connecting(target, false);
 	if (pending)
@@ -406,9 +441,13 @@ mlc_arming_go_back(MlcTarget *target, MlcVersion applied)
 }
 
 void
-mlc_arming_purge(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKind kind)
+mlc_arming_purge(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKind kind, bool may_pause)
 {
-	if (mlc_pipeline_drain(target) && start_over(target, applied, reason, kind) && resume_stream(target))
+	if (!mlc_pipeline_drain(target))
+		return;
+	if (may_pause && may_purge_in_slices(target))
+		begin_slices(target, applied);
+	if (start_over(target, applied, reason, kind) && resume_stream(target))
 		go_live(target, false);
 }
 

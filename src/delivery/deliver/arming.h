@@ -43,8 +43,9 @@ extern bool mlc_arming_continue(MlcTarget *target);
 /* Disarms a live target until all after applied has been delivered again. */
 extern void mlc_arming_go_back(MlcTarget *target, MlcVersion applied);
 
-/* The same, and it is purged as well. */
-extern void mlc_arming_purge(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKind kind);
+/* The same, and a master is purged as well.  may_pause: in slices, as above. */
+extern void mlc_arming_purge(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKind kind,
+							 bool may_pause);
 
 /* Could delivering a batch again create entries on this idle target? */
 extern bool mlc_arming_replicates(MlcTarget *target);

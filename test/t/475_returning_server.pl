@@ -1,0 +1,93 @@
+# A server that returns is caught up if that is quick, and else purged between the batches of the others.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use MlcTest;
+use Test::More;
+
+my $t = MlcKeys->new('returning', conf => "mlcache.delete_delays = ''");
+my $single = MlcRedis->new('returning-single')->start;
+my $cluster = MlcCluster->new('returning-cluster', replicas => 0)->start;
+my %redis = (single => $single, cluster => $cluster);
+
+$t->sql(<<"SQL");
+CREATE SERVER single FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $single->url ]}', $TIMEOUTS);
+CREATE SERVER cluster FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $cluster->url ]}', cluster 'true', arming_timeout '0', $TIMEOUTS);
+CREATE TABLE item (id int PRIMARY KEY, n int);
+CREATE TABLE bulk (id int);
+ALTER TABLE bulk REPLICA IDENTITY FULL;
+INSERT INTO item VALUES (1, 0), (2, 0), (3, 0);
+SELECT mlcache.attach('item', 'item:{id}', action => 'delete'), mlcache.attach('bulk', 'bulk:{id}', servers => '{redis}');
+SQL
+$t->wait_armed($_) for qw(redis single cluster);
+
+# Rows 1 and 3 change while both are away; a transaction that spans the absence writes row 3.
+sub absence
+{
+	my ($rows) = @_;
+	my $spanning = $t->node->background_psql('postgres');
+
+	$t->apply("SELECT mlcache.invalidate('fence')");
+	$spanning->query_safe('BEGIN; UPDATE item SET n = n + 1 WHERE id = 3');
+	$t->apply("CHECKPOINT; SELECT mlcache.invalidate('fence')");
+	for my $name (keys %redis)
+	{
+		$redis{$name}->command('SET', "item:$_", 'old') for 1 .. 3;
+		$t->sql("SELECT mlcache.pause('$name')");
+		$t->wait_state('paused', $name);
+	}
+	$spanning->query_safe('COMMIT');
+	$spanning->quit;
+	$t->sql("INSERT INTO bulk SELECT generate_series(1, $rows)") for 1 .. 6;
+	$t->put('item:1');
+	$t->sql('UPDATE item SET n = n + 1 WHERE id = 1');
+	$t->wait_for('the first server', sub { !$t->present('item:1') });
+	return;
+}
+
+sub entries
+{
+	my ($name) = @_;
+
+	$t->wait_armed($name);
+	return join ',', grep { $redis{$name}->command('EXISTS', "item:$_") } 1 .. 3;
+}
+
+absence(10);
+$t->sql("SELECT mlcache.resume('$_')") for keys %redis;
+is(entries($_), '2', "$_ is caught up after a few changes") for sort keys %redis;
+
+# Enough keys for several slices of a scan.
+my $populate = q{for i = 1, ARGV[1] do redis.call('SET', '{' .. KEYS[1] .. '}' .. i, '') end};
+
+$single->command('EVAL', $populate, 1, 'filler', 400_000);
+$cluster->owner($cluster->slot('filler'))->command('EVAL', $populate, 1, 'filler', 400_000);
+absence(45_000);
+for my $name (sort keys %redis)
+{
+	my $position = $t->log_position;
+	my $holder = $t->hold('relay-purge');
+
+	$t->set_relay_fault('relay-purge=wait');
+	$t->sql("SELECT mlcache.resume('$name')");
+	$t->wait_held('relay-purge');
+	$t->put('item:1');
+	$t->sql('UPDATE item SET n = n + 1 WHERE id = 1');
+	$t->set_fault('relay-before-applied=wait');
+
+	my $delivery = $t->hold('relay-before-applied');
+
+	$holder->quit;
+	$t->wait_held('relay-before-applied');
+	is($t->present('item:1') . $t->count_log(qr/server "$name\S*" is connected/, $position),
+		'0', "the first server gets its changes while $name is purged");
+	$delivery->quit;
+	is(entries($name), '', '...which has missed too many to be caught up');
+	ok($t->count_log(qr/is purged\n.*would hold up the other servers/, $position), '...as the log says');
+}
+
+$t->stop;
+$_->stop for values %redis;
+done_testing();
