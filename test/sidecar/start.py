@@ -123,7 +123,8 @@ class Start(unittest.TestCase):
     def test_urls_as_people_type_them(self):
         cache.execute_command("ACL", "SETUSER", "raw", "on", ">hush%ab", "~*", "&*", "+@all")
         (WORK / "password").write_text(f"{PASSWORD}\r\n")
-        (WORK / "url").write_text(os.environ["MLC_REDIS_URL"].replace("://", "://raw:hush%ab@") + "\n")
+        url = os.environ["MLC_REDIS_URL"].replace("://", "://raw:hush%ab@")
+        (WORK / "url").write_text(f"{url}\n")
         self.start(
             primary,
             "product p:{id}",
