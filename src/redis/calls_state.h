@@ -116,6 +116,19 @@ mlc_call_stream(const char *ns, int cap, bool here, MlcVersion version, const Li
 }
 
 static inline MlcCall *
+mlc_call_streamed(const char *ns, bool settle)
+{
+	return mlc_call("mlc_streamed", "S", "sd", ns, settle);
+}
+
+static inline MlcCall *
+mlc_call_stream_add(const char *stream, const char *ns, const char *nonce, int64 turn, int64 cap,
+					MlcVersion complete, const char *page, const MlcArgs *runs)
+{
+	return mlc_call("mlc_stream_add", "+", "s;ssllvsA", stream, ns, nonce, turn, cap, complete, page, runs);
+}
+
+static inline MlcCall *
 mlc_call_place(const char *ns, const char *tag)
 {
 	return mlc_call("mlc_place", "+", "ss", ns, tag);

@@ -36,6 +36,16 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
     ("the arming does not read floors",
      "voids.load(args[1])\n\tarmed", "armed",
      ["Void.test_floors_outlive_the_memory"]),
+    # -- the stream
+    ("events enter out of turn",
+     "turn > 0 and turns[ns] ~= turn - 1", "false",
+     ["Stream.test_a_call_waits_for_its_turn"]),
+    ("anybody appends",
+     "turn > 0 and nonce ~= args[2]", "false",
+     ["Stream.test_a_dead_relay_appends_nothing"]),
+    ("the record outlives its history",
+     "if cap == 0 or was == 0 then", "if false then",
+     ["Stream.test_a_new_history_has_no_record"]),
     # -- terms and claims
     ("a term never runs out",
      "now >= term.to or now < term.from", "false",

@@ -38,7 +38,7 @@ sub sends
 }
 
 my $long = 'x' x 300_000;
-my $xadd = 'XADD mlc:events MAXLEN ~ 9 * op';
+my $append = "mlc_stream_add 1 mlc:events ns nonce 0 9 v0 ''";
 
 sends('an entry goes with its guard, and a full command is followed by another',
 	'1 plain i a,1 plain i {b}c,1 plain f d',
@@ -67,8 +67,11 @@ sends('a tag for another server does not replace ours', '1 plain g red,2 elsewhe
 sends('a purge of tags reaches what the same batch sets', '1 free s a A shop:1,2 tags t',
 	[ 'mlc_set 3 a mlc:tag:ns:f mlc:tag:ns:t:shop:1 ns nonce v1 60 A', 'bulk g shop:1' ]);
 sends('the stream follows in the order of commits', '1 plain i a,1 brief t,2 plain u b B,3 plain i a',
-	[ 'UNLINK a mlc:{a}', 'mlc_apply 1 b ns nonce u 0 v2 B', "$xadd truncate version v1 rule 2",
-		"$xadd update key b version v2 rule 1 payload B", "$xadd invalidate key a version v3 rule 1" ],
+	[ 'UNLINK a mlc:{a}', 'mlc_apply 1 b ns nonce u 0 v2 B',
+		"$append truncate key 2 0 1 v1 update key 1 2 1 v2 b B invalidate key 1 1 1 v3 a" ],
+	stream => 9);
+sends('a purge takes its place among them, and like events form a run', '1 plain i a,1 plain i b,2 brief t',
+	[ 'UNLINK a mlc:{a} b mlc:{b}', "$append invalidate key 1 1 2 v1 a b truncate key 2 0 1 v2" ],
 	stream => 9);
 sends('a full Redis gets removals only', '1 plain u a A,1 free s b B,1 stale i c',
 	[ 'UNLINK a mlc:{a} b mlc:{b}', 'UNLINK c mlc:{c}' ], oom => 'true');

@@ -1,5 +1,5 @@
 # An event enters the stream only when it has been applied.  Otherwise a cache that
-# follows the stream would drop its copy and read the old entry again.
+# follows the stream would drop its copy and read the old entry again.  And it enters once.
 use strict;
 use warnings;
 use FindBin;
@@ -10,7 +10,7 @@ use Test::More;
 
 for my $kind (qw(single cluster))
 {
-	my $t = MlcTest->new("stream_$kind", no_tables => 1, server => "stream '1000'",
+	my $t = MlcTest->new("stream_$kind", no_tables => 1, server => "stream '100000'",
 		$kind eq 'cluster' ? (cluster => {}) : ());
 	my $redis = $t->redis;
 
@@ -19,7 +19,7 @@ for my $kind (qw(single cluster))
 	$t->wait_applied;
 	$t->wait_armed;
 
-	# A batch that is sent once more would show in the stream twice.
+	# A batch that is sent once more would be scanned for twice.
 	$t->set_relay_fault('relay-aside=skip');
 	$redis->command('EVAL', "for i = 1, 5000 do redis.call('SET', KEYS[1] .. i, '') end", 1, '{mlc:events}');
 	$redis->command('CONFIG', 'SET', 'slowlog-max-len', 100_000, 'slowlog-log-slower-than', 0);
@@ -30,9 +30,126 @@ for my $kind (qw(single cluster))
 	my @commands = map { "@{ $_->[3] }" =~ /^(?:FCALL )?(mlc_purge|XADD) / }
 	  reverse @{ $redis->command('SLOWLOG', 'GET', -1) };
 	like("@commands", qr/^(mlc_purge ){5,}XADD$/, "$kind: a pattern is told after the last step of its scan");
-	set_aside($t) if $kind eq 'single';
 	move_stream($t) if $kind eq 'cluster';
+	enters_once($t, $kind);
+	set_aside($t) if $kind eq 'single';
 	$t->stop;
+}
+
+# The entries since the last call.
+sub news
+{
+	my ($t) = @_;
+
+	$t->wait_applied;
+	my $entries = $t->redis->command('XRANGE', 'mlc:events', $t->{seen} // '-', '+');
+
+	$t->{seen} = "($entries->[-1][0]" if @$entries;
+	return map { +{ @{ $_->[1] } } } @$entries;
+}
+
+# How many entries repeat one of their key or are older, and how many keys they have.
+sub faults_and_keys
+{
+	my (@events) = @_;
+	my ($faults, %versions) = (0);
+
+	for my $event (@events)
+	{
+		my $key = $event->{key} // $event->{op};
+
+		$faults++ if $event->{version} le ($versions{$key} // '');
+		$versions{$key} = $event->{version};
+	}
+	return [ $faults, scalar keys %versions ];
+}
+
+# Pending deletions take a relay that connects back by a minute here.
+sub enters_once
+{
+	my ($t, $kind) = @_;
+	my $change = sub {
+		$t->sql(<<'SQL');
+UPDATE page SET n = n + 1;
+UPDATE price SET n = n + 1 WHERE id = 1;
+UPDATE slow SET n = n + 1;
+BEGIN; UPDATE bulk SET n = n + 1; UPDATE bulk SET n = n + 1 WHERE id = 1; COMMIT;
+UPDATE price SET n = n + 1;
+SQL
+	};
+	my $reconnect = sub {
+		my $before = $t->sql('SELECT sum(reconnects) FROM mlcache.stat_servers');
+		my $master = $kind eq 'cluster' ? $t->redis->owner($t->redis->slot('mlc:events')) : $t->redis;
+
+		$master->command('CLIENT', 'KILL', 'ID', $_) for $master->command('CLIENT', 'LIST') =~ /^id=(\d+) .*:relay:/mg;
+		$t->wait_for('a new connection', sub { $t->sql('SELECT sum(reconnects) FROM mlcache.stat_servers') > $before });
+	};
+	my $interrupt = sub {
+		my $position = $t->log_position;
+
+		$t->set_relay_fault('relay-before-applied=exit');
+		$change->();
+		$t->wait_log(qr/fault point "relay-before-applied" reached/, $position);
+		$t->clear_fault;
+	};
+	my @cases = (
+		[ 'a reconnection', sub { $change->(); $t->wait_applied; $reconnect->() } ],
+		[ 'a relay that dies within a batch', $interrupt ],
+		[ 'a crash', sub { $change->(); $t->wait_applied; $t->node->stop('immediate'); $t->node->start } ]);
+
+	$t->clear_fault;
+	$t->sql(<<'SQL');
+ALTER SYSTEM SET mlcache.delete_delays = '50 s';
+SELECT pg_reload_conf();
+CREATE TABLE page AS SELECT 1 id, 0 n;
+CREATE TABLE slow AS SELECT 1 id, 0 n;
+CREATE TABLE price AS SELECT generate_series(1, 600) id, 0 n;
+CREATE TABLE bulk AS SELECT generate_series(1, 5000) id, 0 n;
+ALTER TABLE page ADD PRIMARY KEY (id);
+ALTER TABLE slow ADD PRIMARY KEY (id);
+ALTER TABLE price ADD PRIMARY KEY (id);
+ALTER TABLE bulk ADD PRIMARY KEY (id);
+SELECT mlcache.attach('page', 'page:{id}', action => 'delete'), mlcache.attach('slow', 'slow:{id}', consistency => 'weak'),
+	mlcache.attach('price', 'price:{id}', action => 'update'), mlcache.attach('bulk', 'bulk:{id}');
+SQL
+	my @all = news($t);
+
+	for my $case (@cases)
+	{
+		$case->[1]->();
+		my @events = news($t);
+
+		push @all, @events;
+		is_deeply(faults_and_keys(@events), [ 0, 5602 ], "$kind: every key is told once through $case->[0]");
+	}
+	is(faults_and_keys(grep { $_->{key} } @all)->[0], 0, "$kind: and none goes back");
+	$t->set_relay_fault('relay-stream-once=skip');
+	$reconnect->();
+	isnt(scalar news($t), 0, "$kind: without the safeguard they come again");
+	$t->clear_fault;
+	return $kind eq 'cluster' ? hold_back($t) : ();
+}
+
+# The only event of a key must not come while its master still has the old entry.
+sub hold_back
+{
+	my ($t) = @_;
+	my $cluster = $t->redis;
+	my $streamer = $cluster->owner($cluster->slot('mlc:events'));
+	my $other = $cluster->other_master('mlc:events');
+	my ($id) = grep { $cluster->owner($cluster->slot("price:$_")) == $other } 1 .. 600;
+	my $length = $streamer->command('XLEN', 'mlc:events');
+
+	$other->command('CLIENT', 'PAUSE', 600_000, 'WRITE');
+	for my $round (1, 2)
+	{
+		my $version = substr $t->sql("UPDATE price SET n = n + 1 WHERE id = $id; SELECT mlcache.last_commit_version()"), -24;
+
+		$t->wait_for('the batch', sub { $streamer->command('FCALL', 'mlc_state', 0, $t->ns)->[2] ge $version });
+	}
+	is($streamer->command('XLEN', 'mlc:events'), $length, 'the stream waits for a master that is set aside');
+	$other->command('CLIENT', 'UNPAUSE');
+	return is_deeply(faults_and_keys(news($t)), [ 0, 1 ], 'and then tells of its key');
 }
 
 # The stream has moved, but its hash slot has not yet.

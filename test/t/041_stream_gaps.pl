@@ -47,11 +47,12 @@ sub alter
 
 sub with_relay_off
 {
-	my ($sql) = @_;
+	my ($sql, @command) = @_;
 
 	$t->set_conf('mlcache.relay_enabled = off');
 	$t->wait_for('its end', sub { $t->slot('active') eq 'f' });
 	$t->sql($sql);
+	$redis->command(@command) if @command;
 	$t->set_conf('');
 	return;
 }
@@ -61,6 +62,21 @@ with_relay_off('INSERT INTO item DEFAULT VALUES');
 is(events(), "invalidate $rule", 'a relay that catches up leaves no gap');
 with_relay_off('INSERT INTO item DEFAULT VALUES; SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
 is(events(), $gap, 'one that has lost its slot tells of it');
+
+# Release 1.6 kept no record of what it had appended.
+my @forget = ('EVAL', "redis.call('HDEL', KEYS[1], 'streamed') redis.call('HSET', KEYS[1], 'applying',"
+	  . " ARGV[1] or redis.call('HGET', KEYS[1], 'applied'))", 1, 'mlc:state:' . $t->ns);
+with_relay_off('INSERT INTO item DEFAULT VALUES', @forget);
+is(events(), "invalidate $rule", 'an upgrade leaves no gap');
+with_relay_off('SELECT', @forget, 'f' x 24);
+is(events(), $gap, 'unless a batch was under way');
+
+$redis->command('SAVE');
+$t->sql('INSERT INTO item DEFAULT VALUES');
+events();
+$redis->kill9;
+$redis->start;
+is(events(), "invalidate $rule", 'a Redis that has gone back gets what it has lost');
 
 alter('DROP stream');
 $t->sql('INSERT INTO item DEFAULT VALUES');

@@ -29,6 +29,7 @@
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/send.h"
+#include "delivery/deliver/stream.h"
 #include "delivery/deliver/void.h"
 
 #define MOST_ROUNDS 5			/* of scans, however many hash slots move */
@@ -124,7 +125,7 @@ queue_share(MlcTarget *target, MlcBatch *batch)
 	}
 	mlc_map_check_coverage(target);
 	mlc_bulk_begin_batch(target);
-	return mlc_send_queue(target, share, NIL);
+	return mlc_send_queue(target, share, NULL);
 }
 
 /*
@@ -215,26 +216,50 @@ scan_again(MlcGroup *group)
 		foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, batch))
 		{
 			if (event->op == MLC_OP_PATTERN)
-				(void) mlc_send_queue(target, list_make1(event), NIL);
+				(void) mlc_send_queue(target, list_make1(event), NULL);
 		}
 		sent |= mlc_pipeline_push(target);
 	}
 	return sent;
 }
 
-/* One master has the stream.  It must not tell of what the others have yet to do. */
 static bool
-send_stream(MlcDestination *destination, MlcBatch *batch)
+reaches_all(MlcDestination *destination)
 {
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
-		if (mlc_target_is_reached(target) && mlc_map_holds(target, MLC_STREAM, strlen(MLC_STREAM)))
-		{
-			mlc_send_stream(target, batch);
-			return true;
-		}
+		if (!mlc_target_is_reached(target) && target->state != MLC_TARGET_GIVEN_UP)
+			return false;
 	}
-	return false;
+	return true;
+}
+
+/*
+ * One master has the stream.  It tells of each change once, so not before the others have
+ * applied it.  A batch that they have not comes again, unless one of them is given up.
+ */
+static bool
+send_stream(MlcGroup *group, MlcBatch *batch)
+{
+	MlcTarget  *streamer = NULL;
+	bool		has_given_up = false;
+
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		if (mlc_target_is_reached(target) && mlc_map_holds(target, MLC_STREAM, strlen(MLC_STREAM)))
+			streamer = target;
+		has_given_up |= target->state == MLC_TARGET_GIVEN_UP;
+	}
+	if (streamer == NULL || group->failed || !reaches_all(&group->destination))
+	{
+		group->stream_waits = true;
+		return false;
+	}
+	if (group->stream_waits && has_given_up)
+		mlc_stream_queue_gap(streamer);
+	group->stream_waits = false;
+	mlc_send_stream(streamer, batch);
+	return true;
 }
 
 static bool
@@ -253,18 +278,13 @@ poll_batch(MlcDestination *destination)
 	if (!mlc_detour_deliver(group))
 		mlc_map_fail_batch(group);
 	group->batch = NULL;
-	return destination->server->stream == 0 || !send_stream(destination, batch);
+	return destination->server->stream == 0 || !send_stream(group, batch);
 }
 
 static bool
 is_complete(MlcDestination *destination)
 {
-	foreach_ptr(MlcTarget, target, destination->targets)
-	{
-		if (!mlc_target_is_reached(target) && target->state != MLC_TARGET_GIVEN_UP)
-			return false;
-	}
-	return !destination->unsure;
+	return reaches_all(destination) && !destination->unsure;
 }
 
 static bool

@@ -34,6 +34,7 @@ typedef struct MlcGroup
 	MlcBatch   *batch;			/* in flight, or NULL */
 	int			rounds;			/* of scans for its patterns */
 	bool		failed;			/* a key could not be delivered */
+	bool		stream_waits;	/* the last batch was kept from the stream */
 } MlcGroup;
 
 typedef struct MlcMaster

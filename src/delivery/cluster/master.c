@@ -19,6 +19,7 @@
 #include "delivery/cluster/master.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/send.h"
+#include "delivery/deliver/stream.h"
 #include "redis/index.h"
 #include "utils/builtins.h"
 
@@ -218,7 +219,10 @@ read_stream(MlcTarget *target, MlcReply *reply, void *parcel)
 {
 	if (reply->type != MLC_REPLY_ERROR)
 		return true;
-	return mlc_cluster_is_redirect(reply) && !target->aside && mlc_detour_add_streamed(target, parcel, reply);
+	if (!mlc_cluster_is_redirect(reply) || target->aside)
+		return false;
+	mlc_stream_redirected(target, parcel);
+	return mlc_detour_add_streamed(target, parcel, reply);
 }
 
 static void

@@ -53,6 +53,8 @@ typedef struct MlcBatch
 	int			xids_size;
 	TransactionId *xids;		/* commits to be seen before it is sent */
 	MlcVersion	applying;		/* the highest version in it */
+	MlcVersion	end;			/* once it is sent: no later batch has an
+								 * event up to here.  Zero if not known */
 	TimestampTz committed;		/* commit time of the last transaction */
 	TimestampTz oldest;			/* and of the first; 0: none had events */
 	int			transactions;

@@ -30,10 +30,10 @@
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/incomplete.h"
 #include "delivery/deliver/joining.h"
-#include "delivery/deliver/layout.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/shape.h"
+#include "delivery/deliver/stream.h"
 #include "delivery/deliver/tenure.h"
 #include "delivery/deliver/term.h"
 #include "delivery/deliver/unfed.h"
@@ -196,24 +196,6 @@ adopt(MlcTarget *target, MlcStateAnswer *state, MlcVersion applied, bool *armed)
 	return mlc_term_begin(target);
 }
 
-/* Has the stream tell its readers of any gap before the frontier (lua/stream.lua). */
-static bool
-resume_stream(MlcTarget *target)
-{
-	MlcServer  *server = target->server;
-	List	   *rules = NIL;
-
-	foreach_ptr(MlcRelayRule, rule, server->stream > 0 ? mlc_rulebook_all() : NIL)
-	{
-		if (rule->id > MLC_RULE_FREE && (rule->template || rule->tag_glob) && !rule->gone &&
-			mlc_rulebook_names(rule, server->serverid))
-			rules = lappend(rules, psprintf("%d", rule->id));
-	}
-	return mlc_target_call(target, mlc_call_stream(server->ns, server->stream,
-												   target->dialect->holds(target, MLC_STREAM, strlen(MLC_STREAM)),
-												   target->frontier->applied, rules)) != NULL;
-}
-
 /* Its frontier is set, and it is delivered to from now on. */
 static void
 go_live(MlcTarget *target, bool armed)
@@ -250,7 +232,7 @@ static bool
 finish_connecting(MlcTarget *target, bool armed)
 {
 	if (!mlc_purge_remember(target) || !mlc_shape_tell_all(target) || !mlc_unfed_tell(target) ||
-		!mlc_frontier_read_clock(target) || !resume_stream(target))
+		!mlc_frontier_read_clock(target) || !mlc_stream_resume(target))
 		return false;
 	go_live(target, armed);
 	target->stat->reconnects++;
@@ -393,7 +375,7 @@ mlc_arming_connect(MlcTarget *target, bool is_added, MlcPurgeKind *purged)
 		(reply = mlc_target_call(target, mlc_call_state(target->server->ns))) == NULL)
 		return false;
 	state = mlc_call_read_state(reply);
-	if (!discount_pending(target, state, &pending))
+	if (!mlc_stream_settle(target) || !discount_pending(target, state, &pending))
 		return false;
 	reason = gap(state, &applied);
 	if (reason == NULL && mlc_shape_is_unconverted(target))
@@ -447,7 +429,7 @@ mlc_arming_purge(MlcTarget *target, MlcVersion applied, const char *reason, MlcP
 		return;
 	if (may_pause && may_purge_in_slices(target))
 		begin_slices(target, applied);
-	if (start_over(target, applied, reason, kind) && resume_stream(target))
+	if (start_over(target, applied, reason, kind) && mlc_stream_resume(target))
 		go_live(target, false);
 }
 

@@ -10,6 +10,7 @@
 #include "delivery/deliver/layout.h"
 #include "lib/stringinfo.h"
 #include "redis/calls_deliver.h"
+#include "redis/calls_state.h"
 #include "redis/index.h"
 
 MlcArgs *
@@ -143,37 +144,63 @@ mlc_layout_free_key(const MlcAddress *to, const MlcBatchEvent *event)
 	return mlc_call_set(keys, to->ns, to->nonce, event->version, body.ttl, body.value, body.valuelen);
 }
 
+/* Fills in the value that the stream shows of an event, or returns false if it shows none. */
+static bool
+streamed_value(const MlcBatchEvent *event, MlcBody *body)
+{
+	body->value = event->payload;
+	body->valuelen = event->payloadlen;
+	return event->payload && event->op != MLC_OP_TOUCH &&
+		(event->op != MLC_OP_SET || mlc_event_body_open(body, event->payload, event->payloadlen));
+}
+
+/* How many arguments an event has of its own: none, a key, or a key and a value. */
+static int
+width_of(const MlcBatchEvent *event)
+{
+	MlcBody		body;
+
+	return event->key ? 1 + streamed_value(event, &body) : 0;
+}
+
+static bool
+continues_run(const MlcBatchEvent *event, const MlcBatchEvent *first)
+{
+	return event->op == first->op && event->rule == first->rule && width_of(event) == width_of(first) &&
+		mlc_version_compare(event->version, first->version) == 0;
+}
+
+/* What neighbours have in common is sent once, since Redis pays for each argument. */
 static MlcCall *
 lay_out_stream(const MlcAddress *to, const MlcParcel *parcel)
 {
-	MlcBatchEvent *event = parcel->events[0];
-	MlcBody		body = {.value = event->payload,.valuelen = event->payloadlen};
-	MlcCall    *call = mlc_call_plain("XADD", "s");
-	MlcCommand *cmd = &call->cmd;
+	MlcArgs    *runs = mlc_call_args(NULL, 0);
 
-	mlc_command_add_cstr(cmd, MLC_STREAM);
-	mlc_command_add_cstr(cmd, "MAXLEN");
-	mlc_command_add_cstr(cmd, "~");
-	mlc_command_add_int(cmd, to->stream);
-	mlc_command_add_cstr(cmd, "*");
-	mlc_command_add_cstr(cmd, "op");
-	mlc_command_add_cstr(cmd, mlc_event_op_name(event->op));
-	if (event->key)
+	for (int at = 0; at < parcel->nevents;)
 	{
-		mlc_command_add_cstr(cmd, mlc_event_key_name(event->op));
-		mlc_command_add(cmd, event->key, event->keylen);
+		MlcBatchEvent *first = parcel->events[at];
+		char	   *version = palloc(MLC_VERSION_LEN + 1);
+		int			end = at + 1;
+
+		while (end < parcel->nevents && continues_run(parcel->events[end], first))
+			end++;
+		mlc_version_print(first->version, version);
+		mlc_command_add_cstr(runs, psprintf("%s %s %d %d %d", mlc_event_op_name(first->op), mlc_event_key_name(first->op),
+											first->rule->id, width_of(first), end - at));
+		mlc_command_add_cstr(runs, version);
+		for (; at < end; at++)
+		{
+			MlcBatchEvent *event = parcel->events[at];
+			MlcBody		body;
+
+			if (event->key)
+				mlc_command_add(runs, event->key, event->keylen);
+			if (event->key && streamed_value(event, &body))
+				mlc_command_add(runs, body.value, body.valuelen);
+		}
 	}
-	mlc_command_add_cstr(cmd, "version");
-	mlc_command_add_cstr(cmd, print_versions(parcel, 1));
-	mlc_command_add_cstr(cmd, "rule");
-	mlc_command_add_int(cmd, event->rule->id);
-	if (event->payload && event->op != MLC_OP_TOUCH &&
-		(event->op != MLC_OP_SET || mlc_event_body_open(&body, event->payload, event->payloadlen)))
-	{
-		mlc_command_add_cstr(cmd, "payload");
-		mlc_command_add(cmd, body.value, body.valuelen);
-	}
-	return call;
+	return mlc_call_stream_add(MLC_STREAM, to->ns, to->nonce, parcel->turn, to->stream, parcel->complete,
+							   parcel->page ? parcel->page : "", runs);
 }
 
 MlcCall *

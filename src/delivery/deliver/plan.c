@@ -17,6 +17,8 @@
 #include "model/glob.h"
 #include "redis/size.h"
 
+#define STREAM_LIMIT 256		/* events in a parcel */
+
 bool
 mlc_plan_concerns(const MlcBatchEvent *event, Oid server, MlcVersion applied)
 {
@@ -63,7 +65,7 @@ mlc_plan_stale(const MlcBatchEvent *event)
 static List *
 add_parcel(List *parcels, MlcParcelKind kind, MlcBatchEvent *event, int room)
 {
-	MlcParcel  *parcel = palloc(offsetof(MlcParcel, events) + room * sizeof(MlcBatchEvent *));
+	MlcParcel  *parcel = palloc0(offsetof(MlcParcel, events) + room * sizeof(MlcBatchEvent *));
 
 	parcel->kind = kind;
 	parcel->nevents = 1;
@@ -131,18 +133,31 @@ find_alike(List *open, MlcParcelKind kind, const MlcBatchEvent *event)
 	return NULL;
 }
 
+/* Some services limit the size of a whole command. */
+static bool
+has_room(const MlcParcel *parcel, const MlcBatchEvent *event, int limit)
+{
+	bool		has_values = parcel->kind == MLC_PARCEL_APPLY || parcel->kind == MLC_PARCEL_STREAM;
+
+	return parcel->nevents < limit && (!has_values || parcel->bytes + event->payloadlen <= MLC_SIZE_SAFE);
+}
+
+static void
+add_event(MlcParcel *parcel, MlcBatchEvent *event)
+{
+	parcel->events[parcel->nevents++] = event;
+	parcel->bytes += event->keylen + event->payloadlen;
+}
+
 /* open has the last parcel of each sort that takes several events. */
 static List *
 pack(List *parcels, List **open, MlcParcelKind kind, MlcBatchEvent *event, int limit)
 {
 	MlcParcel  *parcel = find_alike(*open, kind, event);
 
-	/* Some services limit the size of a whole command. */
-	if (parcel && parcel->nevents < limit &&
-		(kind != MLC_PARCEL_APPLY || parcel->bytes + event->payloadlen <= MLC_SIZE_SAFE))
+	if (parcel && has_room(parcel, event, limit))
 	{
-		parcel->events[parcel->nevents++] = event;
-		parcel->bytes += event->keylen + event->payloadlen;
+		add_event(parcel, event);
 		return parcels;
 	}
 	parcels = add_parcel(parcels, kind, event, Max(limit, 1));
@@ -182,35 +197,52 @@ add_purged_tags(List *parcels, const MlcBatchEvent *purge, List *events)
 	return parcels;
 }
 
+/* Within a commit, purges come before the keys, and tags, patterns and touches after them. */
+static int
+stage_of(const MlcBatchEvent *event)
+{
+	return event->op == MLC_OP_TRUNCATE ? -1 : mlc_batch_goes_last(event->op);
+}
+
 static int
 by_version(const ListCell *a, const ListCell *b)
 {
-	MlcBatchEvent *x = ((MlcParcel *) lfirst(a))->events[0];
-	MlcBatchEvent *y = ((MlcParcel *) lfirst(b))->events[0];
+	MlcBatchEvent *x = lfirst(a);
+	MlcBatchEvent *y = lfirst(b);
 	int			order = mlc_version_compare(x->version, y->version);
 
-	return order != 0 ? order : mlc_batch_goes_last(x->op) - mlc_batch_goes_last(y->op);
+	return order != 0 ? order : stage_of(x) - stage_of(y);
 }
 
-/* Purges come first, then the events in the order of their commits, without a gap. */
+/* The events enter in the order of their commits.  A full Redis is tried only with purges alone. */
 static void
 plan_stream(MlcPlan *plan, List *streamed, bool oom)
 {
-	List	   *entries = NIL;
+	List	   *events = NIL;
+	MlcParcel  *parcel = NULL;
 
 	foreach_ptr(MlcBatchEvent, event, streamed)
 	{
-		if (event->op == MLC_OP_TRUNCATE)
-			plan->parcels = add_parcel(plan->parcels, MLC_PARCEL_STREAM, event, 1);
-		else if (event->op == MLC_OP_FETCHED || mlc_batch_is_probe(event))
+		if (event->op == MLC_OP_FETCHED || mlc_batch_is_probe(event))
 			continue;
-		else if (oom)
+		if (oom && event->op != MLC_OP_TRUNCATE)
+		{
 			plan->incomplete = true;
-		else
-			entries = add_parcel(entries, MLC_PARCEL_STREAM, event, 1);
+			return;
+		}
+		events = lappend(events, event);
 	}
-	list_sort(entries, by_version);
-	plan->parcels = list_concat(plan->parcels, entries);
+	list_sort(events, by_version);
+	foreach_ptr(MlcBatchEvent, event, events)
+	{
+		if (parcel && has_room(parcel, event, STREAM_LIMIT))
+			add_event(parcel, event);
+		else
+		{
+			plan->parcels = add_parcel(plan->parcels, MLC_PARCEL_STREAM, event, Min(list_length(events), STREAM_LIMIT));
+			parcel = llast(plan->parcels);
+		}
+	}
 }
 
 MlcPlan

@@ -22,7 +22,7 @@ typedef enum MlcParcelKind
 	MLC_PARCEL_UNSET,			/* removes free keys */
 	MLC_PARCEL_TOUCH,			/* gives a free key a new time to live */
 	MLC_PARCEL_BULK,			/* removes by tag or pattern, in steps */
-	MLC_PARCEL_STREAM			/* appends an event to mlc:events */
+	MLC_PARCEL_STREAM			/* appends events to mlc:events */
 } MlcParcelKind;
 
 typedef struct MlcParcel
@@ -30,6 +30,12 @@ typedef struct MlcParcel
 	MlcParcelKind kind;
 	int			nevents;
 	Size		bytes;
+
+	/* For the stream; zero unless mlc_stream_label() has set them. */
+	int64		turn;			/* Redis takes it only after the one before */
+	MlcVersion	complete;		/* with it the stream has all up to here */
+	const char *page;			/* of the journal, for its other events */
+
 	MlcBatchEvent *events[FLEXIBLE_ARRAY_MEMBER];
 } MlcParcel;
 

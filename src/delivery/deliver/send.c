@@ -14,6 +14,7 @@
 #include "delivery/deliver/incomplete.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/send.h"
+#include "delivery/deliver/stream.h"
 #include "redis/index.h"
 #include "redis/size.h"
 #include "utils/memutils.h"
@@ -72,17 +73,22 @@ fit_all(MlcTarget *target, List *events, bool oom, bool streamed)
 }
 
 bool
-mlc_send_queue(MlcTarget *target, List *events, List *streamed)
+mlc_send_queue(MlcTarget *target, List *events, const MlcBatch *batch)
 {
 	bool		oom = mlc_pipeline_met_oom(target) && !MLC_FAULT_SKIP("relay-oom");
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache command",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old;
+	bool		streams = batch != NULL && target->server->stream > 0;
+	List	   *streamed = NIL;
 	MlcPlan		plan;
 
 	mlc_incomplete_queue(target, events);
-	streamed = target->server->stream > 0 ? fit_all(target, streamed, oom, true) : NIL;
+	if (streams)
+		streamed = fit_all(target, mlc_stream_admit(target, mlc_send_select(target, batch)), oom, true);
 	plan = mlc_plan_make(fit_all(target, events, oom, false), streamed, target->dialect->limits, oom);
+	if (streams)
+		mlc_stream_label(target, plan.parcels, batch->end);
 	old = MemoryContextSwitchTo(context);
 	foreach_ptr(MlcParcel, parcel, plan.parcels)
 	{
@@ -110,7 +116,7 @@ mlc_send_flush(MlcTarget *target, bool complete)
 void
 mlc_send_stream(MlcTarget *target, const MlcBatch *batch)
 {
-	mlc_send_flush(target, mlc_send_queue(target, NIL, mlc_send_select(target, batch)));
+	mlc_send_flush(target, mlc_send_queue(target, NIL, batch));
 }
 
 MlcAddress

@@ -17,11 +17,11 @@
 extern List *mlc_send_select(MlcTarget *target, const MlcBatch *batch);
 
 /*
- * Queues the commands for the events, and for the stream if the server has one.  The
- * purges among them have been carried out.  The current context must be the batch's.
+ * Queues the commands for the events, whose purges have been carried out.  Behind them goes
+ * what the stream lacks of batch, unless that is NULL.  The current context must be the batch's.
  * False: Redis is out of memory, and something that must arrive was left out.
  */
-extern bool mlc_send_queue(MlcTarget *target, List *events, List *streamed);
+extern bool mlc_send_queue(MlcTarget *target, List *events, const MlcBatch *batch);
 
 /* Lets the commands go.  complete is what mlc_send_queue() has returned. */
 extern void mlc_send_flush(MlcTarget *target, bool complete);

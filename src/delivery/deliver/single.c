@@ -68,7 +68,7 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 	mlc_bulk_begin_batch(target);
 	events = mlc_send_select(target, batch);
 	((Single *) destination)->unstreamed = stream_later ? batch : NULL;
-	mlc_send_flush(target, mlc_send_queue(target, events, stream_later ? NIL : events));
+	mlc_send_flush(target, mlc_send_queue(target, events, stream_later ? NULL : batch));
 }
 
 /* Tags and patterns take several steps, and the stream must not tell of them before. */

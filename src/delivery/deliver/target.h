@@ -65,6 +65,7 @@ typedef struct MlcTarget
 	struct MlcTenure *tenure;
 	struct MlcArming *arming;
 	struct MlcReopen *reopen;
+	struct MlcStreamLog *stream_log;	/* NULL until it is live with a stream */
 	struct MlcSibling *sibling; /* NULL: it has its declared namespace */
 	struct MlcProbe *probe;		/* NULL until a plain server is reached */
 } MlcTarget;

@@ -45,6 +45,7 @@
 #include "delivery/deliver/send.h"
 #include "delivery/deliver/shape.h"
 #include "delivery/deliver/shortlist.h"
+#include "delivery/deliver/stream.h"
 #include "delivery/deliver/void.h"
 #include "miscadmin.h"
 #include "redis/calls_state.h"
@@ -372,17 +373,18 @@ poll_refills(MlcDestination *destination)
 
 /*
  * A reader of the stream may have taken old entries with a bare GET since the first
- * event, so that is repeated.
+ * event, so it gets another, with a later version.
  */
 static void
 repeat_event(MlcVoids *voids, MlcTarget *target, VoidEntry *entry)
 {
 	MlcAddress	to = mlc_send_address(target);
-	MlcBatchEvent event = {.version = entry->last};
+	MlcBatchEvent event = {0};
 
 	if (to.stream == 0 || entry->is_clean || !target->dialect->holds(target, MLC_STREAM, strlen(MLC_STREAM)) ||
 		!mlc_scope_event(&entry->scope, &event))
 		return;
+	event.version = mlc_stream_version_after(target, entry->last);
 	foreach_ptr(MlcParcel, parcel,
 				mlc_plan_make(NIL, list_make1(&event), target->dialect->limits, false).parcels)
 		mlc_reap_ask(voids->reaper, target, mlc_layout_parcel(&to, parcel), true);

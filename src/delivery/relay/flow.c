@@ -131,7 +131,7 @@ mlc_flow_send(MlcBatch *batch, MlcVersion end)
 	if (batch->purges != NIL)
 		check_claims(batch->purges);
 	mlc_batch_swap(flight, batch);
-	flight_end = end;
+	flight->end = flight_end = end;
 	mlc_readers_close(flight);
 	take_off(mlc_destinations);
 	mlc_void_take_roster(flight);

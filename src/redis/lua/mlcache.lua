@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3702
+local VERSION = 3703
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -1503,8 +1503,8 @@ reading.STEADY = {
 	mlc_apply = true, mlc_deliver = true, mlc_fill = true, mlc_get_tagged = true, mlc_holds = true,
 	mlc_invalidate = true, mlc_lagging = true, mlc_mget = true, mlc_missed = true, mlc_near_peek = true,
 	mlc_publish = true, mlc_quarantine = true, mlc_quarantine_many = true, mlc_release = true, mlc_release_many = true,
-	mlc_remove = true, mlc_set = true, mlc_since = true, mlc_state = true, mlc_unlinked = true,
-	mlc_vouch = true
+	mlc_remove = true, mlc_set = true, mlc_since = true, mlc_state = true, mlc_stream_add = true,
+	mlc_unlinked = true, mlc_vouch = true
 }
 
 -- allow-cross-slot-keys: a guard shares its entry's slot, but the state of

@@ -1,10 +1,15 @@
 
 -- ======================================================================
--- The stream of events: its gaps, and how far near caches have followed it.
+-- The stream of events: its gaps, what it has been sent, and how far near caches have
+-- followed it.
 --
--- The relay appends events with plain commands.  The state has the stream's cap for as
--- long as no change has been left out: mlc_disarm removes it with the history, and so
--- does a relay that has no stream.
+-- The state has the stream's cap for as long as no change has been left out: mlc_disarm
+-- removes it with the history, and so does a relay that has no stream.
+--
+-- Its field "streamed" has the version up to which the stream is complete, and the numbers
+-- of the first and the last page of a journal of the events beyond.  A page is the field
+-- "streamed N", and begins with its highest version.  The relay reads the rest of it
+-- (delivery/deliver/stream.c).
 -- ======================================================================
 
 do
@@ -24,6 +29,138 @@ do
 		redis.call('XADD', STREAM, 'MAXLEN', '~', cap, 'LIMIT', 0, '*', ...)
 	end
 
+	local NO_VERSION = '000000000000000000000000'
+	local turns = {}			-- by namespace: the relay's last call; in memory only
+
+	local function read_record(state)
+		local text = redis.call('HGET', state, 'streamed')
+		local complete, first, last = match(text or '', '^(%x+) (%d+) (%d+)$')
+		return complete, tonumber(first) or 1, tonumber(last) or 0
+	end
+
+	-- Raises the low-water mark, removes the pages below it, and adds a page unless that is ''.
+	local function write_record(state, version, page)
+		local complete, first, last = read_record(state)
+		complete = latest(complete or NO_VERSION, version)
+		while first <= last and
+			not before(complete, sub(redis.call('HGET', state, 'streamed ' .. first) or '', 1, 24)) do
+			redis.call('HDEL', state, 'streamed ' .. first)
+			first = first + 1
+		end
+		if first > last then
+			first, last = 1, 0
+		end
+		if page ~= '' then
+			last = last + 1
+			redis.call('HSET', state, 'streamed ' .. last, page)
+		end
+		redis.call('HSET', state, 'streamed', format('%s %d %d', complete, first, last))
+	end
+
+	local function forget_record(state)
+		local complete, first, last = read_record(state)
+		for number = first, last do
+			redis.call('HDEL', state, 'streamed ' .. number)
+		end
+		if complete then
+			redis.call('HDEL', state, 'streamed')
+		end
+	end
+
+	-- 0 keys; ns, settle (0/1) -> {version, page...}: the record.  settle: the stream is on
+	-- this node, and so has all that is applied.  A relay of 1.6 kept no record, so a batch
+	-- that it has left unfinished then makes a gap.
+	local function mlc_streamed(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 2, 2)
+		local state, settle = state_key(args[1]), need_flag('settle', args[2])
+		local known = redis.call('HMGET', state, 'stream', 'streamed', 'applied', 'applying')
+		turns[args[1]] = 0
+		if not known[1] then
+			return {NO_VERSION}
+		end
+		if settle and not known[2] and known[3] ~= known[4] then
+			redis.call('HDEL', state, 'stream')
+			return {NO_VERSION}
+		end
+		write_record(state, settle and known[3] or NO_VERSION, '')
+		local complete, first, last = read_record(state)
+		local record = {complete}
+		for number = first, last do
+			record[#record + 1] = redis.call('HGET', state, 'streamed ' .. number) or nil
+		end
+		return record
+	end
+
+	-- Only the last event of a call trims, which spares the others three arguments.
+	local function call_and_trim(cap)
+		return function(command, stream, ...)
+			redis.call(command, stream, 'MAXLEN', '~', cap, ...)
+		end
+	end
+
+	local function add_runs(args, at, cap)
+		local call, nargs = redis.call, #args
+		local header, op, subject, rule, width, count
+		while at <= nargs do
+			if args[at] ~= header then
+				header = args[at]
+				op, subject, rule, width, count = match(header, '^(%S+) (%S+) (%S+) ([012]) (%d+)$')
+				width, count = tonumber(width), tonumber(count)
+			end
+			if not op or at + 1 + width * count > nargs then
+				arg_error('expected a run of events')
+			end
+			local version = args[at + 1]
+			at = at + 2
+			for _ = 1, count do
+				if at + width > nargs then
+					call = call_and_trim(cap)
+				end
+				if width == 1 then
+					call('XADD', STREAM, '*', 'op', op, subject, args[at], 'version', version, 'rule', rule)
+				elseif width == 2 then
+					call('XADD', STREAM, '*', 'op', op, subject, args[at], 'version', version, 'rule', rule,
+						'payload', args[at + 1])
+				else
+					call('XADD', STREAM, '*', 'op', op, 'version', version, 'rule', rule)
+				end
+				at = at + width
+			end
+		end
+	end
+
+	-- 1 key, the stream; ns, nonce, turn, cap, version, page or '', run...: appends events, and
+	-- records that the stream is complete up to version.  A run is "op subject rule width count"
+	-- and a version, followed by width arguments for each event: its key, and its payload.
+	--
+	-- Redis goes on with a pipeline after a call has failed.  So calls are numbered from
+	-- mlc_streamed on, and none is taken out of turn.  With turn 0 neither that nor the nonce
+	-- is checked.
+	local function mlc_stream_add(keys, args)
+		need_keys(keys, 1, 1)
+		need_args(args, 8, 1000000)
+		local ns, turn, nonce = args[1], need_ms('turn', args[3], 0), get_state(args[1])
+		need_ms('cap', args[4], 1)
+		need_version('version', args[5])
+		if turn > 0 and nonce ~= args[2] then
+			return wrong_nonce(ns)
+		end
+		if turn > 0 and turns[ns] ~= turn - 1 then
+			return redis.error_reply('MLCCAS the stream lacks the events before these')
+		end
+		redis.call('TIME')		-- as in try_in_slot(), since the state has another slot
+		add_runs(args, 7, args[4])
+		redis.call('TIME')
+		if nonce then
+			write_record(state_key(ns), args[5], args[6])
+		end
+		if turn > 0 then
+			turns[ns] = turn
+		end
+		return redis.status_reply('OK')
+	end
+
 	-- 0 keys; ns, cap (0 = no stream), here (0/1), version, rule...: the relay goes on with
 	-- this cap.  After a gap, or if a lower cap makes one, the stream says that all copies
 	-- must go.  here: this node has the stream's slot.
@@ -41,6 +178,9 @@ do
 		elseif here and cap == 0 and was > 0 and not has_neighbors(ns) then
 			redis.pcall('XADD', STREAM, 'NOMKSTREAM', 'MAXLEN', 1, '*',
 				'op', 'invalidate_pattern', 'pattern', '*', 'version', version, 'rule', 0)
+		end
+		if cap == 0 or was == 0 then
+			forget_record(state_key(ns))
 		end
 		if cap > 0 then
 			redis.call('HSET', state_key(ns), 'stream', args[2])
@@ -107,4 +247,6 @@ do
 
 	register('mlc_lagging', mlc_lagging, 'no-writes')
 	register('mlc_stream', mlc_stream, 'allow-oom')
+	register('mlc_streamed', mlc_streamed, 'allow-oom')
+	register('mlc_stream_add', mlc_stream_add)
 end

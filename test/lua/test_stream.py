@@ -1,0 +1,55 @@
+"""Appending to the stream, and the record of what it has."""
+from harness import LibraryTest, V
+
+STREAM = "mlc:events"
+
+
+class Stream(LibraryTest):
+    def setUp(self):
+        super().setUp()
+        self.fcall("mlc_stream", [], "db", 1000, 0, V(100))
+        self.record()
+
+    def record(self):
+        return self.fcall("mlc_streamed", [], "db", 1)
+
+    def call(self, turn, complete=100, page="", nonce="n1"):
+        return ("mlc_stream_add", [STREAM], "db", nonce, turn, 1000, V(complete), page,
+                "invalidate key 1 1 1", V(200), "k")
+
+    def test_runs_become_events(self):
+        self.fcall(*self.call(1), "truncate key 2 0 1", V(300),
+                   "update key 3 2 2", V(400), "a", "A", "b", "")
+        self.assertEqual([[(name.decode(), value.decode()) for name, value in entry.items()]
+                          for _, entry in self.r.xrange(STREAM)], [
+            [("op", "invalidate"), ("key", "k"), ("version", V(200)), ("rule", "1")],
+            [("op", "truncate"), ("version", V(300)), ("rule", "2")],
+            *([("op", "update"), ("key", key), ("version", V(400)), ("rule", "3"),
+               ("payload", payload)] for key, payload in (("a", "A"), ("b", "")))])
+
+    def test_a_call_trims_to_the_cap(self):
+        self.fcall(*self.call(1), "invalidate key 1 1 3000", V(300), *range(3000))
+        self.assertIn(self.r.xlen(STREAM), range(1000, 1200))
+
+    def test_a_call_waits_for_its_turn(self):
+        self.refuses("MLCCAS", *self.call(2))
+        self.fcall(*self.call(1))
+        self.refuses("MLCCAS", *self.call(1))
+        self.fcall(*self.call(2))
+
+    def test_a_dead_relay_appends_nothing(self):
+        self.refuses("MLCNONCE", *self.call(1, nonce="n0"))
+
+    def test_pages_last_until_the_mark_has_passed_them(self):
+        self.fcall(*self.call(1, 150, V(200) + "aa"))
+        self.fcall(*self.call(2, 200, V(300) + "bb"))
+        self.assertEqual(self.record(), [V(200), V(300) + "bb"])
+        self.fcall(*self.call(1, 300))
+        self.assertEqual(self.record(), [V(300)])
+
+    def test_a_new_history_has_no_record(self):
+        self.fcall(*self.call(1, 150, V(200) + "aa"))
+        self.fcall("mlc_disarm", [], "db", "n2", "1")
+        self.fcall("mlc_begin", [], "db", "n2", "1", V(50))
+        self.fcall("mlc_stream", [], "db", 1000, 1, V(50))
+        self.assertEqual(self.record(), [V(50)])
