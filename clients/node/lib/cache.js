@@ -310,6 +310,11 @@ class Cache {
     return this.#monitor.stats();
   }
 
+  /** @param {string | null} after */
+  events(after = null) {
+    return new (require('./events').Follower)(this.#gateway, after).events(() => this.#isClosed);
+  }
+
   async close() {
     this.#isClosed = true;
     await Promise.all([this.#nearCaches?.near.close(), this.#nearCaches?.holder.close(), this.#merger?.close()]);

@@ -8,6 +8,7 @@ const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { ANY_TAG, Lines } = require('./lines');
 const { messageOf } = require('./redis');
+const { PAGE, fields, readExtent, readPage } = require('./stream');
 
 /** @import { Redis } from './redis' */
 /**
@@ -18,17 +19,6 @@ const { messageOf } = require('./redis');
  * @property {string} outcome Of the read, for the counts.
  */
 /** @typedef {import('./lines').Line<Copy>} Line */
-
-const STREAM = 'mlc:events';
-const PAGE = 1000;
-
-/** @param {any[]} pairs */
-function fields(pairs) {
-  /** @type {Record<string, any>} */
-  const result = {};
-  for (let i = 0; i < pairs.length; i += 2) result[pairs[i]] = pairs[i + 1];
-  return result;
-}
 
 class Near {
   /** Counts how often the stream was taken up. */
@@ -117,10 +107,7 @@ class Near {
     let { lastId, added: read } = start;
     this.#servesUntil = asked + nearSilence;
     while (!this.#closed) {
-      const reply = await link.send(
-        ['xread', 'COUNT', PAGE, 'BLOCK', wait, 'STREAMS', STREAM, lastId]);
-      /** @type {[string, string[]][]} */
-      const events = reply ? reply.flat(reply[0] === STREAM ? 0 : 1)[1] : []; // RESP3 or RESP2
+      const events = await readPage(link, lastId, wait);
       for (const [id, event] of events) {
         this.#apply(fields(event));
         lastId = id;
@@ -153,15 +140,7 @@ class Near {
 
   /** @param {Redis} link @param {string | null} lastId */
   async #position(link, lastId) {
-    const nonce = await this.#nonce(link, lastId);
-    try {
-      const stream = fields(await link.send(['xinfo', 'STREAM', STREAM]));
-      const added = Number(stream['entries-added']);
-      return { nonce, lastId: stream['last-generated-id'], added, trimmed: added - stream.length };
-    } catch (error) {
-      if (!messageOf(error).includes('no such key')) throw error;
-      return { nonce, lastId: '0-0', added: 0, trimmed: 0 };
-    }
+    return { nonce: await this.#nonce(link, lastId), ...await readExtent(link) };
   }
 }
 

@@ -14,18 +14,19 @@ from ._monitor import Stats
 from ._options import Options
 from ._requests import ASGIMiddleware, WSGIMiddleware, request
 
-__all__ = ["ASGIMiddleware", "AsyncCache", "AsyncLock", "Cache", "Deadlock", "Lock", "LockError",
-           "LockLost", "LockTimeout", "MergeUnknown", "Mismatch", "Options", "Stats",
+__all__ = ["ASGIMiddleware", "AsyncCache", "AsyncLock", "Cache", "Deadlock", "Event", "Lock",
+           "LockError", "LockLost", "LockTimeout", "MergeUnknown", "Mismatch", "Options", "Stats",
            "WSGIMiddleware", "joined", "key", "request"]
 
 # Few programs need all of these, so each is imported when it is first named.
 _LATE = {"Cache": "._blocking", "Lock": "._blocking", "AsyncCache": "._asyncio",
          "AsyncLock": "._asyncio", "key": "._keys", "MergeUnknown": "._merge",
-         "Mismatch": "._verify"}
+         "Mismatch": "._verify", "Event": "._events"}
 
 if TYPE_CHECKING:
     from ._asyncio import AsyncCache, AsyncLock
     from ._blocking import Cache, Lock
+    from ._events import Event
     from ._keys import key
     from ._merge import MergeUnknown
     from ._verify import Mismatch

@@ -2,8 +2,8 @@
 import asyncio
 import contextlib
 import sys
-from typing import (Any, AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Hashable,
-                    Iterable, Mapping, Sequence, TypeVar)
+from typing import (TYPE_CHECKING, Any, AsyncGenerator, AsyncIterator, Awaitable, Callable,
+                    Coroutine, Hashable, Iterable, Mapping, Sequence, TypeVar)
 
 import redis
 import redis.asyncio as driver
@@ -17,6 +17,9 @@ from ._io import PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, c
 from ._locks import BaseLock
 from ._options import Options
 from ._redis import node_of, own_client, pools_of, timeout_of
+
+if TYPE_CHECKING:
+    from ._events import Event
 
 T = TypeVar("T")
 
@@ -287,6 +290,11 @@ class AsyncCache(BaseCache):
 
     async def invalidate_tag(self, tag: str) -> None:
         await self._reader.invalidate_tag(tag)
+
+    def events(self, after: str | None = None) -> AsyncIterator["Event"]:
+        """Without a position, it gives the changes from its first step on."""
+        from ._events import AsyncEvents
+        return AsyncEvents(self._follow(after))
 
     def lock(self, name: str, *, ttl: float = 30, wait: float = 0, shared: bool = False,
              owner: str | None = None) -> AsyncLock:

@@ -14,6 +14,7 @@ from ._options import Options, Vary
 from ._recorder import Recorder
 
 if TYPE_CHECKING:
+    from ._events import Follower
     from ._reader import Reader
 
 T = TypeVar("T")
@@ -23,7 +24,7 @@ Taker = Literal["redis", "postgres"]
 def _import_the_rest() -> None:
     """A child would wait for ever for an import that another thread of its parent has begun."""
     drivers = [f"_drivers.{each}" for each in (*DRIVERS, "sqlalchemy")]
-    for name in "_reader", "_merge", "_verify", *drivers:
+    for name in "_reader", "_events", "_merge", "_verify", *drivers:
         importlib.import_module("." + name, __package__)
 
 
@@ -55,6 +56,10 @@ class BaseCache:
         self._is_closed = True
         if self._readers:
             await self._reader.close()
+
+    def _follow(self, after: str | None) -> "Follower":
+        from ._events import Follower
+        return Follower(self._gateway, after, lambda: self._is_closed)
 
     async def _merge(self, key: str, changes: Mapping[str, object]) -> Taker:
         from ._merge import merge

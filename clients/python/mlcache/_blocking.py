@@ -4,7 +4,8 @@ import contextlib
 import threading
 import time
 import weakref
-from typing import Any, AsyncIterator, Callable, Coroutine, Hashable, Iterable, Mapping, Sequence
+from typing import (TYPE_CHECKING, Any, AsyncIterator, Callable, Coroutine, Hashable, Iterable,
+                    Iterator, Mapping, Sequence)
 
 import redis as driver
 from redis.exceptions import AskError
@@ -18,6 +19,9 @@ from ._jobs import Worker
 from ._locks import BaseLock
 from ._options import Options
 from ._redis import node_of, own_client, pools_of, timeout_of
+
+if TYPE_CHECKING:
+    from ._events import Event
 
 _caches: weakref.WeakSet[BaseCache] = weakref.WeakSet()
 
@@ -238,13 +242,22 @@ class Cache(BaseCache):
         """Has the tag's keys removed from every cache once the transaction commits."""
         run(self._reader.invalidate_tag(tag))
 
+    def events(self, after: str | None = None) -> Iterator["Event"]:
+        """Returns the changes from now on, or from the position of an event on, until close().
+
+        It waits while Redis is away.  An event with the op "gap" stands for any that may be
+        missing.  Raises LookupError if the server lacks the option stream.
+        """
+        from ._events import Events
+        return Events(self._follow(after))
+
     def lock(self, name: str, *, ttl: float = 30, wait: float = 0, shared: bool = False,
              owner: str | None = None) -> Lock:
         """Returns a lock, not yet acquired, that lasts ttl seconds unless it is renewed."""
         return Lock(self._io, name, ttl, wait, shared, owner)
 
     def close(self) -> None:
-        """Stops the near cache.  Clients and connections that were passed in stay open."""
+        """Stops the near cache and events().  Clients and connections passed in stay open."""
         run(self._close_reader())
         self._io.close()
 

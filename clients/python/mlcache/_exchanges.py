@@ -15,6 +15,8 @@ from ._io import REDIS_ERRORS, Argument, Unsent, plain
 
 Commands = Sequence[Sequence[Argument]]
 REDIRECTIONS = 3
+# Where a command has its key, if not right after its name.
+KEY_AT: dict[Argument, int] = {"FCALL": 3, "FCALL_RO": 3, "XINFO": 2, b"XREAD": -2}
 
 
 class Link:
@@ -94,7 +96,7 @@ class Exchanges:
     async def redis(self, *command: Argument) -> Any:
         if not self.is_cluster:
             return await self._call("", command, None)
-        key, ask = str(command[3 if command[0] in ("FCALL", "FCALL_RO") else 1]), None
+        key, ask = str(command[KEY_AT.get(command[0], 1)]), None
         for _ in range(REDIRECTIONS):
             try:
                 return await self._call(key, command, ask)

@@ -6,17 +6,16 @@ since a lock that is taken in SQL waits for that.
 """
 import os
 import secrets
-from typing import Any, NamedTuple, Sequence
+from typing import NamedTuple, Sequence
 
 from redis.exceptions import ResponseError
 
 from . import _clock as time
 from ._io import REDIS_ERRORS, Io, log
 from ._lines import Line, Lines
-from ._options import Options, ms
+from ._options import Options
+from ._stream import PAGE, fields, read_extent, read_page
 
-STREAM = "mlc:events"
-PAGE = 1000
 ANY_TAG = ""            # stands for tags whose names the reader does not know
 
 
@@ -29,13 +28,9 @@ class Copy(NamedTuple):
 
 class Position(NamedTuple):
     nonce: str          # of the relay's history; empty while Redis is not armed
-    last_id: str = "0-0"
-    added: int = 0
-    trimmed: int = 0
-
-
-def fields(pairs: list[Any]) -> dict[str, Any]:
-    return dict(zip(pairs[::2], pairs[1::2]))
+    last_id: str
+    added: int
+    trimmed: int
 
 
 class Near:
@@ -103,7 +98,7 @@ class Near:
         silence = self.options.near_silence
         self.serves_until = asked + silence
         while not self.closed:
-            events = await self._events(last_id, min(silence, self.io.timeout, 1) / 4)
+            events = await read_page(self.io, last_id, min(silence, self.io.timeout, 1) / 4)
             for last_id, event in events:
                 self._apply(fields(event))
             at_end, reported = len(events) < PAGE and not self.closed, time.monotonic()
@@ -114,14 +109,6 @@ class Near:
             # Counted from the report before this page: locks since then wait for this process.
             if at_end:
                 self.serves_until, asked = asked + silence, reported
-
-    async def _events(self, last_id: str, wait: float) -> Any:
-        # Named in bytes, the command escapes redis-py's parsing, which varies by version.
-        reply = await self.io.redis(b"XREAD", "COUNT", PAGE, "BLOCK", ms(wait),
-                                    "STREAMS", STREAM, last_id)
-        if not reply:
-            return []
-        return reply[1] if reply[0] == STREAM else reply[0][1]      # RESP3 or RESP2
 
     async def _nonce(self, last_id: str | None) -> str:
         """Also reports the last event that was applied, or with "" that no copy is served."""
@@ -136,12 +123,4 @@ class Near:
         return str(state[3]) if state[4] == 1 else ""
 
     async def _position(self, last_id: str | None) -> Position:
-        nonce = await self._nonce(last_id)
-        try:
-            stream = fields(await self.io.redis("XINFO", "STREAM", STREAM))
-        except ResponseError as error:
-            if "no such key" not in str(error):
-                raise
-            return Position(nonce)
-        added = stream["entries-added"]
-        return Position(nonce, stream["last-generated-id"], added, added - stream["length"])
+        return Position(await self._nonce(last_id), *await read_extent(self.io))

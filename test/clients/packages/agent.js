@@ -25,7 +25,7 @@ async function connect(address, username) {
   return client;
 }
 
-let redis, database, cache, locks, warnings, heard, endings;
+let redis, database, cache, locks, warnings, heard, endings, events;
 const agent = {
   async open(address, postgres, pool, user, options) {
     delete options.retries; // ioredis needs no asking
@@ -41,6 +41,7 @@ const agent = {
     cache = new Cache(redis, database, { ...options, onWarning: (text) => warnings.push(text) });
   },
   async end() {
+    await events?.return();
     await cache.close();
     // node-redis leaves a socket open that was connecting at the time of disconnect().
     const own = redis?.on('error', () => {}).on('connect', () => own.unref?.());
@@ -74,6 +75,11 @@ const agent = {
     performance.now = () => now() - missed;
     return cache.get(name, { near: true });
   },
+  async follow(after) {
+    await events?.return();
+    events = cache.events(typeof after === 'object' ? null : after);
+  },
+  nextEvent: async () => (await events.next()).value,
   newLock(handle, name, options) { locks[handle] = cache.lock(name, options); },
   onLock: (handle, method) => locks[handle][method](database),
   readWithoutRoom: (name) => cache.lock(name, { ttl: 600000 }).hold(async () => {

@@ -122,6 +122,13 @@ class Agent(logging.Filter):
             time.sleep(0.01)
         return self.cache.get(key, near=True)
 
+    def follow(self, after=None):
+        self.events = self.cache.events(after)
+
+    async def next_event(self):
+        event = await anext(self.events, None) if ASYNC else next(self.events, None)
+        return event and event._asdict()
+
     def new_lock(self, handle, name, **options):
         self.locks[handle] = self.cache.lock(name, **options)
 

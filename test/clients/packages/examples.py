@@ -4,6 +4,7 @@ import json
 import os
 import pathlib
 import re
+import select
 import subprocess
 import sys
 import unittest
@@ -130,6 +131,20 @@ class Examples(unittest.TestCase):
             code("Holding strong keys", "docs/reference/near-caches.md", "python")]))
         self.assertEqual(printed, """{"id":42,"name":"shoe"}\n1\n{'miss': 2, 'redis': 1}\n""")
         self.assertEqual(sql("SELECT name FROM product"), "sandal")
+
+    def test_the_events(self):
+        def has_printed():
+            sql("SELECT mlcache.set('banner', 'sale')")
+            return select.select([consumer.stdout], [], [], 0.1)[0]
+
+        program = code("Follow the stream", "docs/events.md")
+        with subprocess.Popen([sys.executable, "-c", program], text=True,
+                              stdout=subprocess.PIPE) as consumer:
+            try:
+                until(has_printed)
+                self.assertEqual(consumer.stdout.readline(), "set banner sale\n")
+            finally:
+                consumer.kill()
 
     def test_the_manifests_agree(self):
         version = json.loads((TOP / "META.json").read_text())["version"]

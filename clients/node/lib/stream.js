@@ -1,0 +1,44 @@
+'use strict';
+// The commands that read the stream mlc:events, for the near cache and for events().
+const { messageOf } = require('./redis');
+
+/** @import { Redis } from './redis' */
+
+const STREAM = 'mlc:events';
+const PAGE = 1000;
+const BEGINNING = '0-0';
+
+/** @param {any[]} pairs */
+function fields(pairs) {
+  /** @type {Record<string, any>} */
+  const result = {};
+  for (let i = 0; i < pairs.length; i += 2) result[pairs[i]] = pairs[i + 1];
+  return result;
+}
+
+/**
+ * The entries after lastId, each an id and a list of pairs. Waits so many ms for the first.
+ * @param {Redis} redis @param {string} lastId @returns {Promise<[string, string[]][]>}
+ */
+async function readPage(redis, lastId, wait = 0, count = PAGE) {
+  const block = wait ? ['BLOCK', wait] : [];
+  const reply = await redis.send(['xread', 'COUNT', count, ...block, 'STREAMS', STREAM, lastId], STREAM);
+  return reply ? reply.flat(reply[0] === STREAM ? 0 : 1)[1] : []; // RESP3 or RESP2
+}
+
+/**
+ * The last id that was given, how many entries were ever added, and how many are gone.
+ * @param {Redis} redis @returns {Promise<{lastId: string, added: number, trimmed: number}>}
+ */
+async function readExtent(redis) {
+  try {
+    const stream = fields(await redis.send(['xinfo', 'STREAM', STREAM], STREAM));
+    const added = Number(stream['entries-added']);
+    return { lastId: stream['last-generated-id'], added, trimmed: added - stream.length };
+  } catch (error) {
+    if (!messageOf(error).includes('no such key')) throw error;
+    return { lastId: BEGINNING, added: 0, trimmed: 0 };
+  }
+}
+
+module.exports = { BEGINNING, PAGE, STREAM, fields, readExtent, readPage };

@@ -1,0 +1,37 @@
+"""The commands that read the stream mlc:events, for the near cache and for events()."""
+from typing import Any
+
+from redis.exceptions import ResponseError
+
+from ._io import Argument, Io
+from ._options import ms
+
+STREAM = "mlc:events"
+PAGE = 1000
+BEGINNING = "0-0"
+
+
+def fields(pairs: list[Any]) -> dict[str, Any]:
+    return dict(zip(pairs[::2], pairs[1::2]))
+
+
+async def read_page(io: Io, last_id: str, wait: float = 0, count: int = PAGE) -> Any:
+    """The entries after last_id, each an id and a list of pairs.  Waits so long for the first."""
+    block: list[Argument] = ["BLOCK", ms(wait)] if wait else []
+    # Named in bytes, the command escapes redis-py's parsing, which varies by version.
+    reply = await io.redis(b"XREAD", "COUNT", count, *block, "STREAMS", STREAM, last_id)
+    if not reply:
+        return []
+    return reply[1] if reply[0] == STREAM else reply[0][1]      # RESP3 or RESP2
+
+
+async def read_extent(io: Io) -> tuple[str, int, int]:
+    """The last id that was given, how many entries were ever added, and how many are gone."""
+    try:
+        stream = fields(await io.redis("XINFO", "STREAM", STREAM))
+    except ResponseError as error:
+        if "no such key" not in str(error):
+            raise
+        return BEGINNING, 0, 0
+    added = stream["entries-added"]
+    return stream["last-generated-id"], added, added - stream["length"]

@@ -1,0 +1,139 @@
+"""events() of every installed client, on one Redis, or with MLC_CLUSTER on a Redis Cluster."""
+import redis
+from mlctest import main, until
+from rig import REDIS, applied, sql
+from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
+
+STREAM = "mlc:events"
+
+
+class Following(Scenario):
+    def setUp(self):
+        self.open()
+        self.redis = (redis.RedisCluster("127.0.0.1", CLUSTER, decode_responses=True)
+                      if CLUSTER else REDIS)
+        self.cache.follow(self.end())
+
+    def end(self):
+        return self.redis.xrevrange(STREAM, count=1)[0][0]
+
+    def set(self, *values):
+        for value in values:
+            applied("SELECT mlcache.set(%s, %s)", self.free, value)
+
+    def take(self, count):
+        events = [self.cache.next_event() for _ in range(count)]
+        self.position = events[-1]["position"]
+        return [event["payload"] or event["op"] for event in events]
+
+
+class Anywhere(Following):
+    def test_an_event_has_its_fields(self):
+        self.set("Füße 👟")
+        event = self.cache.next_event()
+        position, entry = self.redis.xrevrange(STREAM, count=1)[0]
+        self.assertEqual(event, dict(op="set", key=self.free, payload="Füße 👟", rule=0, tag=None,
+                                     pattern=None, version=entry["version"], position=position))
+        applied("SELECT mlcache.invalidate_tag('front')")
+        applied("SELECT mlcache.invalidate_pattern('ban*')")
+        self.assertEqual([self.cache.next_event()[name] for name in ("tag", "pattern")],
+                         ["front", "ban*"])
+
+    def test_it_resumes_after_a_position(self):
+        self.set("a", "b", "c")
+        self.assertEqual(self.take(2), ["a", "b"])
+        self.cache.follow(self.position)
+        self.assertEqual(self.take(1), ["c"])
+
+    def test_pages_join_up(self):
+        applied("SELECT count(mlcache.set('page:' || n, n::text)) FROM generate_series(1, 2100) n")
+        self.assertEqual(sorted(map(int, self.take(2100))), list(range(1, 2101)))
+
+    def test_trimming_is_a_gap_only_where_it_takes_what_is_unread(self):
+        self.set("a")
+        self.redis.xtrim(STREAM, 2, approximate=False)
+        self.assertEqual(self.take(1), ["a"])
+        self.set("b", "c")
+        self.redis.xtrim(STREAM, 1, approximate=False)
+        self.assertEqual(self.take(2), ["gap", "c"])
+        self.cache.follow("0")
+        self.assertEqual(self.take(2), ["gap", "c"])
+
+    def test_a_stream_that_is_emptied_has_one_gap(self):
+        for command in ("XTRIM", STREAM, "MAXLEN", 0), ("DEL", STREAM):
+            self.redis.execute_command(*command)
+            self.assertEqual(self.take(1), ["gap"])
+            self.set("a")
+            self.assertEqual(self.take(1), ["a"])
+
+    def test_a_redis_that_has_gone_back_is_a_gap(self):
+        self.set("a")
+        self.take(1)
+        self.redis.xdel(STREAM, self.position)
+        self.set("b", "c")
+        self.assertEqual(self.take(3), ["gap", "b", "c"])
+
+    def test_the_relay_announces_a_gap(self):
+        sql("ALTER SERVER redis OPTIONS (SET stream '9999')")
+        self.addCleanup(applied, "ALTER SERVER redis OPTIONS (SET stream '10000')")
+        while (op := self.cache.next_event()["op"]) == "truncate":
+            pass
+        self.assertEqual(op, "gap")
+
+    def test_it_ends_with_the_cache(self):
+        self.cache.close()
+        self.assertIsNone(self.cache.next_event())
+
+    def test_mistakes_are_named(self):
+        self.fails("position of an event", self.cache.follow, "yesterday")
+        self.fails("position of an event", self.cache.follow, 7)
+        sql("ALTER SERVER redis OPTIONS (DROP stream)")
+        self.addCleanup(applied, "ALTER SERVER redis OPTIONS (ADD stream '10000')")
+        self.fails("option stream", lambda: (self.cache.follow(), self.cache.next_event()))
+
+
+class OneRedis(Anywhere):
+    def wait_in_redis(self):
+        WIRE.commands.clear()
+        self.cache.begin("next_event")
+        until(lambda: WIRE.count(b"block"))
+
+    def test_it_begins_at_the_end(self):
+        self.set("old")
+        self.cache.follow()
+        self.wait_in_redis()
+        self.set("new")
+        self.assertEqual(self.cache.answer()["payload"], "new")
+
+    def test_a_lost_connection_loses_nothing(self):
+        self.wait_in_redis()
+        with WIRE.holding(b"xread") as held:
+            until(held)
+            self.set("a", "b")
+            with WIRE.cut():
+                pass
+        self.assertEqual([self.cache.answer()["payload"], *self.take(1)], ["a", "b"])
+
+
+class Cluster(Anywhere):
+    def test_it_follows_the_stream_to_another_master(self):
+        source = self.redis.get_node_from_key(STREAM)
+        target, = (node for node in self.redis.get_primaries() if node != source)
+        old, new = (redis.Redis(node.host, node.port) for node in (source, target))
+        old_id, new_id = (node.execute_command("CLUSTER", "MYID") for node in (old, new))
+        slot = self.redis.keyslot(STREAM)
+        new.execute_command("CLUSTER", "SETSLOT", slot, "IMPORTING", old_id)
+        old.execute_command("CLUSTER", "SETSLOT", slot, "MIGRATING", new_id)
+        keys = old.execute_command("CLUSTER", "GETKEYSINSLOT", slot, 1000)
+        old.migrate(target.host, target.port, keys, 0, 60_000)
+        self.set("a")
+        self.assertEqual(self.take(1), ["a"])
+        for node in new, old:
+            node.execute_command("CLUSTER", "SETSLOT", slot, "NODE", new_id)
+        self.set("b")
+        self.assertEqual(self.take(1), ["b"])
+
+
+open_shop()
+globals().update(for_each_client(Cluster if CLUSTER else OneRedis))
+main()
