@@ -15,6 +15,7 @@
 #include "postgres.h"
 
 #include "access/transam.h"
+#include "catalog/pg_operator.h"
 #include "catalog/pg_type.h"
 #include "document/view.h"
 #include "document/way.h"
@@ -158,6 +159,21 @@ may_fail(Node *node, void *arg)
 
 /* ---- parameters that a row tells by itself ---- */
 
+/* "x = ANY (a)" has the same meaning as "a && ARRAY[x]" and "a @> ARRAY[x]".  Returns x and a for those, or NIL. */
+static List *
+membership(Oid operator, List *args)
+{
+	for (int side = 0; side < 2; side++)
+	{
+		ArrayExpr  *single = list_nth(args, side);
+
+		if ((operator == OID_ARRAY_OVERLAP_OP || operator == (side == 1 ? OID_ARRAY_CONTAINS_OP : OID_ARRAY_CONTAINED_OP)) &&
+			IsA(single, ArrayExpr) && !single->multidims && list_length(single->elements) == 1)
+			return list_make2(linitial(single->elements), list_nth(args, 1 - side));
+	}
+	return NIL;
+}
+
 /* The two sides of a condition that proves their texts equal. */
 static bool
 same_text(WaySearch *search, Node *condition, Node **sides)
@@ -165,14 +181,17 @@ same_text(WaySearch *search, Node *condition, Node **sides)
 	Oid			operator;
 	List	   *args = operands(condition, &operator);
 	Oid			collation = exprInputCollation(condition);
+	List	   *member = args != NIL && IsA(condition, OpExpr) ? membership(operator, args) : NIL;
 
+	if (member != NIL)
+		args = member;
 	if (args == NIL || operator >= FirstNormalObjectId ||
-		strcmp(get_opname(operator), "=") != 0 ||
+		(member == NIL && strcmp(get_opname(operator), "=") != 0) ||
 		(OidIsValid(collation) && !get_collation_isdeterministic(collation)))
 		return false;
 	sides[0] = bare(linitial(args));
 	sides[1] = bare(lsecond(args));
-	if (IsA(condition, ScalarArrayOpExpr))
+	if (member != NIL || IsA(condition, ScalarArrayOpExpr))
 	{
 		/* Two arrays in one select list would be unnested in step. */
 		if (search->nparameters > 1 || !IsA(sides[0], Param))
