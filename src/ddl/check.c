@@ -77,6 +77,8 @@ parse_consistency(const char *consistency)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("unknown consistency \"%s\"", consistency),
+				 mlc_rule_action_parse(consistency) >= 0 ?
+				 errhint("That is an action. Name its argument: action => '%s'.", consistency) :
 				 errhint("Levels are strong, eventual and weak.")));
 	return value;
 }
