@@ -125,6 +125,19 @@ SELECT pg_catalog.pg_extension_config_dump('mlcache.dropped_query', '');
 GRANT SELECT ON mlcache.dropped_query TO pg_database_owner, pg_monitor, mlcache_admin;
 GRANT DELETE ON mlcache.dropped_query TO mlcache_admin;
 
+CREATE TABLE mlcache.attached_table (
+	rule int NOT NULL,
+	key text NOT NULL,
+	schema_name name NOT NULL,
+	table_name name NOT NULL
+);
+COMMENT ON TABLE mlcache.attached_table
+IS 'the names that tables have had under rules with the action delete; by them health() finds the rules that a migration has taken away';
+ALTER TABLE mlcache.attached_table REPLICA IDENTITY FULL;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.attached_table', '');
+GRANT SELECT ON mlcache.attached_table TO pg_database_owner, pg_monitor, mlcache_admin;
+GRANT DELETE ON mlcache.attached_table TO mlcache_admin;
+
 -- Sessions keep a copy of this table: only disable() and enable() may change it.
 CREATE TABLE mlcache.disabled_rule (
 	id int NOT NULL

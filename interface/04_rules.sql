@@ -46,6 +46,15 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.preview
 IS 'samples each Redis for the keys that a rule with this template would delete, and changes nothing';
 
+CREATE FUNCTION mlcache.coverage(servers name[] DEFAULT NULL, timeout interval DEFAULT '2 s',
+	OUT server name, OUT family text, OUT keys bigint, OUT example text, OUT status text,
+	OUT relation regclass, OUT template text, OUT complete boolean)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mlc_sql_coverage'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.coverage
+IS 'lists the families of keys in each Redis, the rules that cover them, and the rules that have no keys';
+
 CREATE FUNCTION mlcache.confirm(key text) RETURNS int
 AS 'MODULE_PATHNAME', 'mlc_sql_confirm'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;

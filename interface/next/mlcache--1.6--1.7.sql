@@ -82,3 +82,34 @@ BEGIN
 	END LOOP;
 END
 $$;
+
+-- Rules that migrations take away, and coverage()
+
+CREATE TABLE mlcache.attached_table (
+	rule int NOT NULL,
+	key text NOT NULL,
+	schema_name name NOT NULL,
+	table_name name NOT NULL
+);
+COMMENT ON TABLE mlcache.attached_table
+IS 'the names that tables have had under rules with the action delete; by them health() finds the rules that a migration has taken away';
+ALTER TABLE mlcache.attached_table REPLICA IDENTITY FULL;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.attached_table', '');
+GRANT SELECT ON mlcache.attached_table TO pg_database_owner, pg_monitor, mlcache_admin;
+GRANT DELETE ON mlcache.attached_table TO mlcache_admin;
+
+INSERT INTO mlcache.attached_table
+SELECT r.id, r.key, n.nspname, c.relname
+FROM mlcache.rule r
+JOIN pg_catalog.pg_class c ON c.oid OPERATOR(pg_catalog.=) r.relation::pg_catalog.oid
+JOIN pg_catalog.pg_namespace n ON n.oid OPERATOR(pg_catalog.=) c.relnamespace
+WHERE r.action OPERATOR(pg_catalog.=) 'delete' AND r.loader IS NULL;
+
+CREATE FUNCTION mlcache.coverage(servers name[] DEFAULT NULL, timeout interval DEFAULT '2 s',
+	OUT server name, OUT family text, OUT keys bigint, OUT example text, OUT status text,
+	OUT relation regclass, OUT template text, OUT complete boolean)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mlc_sql_coverage'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.coverage
+IS 'lists the families of keys in each Redis, the rules that cover them, and the rules that have no keys';

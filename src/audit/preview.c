@@ -3,17 +3,14 @@
  * audit/preview.c
  *	  Samples a Redis for the keys that a template would take.
  *
- * It makes connections of its own, since it selects other databases, and needs neither
- * the function library nor a relay.  SCAN goes by hash, so its first pages are a fair sample.
- *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "audit/keyspace.h"
 #include "audit/preview.h"
 #include "audit/rows.h"
 #include "base/catalog.h"
-#include "base/clock.h"
 #include "base/dry_run.h"
 #include "base/list.h"
 #include "base/strings.h"
@@ -41,69 +38,21 @@
 typedef struct PreviewScan
 {
 	MlcPreview *preview;
-	MlcServer  *server;
-	MlcConn    *conn;
+	const MlcKeyspace *keyspace;
 	List	   *keys;
 	int			wanted;			/* so many keys end a scan */
 } PreviewScan;
 
-/* Connections to a server, or to the masters of a cluster.  They end with the context. */
-static List *
-connect_all(MlcServer *server)
-{
-	List	   *conns = NIL;
-
-	foreach_ptr(MlcRedisOptions, options, mlc_ready_nodes(server))
-		conns = lappend(conns, mlc_ready_connect(server, options));
-	return conns;
-}
-
-static void
-fail(const PreviewScan *scan, const MlcReply *reply)
-{
-	ereport(ERROR,
-			(errcode(ERRCODE_CONNECTION_FAILURE),
-			 errmsg("could not read from Redis server \"%s\"", scan->server->name),
-			 errdetail("%s", reply ? reply->str : mlc_conn_error(scan->conn))));
-}
-
-/* Visits the names that match the glob and are text, for one page at least.  True: all. */
-static bool
-visit_names(PreviewScan *scan, const char *glob, int timeout,
-			void (*visit) (PreviewScan *scan, const char *name))
-{
-	int64		deadline = mlc_clock_ms() + timeout;
-	MlcScan		walk = {0};
-	bool		go_on = true;
-
-	while (mlc_cursor_loop(&walk, go_on))
-	{
-		MlcCall    *call = mlc_cursor_scan(&walk.cursor, glob, MLC_SCAN_COUNT);
-		MlcReply   *reply = mlc_call_ask(scan->conn, call);
-		MlcReply   *names;
-
-		if (reply == NULL || reply->type == MLC_REPLY_ERROR)
-			fail(scan, reply);
-		names = mlc_cursor_advance(&walk.cursor, reply);
-		MemoryContextSwitchTo(walk.caller);
-		for (size_t i = 0; i < names->nelements; i++)
-		{
-			if (pg_verifymbstr(names->elements[i]->str, (int) names->elements[i]->len, true))
-				visit(scan, names->elements[i]->str);
-		}
-		MemoryContextSwitchTo(walk.context);
-		go_on = mlc_clock_ms() < deadline && list_length(scan->keys) < scan->wanted;
-	}
-	return walk.cursor.done;
-}
-
 /* ---- matches ---- */
 
-static void
-keep_match(PreviewScan *scan, const char *name)
+static bool
+keep_match(const char *name, void *arg)
 {
+	PreviewScan *scan = arg;
+
 	if (mlc_key_gives(scan->preview->rule->template, name, strlen(name)))
 		scan->keys = lappend(scan->keys, pstrdup(name));
+	return list_length(scan->keys) < scan->wanted;
 }
 
 static bool
@@ -114,7 +63,7 @@ find_matches(PreviewScan *scan, int timeout, int wanted)
 	scan->keys = NIL;
 	scan->wanted = wanted;
 	mlc_key_glob(scan->preview->rule->template, glob);
-	return visit_names(scan, glob->data, timeout, keep_match);
+	return mlc_keyspace_scan(scan->keyspace, glob->data, timeout, keep_match, scan);
 }
 
 /* Is it the key of an older rule, which has passed its own check on this server? */
@@ -124,8 +73,8 @@ is_of_other_rule(const PreviewScan *scan, const char *key)
 	MlcRule    *other = mlc_match_key(key, strlen(key));
 
 	return other && other->id != scan->preview->rule->id && mlc_key_gives(other->template, key, strlen(key)) &&
-		mlc_rule_names(other->servers, other->nservers, scan->server->name) &&
-		!mlc_unconfirmed_on(other->id, scan->server->name);
+		mlc_rule_names(other->servers, other->nservers, scan->keyspace->server->name) &&
+		!mlc_unconfirmed_on(other->id, scan->keyspace->server->name);
 }
 
 /* The keys found that have no guard, and that no other rule gives. */
@@ -141,14 +90,14 @@ foreign_keys(PreviewScan *scan)
 
 		mlc_copy_key(&copy, key, strlen(key));
 		mlc_command_add(&call->cmd, copy.guard_name, copy.guard_namelen);
-		mlc_call_append(scan->conn, call);
+		mlc_call_append(scan->keyspace->conn, call);
 	}
 	foreach_ptr(char, key, scan->keys)
 	{
-		MlcReply   *reply = mlc_conn_reply(scan->conn);
+		MlcReply   *reply = mlc_conn_reply(scan->keyspace->conn);
 
 		if (reply == NULL)
-			fail(scan, reply);
+			mlc_keyspace_fail(scan->keyspace, reply);
 		else if (reply->type == MLC_REPLY_INTEGER && reply->integer > 0)
 			continue;
 		if (!is_of_other_rule(scan, key))
@@ -321,39 +270,48 @@ look_in_time(void *arg)
 		preview->complete = false;
 }
 
+static void
+look_up(void *arg)
+{
+	MlcPreview *preview = arg;
+	MlcRule    *rule = preview->rule;
+
+	mlc_dry_run(look_in_time, preview);
+	preview->rule = rule;
+}
+
+ErrorData *
+mlc_preview_look_up(MlcPreview *preview)
+{
+	return mlc_subxact_try_ddl(look_up, preview);
+}
+
 void
 mlc_preview_sample(MlcPreview *preview, Oid serverid)
 {
-	PreviewScan scan = {.preview = preview,.server = mlc_server_load(serverid)};
-	MlcRedisOptions *options = &scan.server->options;
-	MlcRule    *rule = preview->rule;
-	List	   *conns;
+	PreviewScan scan = {.preview = preview};
+	List	   *keyspaces;
 	List	   *keys = NIL;
 
-	if (preview->patience > 0)
-	{
-		options->connect_timeout = Min(options->connect_timeout, preview->patience);
-		options->timeout = Min(options->timeout, preview->patience);
-	}
-	conns = connect_all(scan.server);
+	mlc_ready_check_usage(serverid);
+	keyspaces = mlc_keyspace_open(serverid, preview->patience);
 	preview->complete = true;
 	preview->seen = 0;
-	foreach_ptr(MlcConn, conn, conns)
+	foreach_ptr(MlcKeyspace, keyspace, keyspaces)
 	{
-		scan.conn = conn;
-		preview->complete &= find_matches(&scan, preview->timeout / list_length(conns),
-										  preview->most / list_length(conns));
+		scan.keyspace = keyspace;
+		preview->complete &= find_matches(&scan, preview->timeout / list_length(keyspaces),
+										  preview->most / list_length(keyspaces));
 		preview->seen += list_length(scan.keys);
 		keys = list_concat(keys, preview->foreign_only ? list_truncate(foreign_keys(&scan), scan.wanted) : scan.keys);
-		mlc_conn_close(conn);
+		mlc_conn_close(keyspace->conn);
 	}
 	if (keys == NIL)
 		return;
 
 	/* SCAN may return a key twice. */
 	preview->matches = mlc_strings_sort_distinct(keys);
-	mlc_dry_run(look_in_time, preview);
-	preview->rule = rule;
+	look_up(preview);
 }
 
 /* ---- where nothing matches ---- */
@@ -381,51 +339,37 @@ nearness(const MlcTemplate *template, const char *name)
 	return shared;
 }
 
-static void
-keep_nearest(PreviewScan *scan, const char *name)
+static bool
+keep_nearest(const char *name, void *arg)
 {
-	MlcPreview *preview = scan->preview;
+	MlcPreview *preview = arg;
 	const MlcTemplate *template = preview->rule->template;
 	int			place = list_length(preview->nearest);
 	int			score;
 
-	if (strlen(name) > NEAR_LEN || strncmp(name, "mlc:", strlen("mlc:")) == 0)
-		return;
+	if (strlen(name) > NEAR_LEN)
+		return true;
 	score = nearness(template, name);
 	if (score == 0)
-		return;
+		return true;
 	while (place > 0 && nearness(template, list_nth(preview->nearest, place - 1)) < score)
 		place--;
 	if (place < NEAREST)
 		preview->nearest = list_truncate(list_insert_nth(preview->nearest, place, pstrdup(name)), NEAREST);
-}
-
-/* The other databases that have keys, as far as our user may know. */
-static List *
-other_databases(PreviewScan *scan)
-{
-	MlcReply   *info = mlc_command_simple(scan->conn, "INFO", "keyspace", NULL);
-	List	   *numbers = NIL;
-
-	if (info == NULL || info->type != MLC_REPLY_STRING)
-		return NIL;
-	for (const char *line = strstr(info->str, "\ndb"); line; line = strstr(line + 1, "\ndb"))
-		numbers = lappend_int(numbers, (int) strtol(line + strlen("\ndb"), NULL, 10));
-	return list_delete_int(numbers, scan->server->options.database);
+	return true;
 }
 
 static void
 search_databases(PreviewScan *scan, int timeout)
 {
-	List	   *numbers = other_databases(scan);
+	List	   *numbers = mlc_keyspace_other_databases(scan->keyspace);
 
 	for (int i = 0; i < list_length(numbers); i++)
 	{
 		int			number = list_nth_int(numbers, i);
-		MlcReply   *reply = mlc_command_simple(scan->conn, "SELECT", psprintf("%d", number), NULL);
 
-		if (reply && reply->type == MLC_REPLY_ERROR)
-			continue;			/* our user may not go there */
+		if (!mlc_keyspace_select(scan->keyspace, number))
+			continue;
 		(void) find_matches(scan, timeout / list_length(numbers), 1);
 		if (scan->keys != NIL)
 			scan->preview->databases = list_append_unique_int(scan->preview->databases, number);
@@ -435,17 +379,16 @@ search_databases(PreviewScan *scan, int timeout)
 void
 mlc_preview_look_around(MlcPreview *preview, Oid serverid)
 {
-	MlcServer  *server = mlc_server_load(serverid);
-	List	   *conns = connect_all(server);
+	List	   *keyspaces = mlc_keyspace_open(serverid, 0);
 
-	foreach_ptr(MlcConn, conn, conns)
+	foreach_ptr(MlcKeyspace, keyspace, keyspaces)
 	{
-		PreviewScan scan = {.preview = preview,.server = server,.conn = conn,.wanted = PG_INT32_MAX};
-		int			share = preview->timeout / list_length(conns) / 2;
+		PreviewScan scan = {.preview = preview,.keyspace = keyspace};
+		int			share = preview->timeout / list_length(keyspaces) / 2;
 
-		(void) visit_names(&scan, "*", share, keep_nearest);
+		(void) mlc_keyspace_scan(keyspace, "*", share, keep_nearest, preview);
 		search_databases(&scan, share);
-		mlc_conn_close(conn);
+		mlc_conn_close(keyspace->conn);
 	}
 }
 
@@ -462,5 +405,18 @@ mlc_preview_servers(const MlcAttach *attach)
 		if (mlc_rule_names(attach->servers, attach->nservers, server->servername))
 			servers = lappend(servers, server);
 	}
+	return servers;
+}
+
+List *
+mlc_preview_require_servers(const MlcAttach *attach)
+{
+	List	   *servers = mlc_preview_servers(attach);
+
+	if (servers == NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("there is no such Redis server to look at"),
+				 errhint(MLC_PREVIEW_CREATE_SERVER)));
 	return servers;
 }

@@ -14,6 +14,8 @@
 #include "model/rule.h"
 #include "nodes/pg_list.h"
 
+#define MLC_PREVIEW_CREATE_SERVER "CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '...');"
+
 /* Its lists hold strings, but for the last. */
 typedef struct MlcPreview
 {
@@ -42,10 +44,19 @@ typedef struct MlcPreview
  */
 extern void mlc_preview_sample(MlcPreview *preview, Oid serverid);
 
-/* Likewise for nearest and databases, which help where nothing has matched. */
+/*
+ * Only sorts the caller's matches into with_row and without_row, in their order.  Those that it
+ * has not come to are in neither.  Returns the error that has stopped it, or NULL.
+ */
+extern ErrorData *mlc_preview_look_up(MlcPreview *preview);
+
+/* Fills in nearest and databases, which help where nothing has matched. */
 extern void mlc_preview_look_around(MlcPreview *preview, Oid serverid);
 
 /* The Redis servers that a rule goes to, as ForeignServer. */
 extern List *mlc_preview_servers(const MlcAttach *attach);
+
+/* The same, but raises 42704 if there is none. */
+extern List *mlc_preview_require_servers(const MlcAttach *attach);
 
 #endif							/* MLC_AUDIT_PREVIEW_H */

@@ -53,6 +53,11 @@ static const char of_results[] =
 static const char of_verify[] =
 ", (SELECT to_json(v) FROM mlcache.stat_result_verify v WHERE runs > 0) AS verify";
 
+/* The page gets passed on, so it has no examples of keys.  A server that is down would keep it waiting. */
+static const char of_coverage[] =
+", (SELECT json_agg(to_jsonb(c) - 'example') FROM (SELECT server FROM mlcache.stat_servers WHERE state = 'armed' OFFSET 0) s,"
+"  mlcache.coverage(ARRAY[s.server], '1 s') c) AS coverage";
+
 /* The document; in the current context. */
 static char *
 document(void)
@@ -60,12 +65,14 @@ document(void)
 	MemoryContext context = CurrentMemoryContext;
 	bool		has_results = OidIsValid(get_relname_relid("result_payoff", get_namespace_oid("mlcache", false)));
 	bool		has_verify = OidIsValid(get_relname_relid("stat_result_verify", get_namespace_oid("mlcache", false)));
+	bool		has_coverage = OidIsValid(get_relname_relid("attached_table", get_namespace_oid("mlcache", false)));
 	char	   *json;
 	char	   *copy;
 
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "could not connect to SPI");
-	if (SPI_execute(psprintf("%s%s%s) d", query, has_results ? of_results : "", has_verify ? of_verify : ""),
+	if (SPI_execute(psprintf("%s%s%s%s) d", query, has_results ? of_results : "", has_verify ? of_verify : "",
+							 has_coverage ? of_coverage : ""),
 					true, 1) != SPI_OK_SELECT || SPI_processed != 1)
 		elog(ERROR, "could not gather the report");
 	json = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);

@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "audit/fields.h"
+#include "audit/preview.h"
 #include "audit/walk.h"
 #include "base/list.h"
 #include "base/wal.h"
@@ -23,6 +24,7 @@
 #include "utils/snapmgr.h"
 
 #define PAGE 128				/* names */
+#define OTHER_RULE_TIMEOUT 2000 /* ms for the rows of a page */
 
 static MlcCommand *
 command(const char *name, const MlcCopy *copy)
@@ -204,6 +206,35 @@ pick_keys(MlcWalk *walk, MlcReply **names, size_t nnames, MlcCopy *copies)
 	return n;
 }
 
+/* Takes out the suspects without a row that a row gives under this other rule.  Returns how many are left. */
+static int
+leave_to_rule(MlcWalk *walk, MlcRule *other, MlcCopy *copies, int n)
+{
+	MlcPreview	preview = {.rule = other,.lookup_timeout = OTHER_RULE_TIMEOUT};
+	char	  **names = palloc0(sizeof(char *) * n);
+	ErrorData  *error;
+	int			left = 0;
+
+	for (int i = 0; i < n; i++)
+	{
+		if (!mlc_row_is_absent(&copies[i].row) || !mlc_key_gives(other->template, copies[i].key, copies[i].keylen))
+			continue;
+		names[i] = pnstrdup(copies[i].key, copies[i].keylen);
+		preview.matches = lappend(preview.matches, names[i]);
+	}
+	error = preview.matches != NIL ? mlc_preview_look_up(&preview) : NULL;
+	if (error)
+		FreeErrorData(error);	/* its keys count as not comparable */
+	for (int i = 0; i < n; i++)
+	{
+		if (names[i] == NULL || list_member_ptr(preview.without_row, names[i]))
+			copies[left++] = copies[i];
+		else
+			count(walk->audit, MLC_VERDICT_NOTHING);
+	}
+	return left;
+}
+
 /* Returns false if the relay has not caught up within patience ms. */
 static bool
 compare_names(MlcWalk *walk, List *fields, MlcReply **names, size_t nnames, int patience)
@@ -213,6 +244,12 @@ compare_names(MlcWalk *walk, List *fields, MlcReply **names, size_t nnames, int 
 
 	if (n > 0)
 		n = look(walk, fields, copies, n, false);
+	foreach_ptr(MlcRule, other, n > 0 ? mlc_rule_all() : NIL)
+	{
+		/* The keys of older rules have not been picked. */
+		if (other->id > walk->rule->id)
+			n = leave_to_rule(walk, other, copies, n);
+	}
 	if (n == 0)
 		return true;
 	if (!mlc_recheck_wait(walk->remote->serverid, mlc_wal_insert_end(), patience))

@@ -180,8 +180,8 @@ check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 	return false;
 }
 
-static void
-check_usage(Oid serverid)
+void
+mlc_ready_check_usage(Oid serverid)
 {
 	char	   *name = GetForeignServer(serverid)->servername;
 
@@ -201,7 +201,6 @@ mlc_ready_nodes(MlcServer *server)
 	MlcClusterMap *map;
 	char	   *error;
 
-	check_usage(server->serverid);
 	if (server->options.nseeds == 0)
 		return list_make1(&server->options);
 	map = mlc_cluster_ask(&server->options, NULL, NULL, &error, NULL);
@@ -227,6 +226,7 @@ check_server(Oid serverid, List *templates)
 {
 	MlcServer  *server = mlc_server_load(serverid);
 
+	mlc_ready_check_usage(serverid);
 	foreach_ptr(MlcRedisOptions, options, mlc_ready_nodes(server))
 	{
 		if (!check_node(server, options, templates))
@@ -247,7 +247,7 @@ mlc_ready_servers(char **servers, int n, const char *key)
 
 		if (list_member_oid(mlc_server_all_http(), serverid))
 		{
-			check_usage(serverid);
+			mlc_ready_check_usage(serverid);
 			continue;
 		}
 		if (!list_member_oid(all, serverid))
@@ -260,7 +260,7 @@ mlc_ready_servers(char **servers, int n, const char *key)
 	if (n > 0)
 		return;
 	foreach(lc, mlc_server_all_http())
-		check_usage(lfirst_oid(lc));
+		mlc_ready_check_usage(lfirst_oid(lc));
 	foreach(lc, all)
 		check_server(lfirst_oid(lc), templates);
 }

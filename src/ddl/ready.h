@@ -31,7 +31,10 @@ extern const char *mlc_ready_connection_fix(MlcServer *server, MlcConn *conn);
  */
 extern void mlc_ready_servers(char **servers, int n, const char *key);
 
-/* The MlcRedisOptions of a server, or of each master of a cluster.  Needs USAGE on it. */
+/* Raises 42501 unless the current role has USAGE on the server. */
+extern void mlc_ready_check_usage(Oid serverid);
+
+/* The MlcRedisOptions of a server, or of each master of a cluster. */
 extern List *mlc_ready_nodes(MlcServer *server);
 
 /* An open connection to one of those, in the current context.  Raises class 08. */

@@ -10,6 +10,7 @@
  */
 #include "postgres.h"
 
+#include "audit/keyspace.h"
 #include "audit/preview.h"
 #include "audit/takeover.h"
 #include "base/compat.h"
@@ -22,7 +23,6 @@
 #include "rule/rule.h"
 #include "shm/segment.h"
 #include "sql/attach.h"
-#include "utils/acl.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/tuplestore.h"
@@ -67,14 +67,18 @@ put_server(ReturnSetInfo *rsinfo, MlcPreview preview, const ForeignServer *serve
 {
 	Datum		values[PREVIEW_COLUMNS];
 	bool		nulls[PREVIEW_COLUMNS] = {false};
-	bool		sees_all = has_privs_of_role(GetUserId(), server->owner);
+	bool		sees_all = mlc_keyspace_shows_names(server->serverid);
 	int			n = 0;
 
-	sees_all |= has_privs_of_role(GetUserId(), get_role_oid("mlcache_admin", false));
 	sees_all &= !mlc_access_hides_rows(preview.rule, GetUserId());
 	mlc_preview_sample(&preview, server->serverid);
 	if (sees_all && preview.matches == NIL)
 		mlc_preview_look_around(&preview, server->serverid);
+	if (!sees_all && (preview.matches == NIL || preview.without_row != NIL))
+		ereport(NOTICE,
+				(errmsg("keys without a row are not shown, since they may be secrets"),
+				 errhint("Ask as the owner of server \"%s\", or as a member of mlcache_admin from whom no policy hides rows.",
+						 server->servername)));
 	values[n++] = DirectFunctionCall1(namein, CStringGetDatum(server->servername));
 	values[n++] = Int64GetDatum(list_length(preview.matches));
 	nulls[n] = preview.matches != NIL && preview.with_row == NIL && preview.without_row == NIL;
@@ -103,12 +107,7 @@ mlc_sql_preview(PG_FUNCTION_ARGS)
 	attach.action = mlc_arg_required(fcinfo, 2, "action");
 	attach.nservers = mlc_arg_names(fcinfo, 3, "servers", &attach.servers);
 	preview.rule = mlc_check_draft(&attach);
-	servers = mlc_preview_servers(&attach);
-	if (servers == NIL)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("there is no such Redis server to look at"),
-				 errhint("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '...');")));
+	servers = mlc_preview_require_servers(&attach);
 
 	/* Half of a server's time is kept for the rows, or for the nearest keys. */
 	preview.timeout = (int) Min(timeout / list_length(servers) / 2, PG_INT32_MAX);
