@@ -45,6 +45,8 @@ static const struct
 	[MLC_FINDING_DRIFT] = {"document drifted", "warning", false},
 	[MLC_FINDING_BROKEN] = {"document broken", "warning", false},
 	[MLC_FINDING_DROPPED] = {"query dropped", "warning", false},
+	[MLC_FINDING_LEFT_BEHIND] = {"rule lost in a migration", "warning", false},
+	[MLC_FINDING_UNMATCHED] = {"rule matches nothing", "warning", false},
 	[MLC_FINDING_UNCONFIRMED] = {"rule not confirmed", "warning", false},
 	[MLC_FINDING_BARRED] = {"server not trusted", "warning", false},
 	[MLC_FINDING_NO_SERVER] = {"rule without its server", "critical", false},
@@ -53,9 +55,7 @@ static const struct
 	[MLC_FINDING_DISABLED] = {"caching disabled", "warning", false},
 	[MLC_FINDING_FRAGMENTATION] = {"Redis fragmentation", "warning", false},
 	[MLC_FINDING_L1] = {"L1 too small", "warning", false},
-	[MLC_FINDING_NEVER_HIT] = {"rule never hit", "warning", false},
 	[MLC_FINDING_CATCH_UP] = {"server catching up", "info", false},
-	[MLC_FINDING_NEVER_READ] = {"rule never read", "info", false},
 	[MLC_FINDING_EVICTS_ALL] = {"any key may be evicted", "info", false},
 };
 

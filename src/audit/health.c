@@ -21,10 +21,12 @@
 #include "audit/look.h"
 #include "audit/rules.h"
 #include "audit/serving.h"
+#include "audit/unmatched.h"
 #include "base/clock.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "base/patroni.h"
+#include "catalog/pg_class.h"
 #include "commands/dbcommands.h"
 #include "ddl/unique.h"
 #include "executor/spi.h"
@@ -48,7 +50,6 @@
 
 #define WINDOW 60				/* s over which rates are judged */
 #define ENOUGH_READS 1000		/* before a ratio means anything */
-#define ENOUGH_EVENTS 10000		/* before it is odd that nobody reads */
 #define WASTE (64 * 1024 * 1024)	/* bytes lost to fragmentation that matter */
 #define CLOCK_MEMORY 600		/* s for which a jump is told */
 #define ENOUGH_SEEDS 2			/* nodes that may not both go at once */
@@ -256,6 +257,14 @@ mlc_health_look_at_slot(MlcSlotLook *look)
 	SPI_finish();
 }
 
+/* Without any limit, a slot could fill the disk and stop PostgreSQL. */
+static char *
+advise_more_wal(const char *setting, double limit)
+{
+	return psprintf("ALTER SYSTEM SET %s = '%.0f MB'; SELECT pg_reload_conf(); -- if the disk of pg_wal has that much room",
+					setting, limit / MB * 2);
+}
+
 static void
 check_slot(Check *check)
 {
@@ -267,20 +276,19 @@ check_slot(Check *check)
 	if (look.lost)
 		add(check, MLC_FINDING_SLOT, slot,
 			pstrdup("It has lost WAL, or is about to (max_slot_wal_keep_size); every cache is then purged."),
-			pstrdup("ALTER SYSTEM SET max_slot_wal_keep_size = -1; SELECT pg_reload_conf();"));
+			advise_more_wal("max_slot_wal_keep_size", Max(max_slot_wal_keep_size_mb * MB, look.retained)));
 	else if (look.left >= 0 &&
 			 exceeds(check, MLC_FINDING_SLOT, slot, look.retained,
 					 (look.retained + look.left) * 0.8))
 		add(check, MLC_FINDING_SLOT, slot,
 			psprintf("It holds %s of WAL, and is lost in another %s (max_slot_wal_keep_size).",
 					 bytes(look.retained), bytes(look.left)),
-			pstrdup("ALTER SYSTEM SET max_slot_wal_keep_size = -1; SELECT pg_reload_conf();"));
+			advise_more_wal("max_slot_wal_keep_size", look.retained + look.left));
 	else if (exceeds(check, MLC_FINDING_SLOT, slot, look.retained, limit * 0.8))
 		add(check, MLC_FINDING_SLOT, slot,
 			psprintf("It holds %s of WAL; past %s (mlcache.slot_max_retained) servers that are away are given up.",
 					 bytes(look.retained), bytes(limit)),
-			psprintf("ALTER SYSTEM SET mlcache.slot_max_retained = '%.0f MB'; SELECT pg_reload_conf();",
-					 Max(limit, look.retained) / MB * 2));
+			advise_more_wal("mlcache.slot_max_retained", Max(limit, look.retained)));
 	if (exceeds(check, MLC_FINDING_RETAINED, slot, look.retained,
 				mlc_alert_retained * MB))
 		add(check, MLC_FINDING_RETAINED, slot,
@@ -291,9 +299,8 @@ check_slot(Check *check)
 
 /* ---- Redis ---- */
 
-/* Is Redis an application's own cache, in which we only delete?  This waits for no lock. */
-static bool
-only_deletes(void)
+bool
+mlc_health_only_deletes(void)
 {
 	static bool answer = false;
 	List	   *rules;
@@ -317,16 +324,21 @@ check_redis(Check *check, const MlcRedisLook *look, MlcServer *server)
 	double		limit = look->max * (mlc_alert_memory / 100.0);
 
 	if (strncmp(look->policy, "allkeys-", 8) == 0)
-		add(check, only_deletes() ? MLC_FINDING_EVICTS_ALL : MLC_FINDING_POLICY, name,
+	{
+		bool		is_harmless = mlc_health_only_deletes();
+
+		add(check, is_harmless ? MLC_FINDING_EVICTS_ALL : MLC_FINDING_POLICY, name,
 			psprintf("maxmemory-policy is %s: it may evict locks that are held, and the state key, which means a purge; strong commits are refused.",
 					 look->policy),
-			psprintf("%s CONFIG SET maxmemory-policy volatile-lru", cli));
+			is_harmless ? pstrdup("Keep the policy unless you use mlcache's locks. Your application may rely on it.") :
+			psprintf("%s " MLC_HEALTH_POLICY_FIX, cli));
+	}
 	if (exceeds(check, MLC_FINDING_MEMORY, name, look->used, limit))
 		add(check, MLC_FINDING_MEMORY, name,
 			psprintf("It uses %s of %s (maxmemory); %lld keys have been evicted. When it is full, fills are refused, or entries evicted early.",
 					 bytes(look->used), bytes(look->max),
 					 (long long) look->evicted),
-			psprintf("%s CONFIG SET maxmemory %lld", cli,
+			psprintf("%s CONFIG SET maxmemory %lld # if its machine has that much memory to spare", cli,
 					 (long long) Max(look->max, look->used * 100 / mlc_alert_memory) * 2));
 	if (look->rss - look->used > WASTE && look->rss > look->used * 1.5)
 		add(check, MLC_FINDING_FRAGMENTATION, name,
@@ -406,6 +418,13 @@ check_all_redis(Check *check, const MlcRedisLook *looks, int nlooks)
 
 /* ---- reads ---- */
 
+/* A client takes its hits from Redis, and asks SQL only after a miss.  So with a Redis, no hit ratio is known. */
+static bool
+sees_all_reads(void)
+{
+	return !mlc_server_any();
+}
+
 static void
 check_window(Check *check)
 {
@@ -419,7 +438,7 @@ check_window(Check *check)
 	/* what was raised ends a fifth of the way to 1 above its limit */
 	if (is_raised(check, MLC_FINDING_HIT_RATIO, "reads"))
 		target += (1 - target) / 5;
-	if (check->relay && seconds >= WINDOW / 2 && reads >= ENOUGH_READS && ratio < target)
+	if (check->relay && seconds >= WINDOW / 2 && reads >= ENOUGH_READS && ratio < target && sees_all_reads())
 		add(check, MLC_FINDING_HIT_RATIO, "reads",
 			psprintf("Of %.0f keys read within %d s, %.1f %% were cached (mlcache.alert_hit_ratio is %.1f %%).",
 					 reads, seconds, ratio * 100, mlc_alert_hit_ratio * 100),
@@ -433,7 +452,7 @@ check_window(Check *check)
 					 l1.lines / ((double) sum.evictions / seconds),
 					 (long long) l1.lines, (double) sum.evictions / seconds,
 					 100.0 * l1.payload / Max(l1.used, 1)),
-			psprintf("ALTER SYSTEM SET mlcache.l1_size = '%d MB'; -- then restart the server",
+			psprintf("ALTER SYSTEM SET mlcache.l1_size = '%d MB'; -- then restart the server, if it has that much memory to spare",
 					 Max(mlc_l1_size / 1024, 1) * 4));
 }
 
@@ -459,11 +478,22 @@ lacks_unique_index(MlcRule *rule)
 	return !kept;
 }
 
+/* Detaching the rule would make its readers fail. */
+static char *
+advise_unique_index(const MlcRule *rule)
+{
+	StringInfo	columns = makeStringInfo();
+
+	for (int i = 0; i < rule->template->ncolumns; i++)
+		appendStringInfo(columns, "%s%s", i > 0 ? ", " : "", quote_identifier(rule->template->columns[i]));
+	return psprintf("CREATE UNIQUE INDEX %sON %s (%s);", get_rel_relkind(rule->relid) == RELKIND_RELATION ? "CONCURRENTLY " : "",
+					mlc_hint_table(rule->relid), columns->data);
+}
+
 static void
 check_rule(Check *check, MlcRule *rule)
 {
 	MlcRuleStat *stat = mlc_segment_rule_stat(MyDatabaseId, rule->id);
-	char	   *detach = mlc_hint_detach(rule);
 	char	   *key = rule->key;
 	double		hits;
 	double		reads;
@@ -473,31 +503,20 @@ check_rule(Check *check, MlcRule *rule)
 	if (lacks_unique_index(rule))
 		add(check, MLC_FINDING_NOT_UNIQUE, key,
 			pstrdup("No unique index consists of columns of the template only, so a copy may be another row's."),
-			detach);
+			advise_unique_index(rule));
 	if (mlc_disabled_rule(rule->id) && !mlc_disabled_rule(MLC_DISABLED_ALL))
 		add(check, MLC_FINDING_DISABLED, key, pstrdup(DISABLED_DETAIL),
 			psprintf("SELECT mlcache.enable(%s, %s);",
 					 mlc_hint_regclass(rule->relid), quote_literal_cstr(key)));
-	if (stat->dbid != MyDatabaseId || mlc_disabled_rule(rule->id) || rule->template->verbatim)
+	if (stat->dbid != MyDatabaseId || mlc_disabled_rule(rule->id) || rule->template->verbatim || !sees_all_reads())
 		return;
 	reads = count_reads(stat, &hits);
 	events = pg_atomic_read_u64(&stat->events);
-
-	/* Reads that could not fill tell of an outage, not of a useless rule. */
-	if (reads >= ENOUGH_READS && hits == 0 &&
-		pg_atomic_read_u64(&stat->counters[MLC_RULE_FILLS]) >= ENOUGH_READS / 2)
-		add(check, MLC_FINDING_NEVER_HIT, key,
-			psprintf("None of %.0f reads was answered from a cache, while %.0f changes were delivered.",
-					 reads, events), detach);
-	else if (reads >= ENOUGH_READS && hits / reads < mlc_alert_hit_ratio)
+	if (reads >= ENOUGH_READS && hits / reads < mlc_alert_hit_ratio)
 		add(check, MLC_FINDING_HIT_RATIO, key,
 			psprintf("Of %.0f keys read, %.1f %% were cached (mlcache.alert_hit_ratio is %.1f %%); %.0f changes were delivered meanwhile.",
 					 reads, hits / reads * 100, mlc_alert_hit_ratio * 100, events),
 			psprintf("SELECT * FROM mlcache.stat_rules WHERE id = %d;", rule->id));
-	else if (reads == 0 && events >= ENOUGH_EVENTS)
-		add(check, MLC_FINDING_NEVER_READ, key,
-			psprintf("%.0f changes were delivered, and nothing was read in SQL. (Reads in Redis itself are not known here.)",
-					 events), detach);
 }
 
 /* What fetch() caches; of free keys, that nothing is there is an answer. */
@@ -508,7 +527,7 @@ check_fetched(Check *check)
 	double		hits;
 	double		reads;
 
-	if (stat->dbid != MyDatabaseId)
+	if (stat->dbid != MyDatabaseId || !sees_all_reads())
 		return;
 	reads = count_reads(stat, &hits);
 	if (reads >= ENOUGH_READS && hits / reads < mlc_alert_hit_ratio)
@@ -518,6 +537,18 @@ check_fetched(Check *check)
 					 (double) pg_atomic_read_u64(&stat->events)),
 			psprintf("SELECT * FROM mlcache.stat_rules WHERE id = %d;",
 					 MLC_RULE_FETCHED));
+}
+
+static void
+check_matches(Check *check, const MlcRedisLook *looks, int nlooks)
+{
+	List	   *reachable = NIL;
+
+	for (int i = 0; i < nlooks; i++)
+		reachable = lappend_oid(reachable, looks[i].serverid);
+	foreach_ptr(MlcUnmatched, each, mlc_unmatched_poll(reachable))
+		add(check, MLC_FINDING_UNMATCHED, each->rule->key,
+			psprintf("No key was found that matches it. %s", each->detail), each->advice);
 }
 
 /* ---- audits ---- */
@@ -739,6 +770,7 @@ mlc_health_check_all(void)
 		foreach(lc, mlc_rule_all())
 			check_rule(&check, lfirst(lc));
 		check_fetched(&check);
+		check_matches(&check, looks, nlooks);
 		check.findings = list_concat(check.findings, mlc_rules_findings());
 	}
 	list_sort(check.findings, worst_first);

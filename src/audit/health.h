@@ -13,6 +13,9 @@
 #include "audit/finding.h"
 #include "audit/history.h"
 
+/* The arguments of redis-cli that end an allkeys policy. */
+#define MLC_HEALTH_POLICY_FIX "CONFIG SET maxmemory-policy volatile-lru # only if your own keys expire, since a full Redis then refuses writes"
+
 /* Is it raised already?  It then ends a little below where it began. */
 typedef bool (*MlcFindingRaised) (MlcFindingKind kind, const char *subject);
 
@@ -33,6 +36,9 @@ extern List *mlc_health_check_all(void);
 
 /* What audit/sampler.c raises alerts for.  Reads only shared memory. */
 extern List *mlc_health_check_sampled(MlcHistory *history);
+
+/* Is Redis an application's own cache, in which we only delete?  This waits for no lock. */
+extern bool mlc_health_only_deletes(void);
 
 /* The replication slot of this database. */
 typedef struct MlcSlotLook

@@ -12,6 +12,7 @@
 
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "audit/preview.h"
 #include "audit/rules.h"
 #include "base/compat.h"
 #include "base/list.h"
@@ -91,6 +92,12 @@ choose_servers(const MlcRule *rule, List *servers, int *named)
 	return own != NIL ? own : all;
 }
 
+bool
+mlc_rules_lacks_any_server(const MlcRule *rule)
+{
+	return rule->template->verbatim && !mlc_rule_is_source(rule) && !mlc_server_any();
+}
+
 /* Any server that the rule does not name may have replaced the one that it has lost. */
 static void
 check_servers(List **findings, const MlcRule *rule)
@@ -106,6 +113,9 @@ check_servers(List **findings, const MlcRule *rule)
 		if (!OidIsValid(get_foreign_server_oid(rule->servers[i], true)))
 			lost = rule->servers[i];
 	}
+	if (lost == NULL && mlc_rules_lacks_any_server(rule))
+		mlc_finding_add(findings, MLC_FINDING_NO_SERVER, rule->key,
+						pstrdup("No Redis server is defined, so it deletes nothing."), pstrdup(MLC_PREVIEW_CREATE_SERVER));
 	if (lost == NULL || mlc_rule_is_source(rule))
 		return;
 	redis = choose_servers(rule, mlc_server_all(), &nredis);
@@ -198,6 +208,18 @@ check_trigger(List **findings, Oid trigger)
 }
 
 static void
+add_ended(List **findings, const MlcEndedRule *rule)
+{
+	const char *fate = rule->is_gone ? "It was dropped with its table, or with something that it used" :
+	"It has stayed with its table, which was renamed or moved";
+
+	mlc_finding_add(findings, MLC_FINDING_LEFT_BEHIND, rule->key,
+					psprintf("%s. No change of %s deletes these keys.", fate, rule->table),
+					psprintf("SELECT mlcache.attach(%s, %s, action => 'delete'); -- or, if they are no longer cached: DELETE FROM mlcache.attached_table WHERE rule = %d;",
+							 rule->is_replaced ? quote_literal_cstr(rule->table) : "'...'", quote_literal_cstr(rule->key), rule->id));
+}
+
+static void
 check_deletions(List **findings)
 {
 	const char *held = "SELECT r.key, h.reason FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule"
@@ -212,6 +234,8 @@ check_deletions(List **findings)
 		mlc_finding_add(findings, MLC_FINDING_UNCONFIRMED, row[0], mlc_unconfirmed_detail(row[1]),
 						mlc_unconfirmed_advice(row[0]));
 	}
+	foreach(lc, mlc_ended_rules())
+		add_ended(findings, lfirst(lc));
 	foreach(lc, mlc_ended_queries())
 	{
 		char	  **row = lfirst(lc);

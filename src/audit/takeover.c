@@ -16,7 +16,10 @@
 
 #include "access/xact.h"
 #include "audit/preview.h"
+#include "audit/rules.h"
+#include "audit/siblings.h"
 #include "audit/takeover.h"
+#include "audit/unmatched.h"
 #include "base/compat.h"
 #include "base/delays.h"
 #include "base/fault.h"
@@ -67,6 +70,8 @@ typedef struct TakeoverSample
 	const char *reason;
 	bool		lacks_rows;		/* the doubt is a verdict, and no lack of one */
 	bool		is_plain;		/* enough to refuse a template with a text */
+	List	   *unmatched;		/* of MlcUnmatched; such a sample has no
+								 * server */
 } TakeoverSample;
 
 struct MlcMeetings
@@ -103,6 +108,15 @@ has_seen_nothing(const MlcPreview *preview)
 	return is_thin(preview) && preview->seen == 0;
 }
 
+/* May the keys without a row be other cached values?  Only a rule that will be held gets the benefit of that doubt. */
+static bool
+has_siblings(const TakeoverSample *sample, const MlcPreview *preview)
+{
+	if (!has_text(sample) || !can_hold(sample->rule) || sample->attach->former || sample->rule->document || sample->declaration)
+		return false;
+	return 2 * (list_length(preview->without_row) - mlc_siblings_count(preview)) <= list_length(preview->matches);
+}
+
 static void
 judge(TakeoverSample *sample, const MlcPreview *preview)
 {
@@ -130,6 +144,11 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 		/* Applications also cache that a query has found nothing. */
 		if ((!sample->rule->document && !sample->declaration) || matching >= FAIR_SAMPLE)
 			sample->is_plain = 2 * (without_row - preview->doubtful) > matching;
+		if (sample->is_plain && has_siblings(sample, preview))
+		{
+			sample->is_plain = false;
+			sample->reason = psprintf("%s They look like other cached values of the table, such as its lists.", sample->reason);
+		}
 	}
 	else if (preview->with_row == NIL && (has_text(sample) || sample->rule->template->verbatim))
 	{
@@ -159,6 +178,12 @@ has_time(void)
 	return StatementTimeout == 0 || StatementTimeout >= 5 * LONG_SCAN_TIMEOUT;
 }
 
+static MlcRule *
+draft_rule(const TakeoverSample *sample)
+{
+	return sample->declaration ? mlc_document_draft_rule(sample->declaration) : mlc_check_draft(sample->attach);
+}
+
 static void
 take_sample(void *arg)
 {
@@ -168,7 +193,7 @@ take_sample(void *arg)
 	int			shorter = in_haste ? HASTE : 1;
 
 	if (sample->rule == NULL)
-		sample->rule = sample->declaration ? mlc_document_draft_rule(sample->declaration) : mlc_check_draft(sample->attach);
+		sample->rule = draft_rule(sample);
 	if (sample->rule->template->ncolumns == 0)
 		return;
 	if (!has_text(sample) && !sample->rule->template->verbatim)
@@ -290,6 +315,39 @@ mlc_takeover_repeat(MlcRule *rule, const char *server, int timeout)
 
 /* ---- a rule comes ---- */
 
+static int
+unmatched_timeout(void)
+{
+	return mlc_locks_block_writers() ? SCAN_TIMEOUT / HASTE / HASTE : SCAN_TIMEOUT / 2;
+}
+
+static void
+find_unmatched(void *arg)
+{
+	TakeoverSample *sample = arg;
+	MlcRule    *rule = draft_rule(sample);
+
+	rule->servers = sample->attach->servers;
+	rule->nservers = sample->attach->nservers;
+	sample->unmatched = mlc_unmatched_check(list_make1(rule), sample->declaration, unmatched_timeout());
+}
+
+/* An error in the template is left for the rule's own checks to raise. */
+static List *
+add_unmatched(List *doubts, const MlcAttach *attach, const MlcDeclaration *declaration)
+{
+	TakeoverSample *sample = palloc0(sizeof(TakeoverSample));
+
+	sample->attach = attach;
+	sample->declaration = declaration;
+	foreach_ptr(TakeoverSample, doubt, doubts)
+	{
+		if (doubt->error)
+			return doubts;
+	}
+	return mlc_subxact_try(find_unmatched, sample) == NULL && sample->unmatched != NIL ? lappend(doubts, sample) : doubts;
+}
+
 List *
 mlc_takeover_sample(const MlcAttach *attach, const MlcDeclaration *declaration)
 {
@@ -310,7 +368,7 @@ mlc_takeover_sample(const MlcAttach *attach, const MlcDeclaration *declaration)
 		if (sample->message)
 			doubts = lappend(doubts, sample);
 	}
-	return doubts;
+	return mlc_template_is_verbatim(attach->action) ? add_unmatched(doubts, attach, declaration) : doubts;
 }
 
 static MlcRule *
@@ -327,13 +385,23 @@ stored_rule(const MlcAttach *attach)
 void
 mlc_takeover_check(const MlcAttach *attach, List *doubts)
 {
-	if (attach->key)
-		mlc_ended_forget(attach->key);
+	MlcRule    *rule = attach->key ? stored_rule(attach) : NULL;
+
+	if (rule == NULL)
+		return;
+	mlc_ended_attached(rule);
+	if (mlc_rules_lacks_any_server(rule))
+		ereport(WARNING,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cache rule '%s' deletes nothing, since no Redis server is defined", rule->key),
+				 errhint(MLC_PREVIEW_CREATE_SERVER)));
+	if (attach->former == NULL && !rule->template->verbatim)
+		mlc_unmatched_warn_stored(rule);
 	foreach_ptr(TakeoverSample, sample, doubts)
 	{
-		MlcRule    *rule = stored_rule(attach);
-
-		if (rule->template->verbatim && has_text(sample) && sample->is_plain)
+		if (sample->unmatched != NIL)
+			mlc_unmatched_warn(sample->unmatched);
+		else if (rule->template->verbatim && has_text(sample) && sample->is_plain)
 			report(ERROR, sample);
 		else if (can_hold(rule) && attach->former == NULL)
 			hold(rule, sample);
@@ -447,21 +515,27 @@ carry_over(const MlcMeetings *before, const MlcServer *server)
 
 /*
  * The error of a sample is not shown, since it may come from another role's rows.  A server
- * that wants a password can be sampled only when it gets its user mapping.
+ * that wants a password can be sampled only when it gets its user mapping.  Returns the
+ * rules that are new to the server, if it has answered.
  */
-static void
+static List *
 meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 {
 	Bitmapset  *known = carry_over(before, server);
 	bool		has_new_login = before->new_login && strcmp(before->new_login, server->name) == 0;
 	ErrorData  *outage = NULL;
+	List	   *met = NIL;
 
 	foreach_ptr(MlcRule, rule, rules)
 	{
 		bool		is_known = bms_is_member(rule->id, known);
 		TakeoverSample *sample;
 
-		if (rule->template->ncolumns == 0 || !mlc_rule_names(rule->servers, rule->nservers, server->name))
+		if (!mlc_rule_names(rule->servers, rule->nservers, server->name))
+			continue;
+		if (!is_known || has_new_login)
+			met = lappend(met, rule);
+		if (rule->template->ncolumns == 0)
 			continue;
 
 		/* Its tables are empty, so other actions would warn at each restore. */
@@ -483,17 +557,23 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 		else if (sample->error == NULL)
 			report(WARNING, sample);
 	}
+	return outage ? NIL : met;
 }
 
 void
 mlc_takeover_after(const MlcMeetings *before)
 {
 	MlcMeetings *now;
+	List	   *met = NIL;
 
 	CommandCounterIncrement();
 	now = mlc_takeover_before();
 	foreach_ptr(MlcServer, server, now->servers)
-		meet_server(before, server, now->rules);
+		met = list_concat_unique_ptr(met, meet_server(before, server, now->rules));
+	if (before->restores)
+		mlc_ended_record(InvalidOid);
+	else
+		mlc_unmatched_warn(mlc_unmatched_check(met, NULL, unmatched_timeout()));
 }
 
 /* ---- in the monitor ---- */

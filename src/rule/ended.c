@@ -4,22 +4,67 @@
  *	  Tells when DDL ends the deletions of a rule.
  *
  * Under other actions, reads fail once the rule is gone.  Under "delete" the application goes
- * on caching, and nothing else would tell.  A schema tool that drops a view may show no warning,
- * so such a query is also kept in mlcache.dropped_query for health().
+ * on caching, and nothing else would tell.  Migration tools show no warnings, so health() must
+ * tell too.  A query whose view is dropped is kept in mlcache.dropped_query.
+ *
+ * For the rules of tables, mlcache.attached_table has every name that the table has had.  Only
+ * detach() and a successor remove those rows.  So however DDL takes a rule away, they are left
+ * without their rule, or with a name that another table has now.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "base/list.h"
 #include "rule/ended.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
+#include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
+/* Conditions on a row "a" of mlcache.attached_table, and the table "c" that has its name now. */
+#define IS_GONE "NOT EXISTS (SELECT FROM mlcache.rule WHERE id = a.rule)"
+#define WITH_NAMESAKE " LEFT JOIN (pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace)" \
+	" ON (n.nspname, c.relname) = (a.schema_name, a.table_name) AND c.relkind IN ('r', 'p', 'f')"
+
+/* Pairs of a rule "a" and a later one "b" that has had its template on a table of the same name. */
+#define SUCCESSIONS "mlcache.attached_table a JOIN mlcache.attached_table b" \
+	" ON (b.key, b.schema_name, b.table_name) = (a.key, a.schema_name, a.table_name) AND b.rule > a.rule"
+
+/* It may be missing before ALTER EXTENSION UPDATE, or while the extension is dropped. */
 static bool
-can_remember(void)
+has_table(const char *name)
 {
-	return OidIsValid(get_relname_relid("dropped_query", get_rel_namespace(mlc_rule_relid())));
+	return OidIsValid(get_relname_relid(name, get_rel_namespace(mlc_rule_relid())));
+}
+
+void
+mlc_ended_record(Oid relid)
+{
+	char	   *rules = OidIsValid(relid) ? psprintf("r.relation = %u::oid", relid) : "true";
+
+	if (!has_table("attached_table"))
+		return;
+
+	/*
+	 * A template follows its renamed columns, and a rule may get another
+	 * action.
+	 */
+	(void) mlc_spi_run(psprintf("UPDATE mlcache.attached_table a SET key = r.key FROM mlcache.rule r"
+								" WHERE r.id = a.rule AND r.key <> a.key AND %s", rules));
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table a USING mlcache.rule r"
+								" WHERE r.id = a.rule AND r.action <> 'delete' AND %s", rules));
+	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT r.id, r.key, n.nspname, c.relname"
+								" FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation JOIN pg_namespace n ON n.oid = c.relnamespace"
+								" WHERE r.action = 'delete' AND r.loader IS NULL AND %s EXCEPT TABLE mlcache.attached_table", rules));
+}
+
+/* Removes the rows of the rules "a" whose successions meet the condition. */
+static void
+forget_succeeded(const char *condition)
+{
+	if (has_table("attached_table"))
+		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM " SUCCESSIONS " WHERE %s)", condition));
 }
 
 void
@@ -31,6 +76,11 @@ mlc_ended_table(const MlcRule *rule)
 	/* A query that has gone along has a warning of its own. */
 	if (rule == NULL || !rule->template->verbatim || (rule->document && !get_rel_name(rule->relid)))
 		return;
+	if (!rule->document)
+	{
+		mlc_ended_record(rule->relid);
+		forget_succeeded(psprintf("a.rule = %d OR (b.rule = %d AND " IS_GONE ")", rule->id, rule->id));
+	}
 	ereport(WARNING,
 			(errmsg("the keys '%s' are no longer deleted for a table that is dropped", rule->key),
 			 rule->document ? errhint("The query follows a table that gets the same name.") :
@@ -40,11 +90,13 @@ mlc_ended_table(const MlcRule *rule)
 void
 mlc_ended_name(const MlcRule *rule)
 {
-	if (rule->template->verbatim && !rule->document)
-		ereport(WARNING,
-				(errmsg("cache rule '%s' stays with the table that is now \"%s.%s\"", rule->key,
-						get_namespace_name(get_rel_namespace(rule->relid)), get_rel_name(rule->relid)),
-				 errhint("If another table takes its place, attach that one.")));
+	if (!rule->template->verbatim || rule->document)
+		return;
+	ereport(WARNING,
+			(errmsg("cache rule '%s' stays with the table that is now \"%s.%s\"", rule->key,
+					get_namespace_name(get_rel_namespace(rule->relid)), get_rel_name(rule->relid)),
+			 errhint("If another table takes its place, attach that one.")));
+	mlc_ended_record(rule->relid);
 }
 
 void
@@ -55,19 +107,72 @@ mlc_ended_query(const MlcRule *rule)
 	ereport(WARNING,
 			(errmsg("the keys '%s' are no longer deleted, since the view of their query is dropped", rule->key),
 			 errhint("Attach the query again, with a search_path that begins with a schema which your migration tool leaves alone.")));
-	if (can_remember())
+	if (has_table("dropped_query"))
 		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.dropped_query VALUES (%s)", mlc_spi_text(rule->key)));
 }
 
 List *
 mlc_ended_queries(void)
 {
-	return can_remember() ? mlc_spi_run("SELECT DISTINCT key FROM mlcache.dropped_query") : NIL;
+	return has_table("dropped_query") ? mlc_spi_run("SELECT DISTINCT key FROM mlcache.dropped_query") : NIL;
 }
 
 void
-mlc_ended_forget(const char *key)
+mlc_ended_attached(const MlcRule *rule)
 {
-	if (can_remember())
-		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.dropped_query WHERE key = %s", mlc_spi_text(key)));
+	const char *key = mlc_spi_text(rule->key);
+
+	if (has_table("dropped_query"))
+		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.dropped_query WHERE key = %s", key));
+	if (!has_table("attached_table"))
+		return;
+	mlc_ended_record(rule->relid);
+
+	/*
+	 * Tables may share a template.  So a rule that has a predecessor by name
+	 * answers for that one alone, and no rule answers for a name in use.
+	 */
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM mlcache.attached_table a" WITH_NAMESAKE
+								" WHERE a.key = %s AND " IS_GONE " GROUP BY a.rule HAVING count(c.oid) = 0)"
+								" AND NOT EXISTS (SELECT FROM " SUCCESSIONS " WHERE b.rule = %d)", key, rule->id));
+	forget_succeeded(psprintf("b.rule = %d AND " IS_GONE, rule->id));
+}
+
+void
+mlc_ended_detached(List *rules)
+{
+	foreach_ptr(MlcRule, rule, has_table("attached_table") ? rules : NIL)
+	{
+		if (!rule->template->verbatim || mlc_rule_exists(rule->id))
+			continue;
+		forget_succeeded(psprintf("b.rule = %d", rule->id));
+		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %d", rule->id));
+	}
+}
+
+List *
+mlc_ended_rules(void)
+{
+	const char *query = "SELECT DISTINCT ON (a.rule) a.rule, a.key, a.schema_name, a.table_name, c.oid, " IS_GONE
+	" FROM mlcache.attached_table a" WITH_NAMESAKE
+	" WHERE NOT EXISTS (SELECT FROM mlcache.rule r WHERE r.relation = c.oid "
+	"  AND r.key IN (a.key, (SELECT key FROM mlcache.rule WHERE id = a.rule)))"
+	" AND CASE WHEN " IS_GONE " THEN a.rule NOT IN (SELECT a.rule FROM " SUCCESSIONS ") ELSE c.oid IS NOT NULL END"
+	" ORDER BY a.rule, c.oid, a.table_name";
+	List	   *rules = NIL;
+	ListCell   *lc;
+
+	foreach(lc, has_table("attached_table") ? mlc_spi_run(query) : NIL)
+	{
+		char	  **row = lfirst(lc);
+		MlcEndedRule *rule = palloc(sizeof(MlcEndedRule));
+
+		rule->id = pg_strtoint32(row[0]);
+		rule->key = row[1];
+		rule->table = quote_qualified_identifier(row[2], row[3]);
+		rule->is_replaced = row[4] != NULL;
+		rule->is_gone = row[5][0] == 't';
+		rules = lappend(rules, rule);
+	}
+	return rules;
 }

@@ -20,8 +20,26 @@ extern void mlc_ended_table(const MlcRule *rule);
 extern void mlc_ended_name(const MlcRule *rule);
 extern void mlc_ended_query(const MlcRule *rule);
 
-/* The templates of those queries, as rows of mlc_spi_run().  One that is attached is forgotten. */
+/* Records the names that this table, or with InvalidOid each, has under its rules that delete. */
+extern void mlc_ended_record(Oid relid);
+
+/* A user has attached this template or altered its rule, or has detached these rules. */
+extern void mlc_ended_attached(const MlcRule *rule);
+extern void mlc_ended_detached(List *rules);
+
+/* The templates of the dropped queries, as rows of mlc_spi_run(). */
 extern List *mlc_ended_queries(void);
-extern void mlc_ended_forget(const char *key);
+
+/* A rule of a table that a migration has taken away. */
+typedef struct MlcEndedRule
+{
+	int32		id;
+	const char *key;
+	const char *table;			/* the name that it had, quoted */
+	bool		is_replaced;	/* a table has that name now */
+	bool		is_gone;		/* or else it is still on the former table */
+} MlcEndedRule;
+
+extern List *mlc_ended_rules(void);
 
 #endif							/* MLC_RULE_ENDED_H */

@@ -20,6 +20,8 @@
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "parser/parse_func.h"
+#include "rule/ended.h"
+#include "rule/rule.h"
 #include "sql/attach.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -276,6 +278,7 @@ mlc_detach(PG_FUNCTION_ARGS)
 	char	   *key = text_arg(fcinfo, 1);
 	char	   *tag = text_arg(fcinfo, 2);
 	Oid			relid = mlc_arg_relation(fcinfo);
+	List	   *rules = mlc_rule_of_table(relid);
 	int			removed;
 
 	if (key && tag)
@@ -292,6 +295,7 @@ mlc_detach(PG_FUNCTION_ARGS)
 				 errmsg("table \"%s\" has no cache rule by tag '%s'",
 						get_rel_name(relid), tag) :
 				 errmsg("table \"%s\" has no cache rules", get_rel_name(relid))));
+	mlc_ended_detached(rules);
 	PG_RETURN_INT32(removed);
 }
 

@@ -9,6 +9,10 @@
 
 #include "access/xlog.h"
 #include "audit/consistency.h"
+#include "audit/health.h"
+#include "audit/history.h"
+#include "audit/preview.h"
+#include "audit/rules.h"
 #include "audit/serving.h"
 #include "base/guc.h"
 #include "base/list.h"
@@ -37,6 +41,7 @@
 #include "resultcache/invalidate/config.h"
 #include "resultcache/results/verify.h"
 #include "resultcache/stats/shapes.h"
+#include "rule/rule.h"
 #include "rule/subscription.h"
 #include "rule/watched.h"
 #include "session/refusal.h"
@@ -132,6 +137,30 @@ shown_state(MlcRelayShared *relay, MlcTargetStat *stat, const char *node)
 	return state_name(stat->state);
 }
 
+#define STALL_MS 2000			/* two samples of the monitor */
+
+/*
+ * For how many ms changes have waited for a server that does not take them, or else 0.  The
+ * lag of its last batch stands still meanwhile.
+ */
+static double
+stalled_for(MlcRelayShared *relay, const MlcTargetStat *stat, bool is_redis)
+{
+	MlcHistory *history = mlc_history_mine(false);
+	TimestampTz now = GetCurrentTimestamp();
+	bool		is_down = stat->state == MLC_TARGET_DOWN || stat->state == MLC_TARGET_GIVEN_UP;
+	double		behind = history && (is_redis || is_down) ? mlc_history_behind(history, stat->applied_lsn, now) : 0;
+
+	/*
+	 * Without the monitor's samples, only the beginning of an outage is
+	 * known.
+	 */
+	if (behind == 0 && is_down && !mlc_monitor_enabled && stat->catch_up_at != 0 &&
+		pg_atomic_read_u64(&relay->want_lsn) > stat->applied_lsn)
+		behind = (double) (now - stat->catch_up_at) / 1000;
+	return stat->state != MLC_TARGET_ARMED || behind > STALL_MS ? behind : 0;
+}
+
 #define STAT_COLUMNS 19
 
 /* mlcache.stat_get_servers() */
@@ -166,6 +195,7 @@ mlc_stat_get_servers(PG_FUNCTION_ARGS)
 		MlcVersion	applied;
 		char		text[MLC_VERSION_LEN + 1];
 		double		seconds;
+		double		stalled;
 		int			n = 0;
 
 		if (stat->state == MLC_TARGET_UNUSED)
@@ -174,6 +204,7 @@ mlc_stat_get_servers(PG_FUNCTION_ARGS)
 		applied.lsn = stat->applied_lsn;
 		mlc_version_print(applied, text);
 		seconds = Max(1, GetCurrentTimestamp() - stat->catch_up_at) / 1e6;
+		stalled = stalled_for(relay, stat, i < MLC_MAX_TARGETS);
 
 		values[n++] = ObjectIdGetDatum(stat->serverid);
 		values[n++] = CStringGetTextDatum(shown_state(relay, stat, NULL));
@@ -181,10 +212,10 @@ mlc_stat_get_servers(PG_FUNCTION_ARGS)
 		values[n++] = CStringGetTextDatum(text);
 		nulls[n] = applied.lsn == InvalidXLogRecPtr;
 		values[n++] = Int64GetDatum(now > applied.lsn ? now - applied.lsn : 0);
-		nulls[n] = stat->applied_commit == 0;
-		values[n++] = Float8GetDatum(stat->lag_ms);
-		nulls[n] = stat->applied_commit == 0;
-		values[n++] = Float8GetDatum(stat->lag_ms_max);
+		nulls[n] = stat->applied_commit == 0 && stalled == 0;
+		values[n++] = Float8GetDatum(Max(stat->lag_ms, stalled));
+		nulls[n] = stat->applied_commit == 0 && stalled == 0;
+		values[n++] = Float8GetDatum(Max(stat->lag_ms_max, stalled));
 		nulls[n] = retained < 0;
 		values[n++] = Int64GetDatum(retained);
 		values[n++] = Int64GetDatum(stat->batches);
@@ -420,7 +451,7 @@ check_workers(ReturnSetInfo *rsinfo)
 	" None is free for the monitor or the auditor of this database." : "";
 
 	report(rsinfo, "max_worker_processes", max_worker_processes >= 4 && lack[0] == '\0',
-		   psprintf("It is %d; mlcache takes one, and two more a database with rules.%s",
+		   psprintf("It is %d; mlcache needs one, and at least two more for each database with rules.%s",
 					max_worker_processes, lack),
 		   mlc_capacity_more_workers());
 }
@@ -480,11 +511,11 @@ check_node(ReturnSetInfo *rsinfo, MlcServer *server, MlcNode *node)
 		const char *policy = reply->elements[1]->str;
 
 		report(rsinfo, psprintf("maxmemory-policy of %s", server->name),
-			   strncmp(policy, "allkeys-", 8) != 0,
+			   strncmp(policy, "allkeys-", 8) != 0 || mlc_health_only_deletes(),
 			   psprintf("It is %s.%s", policy,
 						strncmp(policy, "allkeys-", 8) == 0 ?
 						" Redis may evict locks that are held, and the state key, which means a purge." : ""),
-			   "redis-cli CONFIG SET maxmemory-policy volatile-lru");
+			   "redis-cli " MLC_HEALTH_POLICY_FIX);
 	}
 	mlc_conn_close(conn);
 }
@@ -518,6 +549,18 @@ check_redis(ReturnSetInfo *rsinfo, Oid serverid)
 									  quote_identifier(server->name)));
 	for (int i = 0; map && i < map->nnodes; i++)
 		check_node(rsinfo, server, &map->nodes[i]);
+}
+
+static void
+check_without_server(ReturnSetInfo *rsinfo)
+{
+	bool		is_needed = false;
+
+	foreach_ptr(MlcRule, rule, mlc_rule_all())
+		is_needed |= mlc_rules_lacks_any_server(rule);
+	report(rsinfo, "server", !is_needed,
+		   is_needed ? "No Redis server is defined, so rules with the action delete do nothing." :
+		   "No Redis server is defined, so only L1 caches.", MLC_PREVIEW_CREATE_SERVER);
 }
 
 static void
@@ -595,7 +638,7 @@ mlc_check_setup(PG_FUNCTION_ARGS)
 
 	servers = mlc_server_all();
 	if (servers == NIL)
-		report(rsinfo, "server", true, "No Redis server is defined, so only L1 caches.", NULL);
+		check_without_server(rsinfo);
 	foreach(lc, servers)
 		check_redis(rsinfo, lfirst_oid(lc));
 	foreach(lc, mlc_setup_check_http())

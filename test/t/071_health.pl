@@ -71,7 +71,7 @@ sub follow
 
 	if ($command)
 	{
-		is(system("$command >/dev/null"), 0, "typed: $command");
+		is(system(">/dev/null $command"), 0, "typed: $command");
 	}
 	else
 	{
@@ -93,13 +93,13 @@ is(join(' ', %{ findings() }), '', 'nothing to say while all is well');
 # ---- what Redis says of itself ----
 $redis->command('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru');
 follow(found('unsafe eviction policy: redis', 'critical', qr/maxmemory-policy is allkeys-lru/,
-	qr/CONFIG SET maxmemory-policy volatile-lru$/));
+	qr/CONFIG SET maxmemory-policy volatile-lru # only if your own keys expire/));
 gone('unsafe eviction policy: redis');
 
 my $used = $redis->info('memory', 'used_memory');
 $redis->command('CONFIG', 'SET', 'maxmemory', int($used * 1.15));
 follow(found('Redis memory: redis', 'warning', qr/It uses \d+ \w+ of \d+ \w+ \(maxmemory\)/,
-	qr/CONFIG SET maxmemory \d+$/));
+	qr/CONFIG SET maxmemory \d+ # if its machine has/));
 gone('Redis memory: redis');
 $redis->command('CONFIG', 'SET', 'maxmemory', 0);
 
@@ -140,13 +140,13 @@ $t->wait_held('relay-turn');
 $t->sql($emit);
 set('relay-turn=wait', "mlcache.slot_max_retained = '22MB'");
 follow(found("slot near its limit: $slot", 'critical', qr/It holds \d+ MB of WAL; past \d+ MB/,
-	qr/^ALTER SYSTEM SET mlcache\.slot_max_retained = '\d+ MB'; SELECT pg_reload_conf\(\);$/));
+	qr/^ALTER SYSTEM SET mlcache\.slot_max_retained = '\d+ MB'; SELECT pg_reload_conf\(\); -- if the disk/));
 gone("slot near its limit: $slot");
 $t->sql('ALTER SYSTEM RESET ALL');
 set('relay-turn=wait', "mlcache.slot_max_retained = '8MB'");
 $t->advice_ends('slot near its limit');
 set('relay-turn=wait', "max_slot_wal_keep_size = '1MB'");
-follow(found("slot near its limit: $slot", 'critical', qr/has lost WAL, or is about to/, qr/max_slot_wal_keep_size = -1/));
+follow(found("slot near its limit: $slot", 'critical', qr/has lost WAL, or is about to/, qr/max_slot_wal_keep_size = '\d+ MB'/));
 gone("slot near its limit: $slot");
 $t->sql('ALTER SYSTEM RESET ALL');
 set('');
@@ -193,49 +193,44 @@ is($t->count_log($alert), 1, '...of which there was one alert');
 # ---- rules and L1 ----
 $t->sql(<<'SQL');
 CREATE TABLE cold (id int PRIMARY KEY);
-CREATE TABLE busy (id int PRIMARY KEY, n int);
 INSERT INTO cold SELECT generate_series(1, 1000);
-INSERT INTO busy SELECT g, 0 FROM generate_series(1, 10000) g;
 SELECT mlcache.attach('cold', key => 'cold:{id}');
-SELECT mlcache.attach('busy', key => 'busy:{id}');
 SQL
 $t->wait_applied;
 $t->sql('SELECT mlcache.reset_stats()');
-$t->sql("SELECT count(mlcache.get('cold:' || g)) FROM generate_series(1, 999) g");
-is(findings()->{'rule never hit: cold:{id}'}, undefined(), 'too few reads to tell');
-$t->sql("SELECT mlcache.get('cold:1000')");
-my $cold = found('rule never hit: cold:{id}', 'warning', qr/None of 1000 reads/,
-	qr/^SELECT mlcache\.detach\('public\.cold', 'cold:\{id\}'\);$/);
-is($t->sql("BEGIN; $cold->[2] SELECT count(*) FROM mlcache.health() WHERE subject = 'cold:{id}'; ROLLBACK"),
-	"1\n0", '...which ends it');
-$t->sql("SELECT count(mlcache.get('cold:' || g)) FROM generate_series(1, 1000) g");
-found('hit ratio: cold:{id}', 'warning', qr/Of 2000 keys read, 50\.0 % were cached/, qr/stat_rules WHERE id = \d+;$/);
-$t->sql("SELECT count(mlcache.get('cold:1')) FROM generate_series(1, 10000) g");
-gone('hit ratio: cold:{id}');
 
-$t->sql("SELECT count(mlcache.get('free:' || g)) FROM generate_series(1, 1000) g");
-is(findings()->{'hit ratio: free keys'}, undefined(), 'a free key may well not be there');
-$t->sql("SELECT count(mlcache.fetch('f' || g, 'SELECT 1')) FROM generate_series(1, 1000) g");
-found('hit ratio: fetch', 'warning', qr/Of 1000 results fetched, 0\.0 % were cached .* removed 0 copies/, qr/stat_rules WHERE id = -1;$/);
-$t->sql("SELECT count(mlcache.fetch('f1', 'SELECT 1')) FROM generate_series(1, 10000) g");
-gone('hit ratio: fetch');
+# For all that we know, these are the few misses of a client that takes its hits from Redis.
+my $misses = "SELECT count(*) FROM mlcache.mget(ARRAY(SELECT 'p:' || (1e6 + random() * 1e9)::int FROM generate_series(1, 2000)))";
+my $cold = "SELECT count(mlcache.get('cold:' || g)) FROM generate_series(1, 1000) g";
+my $fetches = "SELECT count(mlcache.fetch('f' || g, 'SELECT 1')) FROM generate_series(1, 1000) g";
 
-$t->sql('UPDATE busy SET n = 1');
-follow(found('rule never read: busy:{id}', 'info', qr/^10000 changes were delivered, and nothing was read/,
-	qr/^SELECT mlcache\.detach\('public\.busy', 'busy:\{id\}'\);$/));
-gone('rule never read: busy:{id}');
+$t->wait_for('enough samples', sub { $t->sql('SELECT count(*) >= 60 FROM mlcache.stat_history WHERE seconds = 1') eq 't' });
+$t->sql("$cold; $fetches; $misses");
+$t->wait_for('a sample of the misses', sub { $t->sql('SELECT sum(misses) >= 3000 FROM mlcache.stat_history WHERE seconds = 1') eq 't' });
+is(join(' ', grep { /hit|read/ } keys %{ findings() }), '', 'reads in SQL alone judge nothing');
+
+# Without a Redis there are no other reads.
+$t->sql('CREATE DATABASE alone');
+{
+	my $there = sub { $t->node->safe_psql('alone', $_[0]) };
+	my $ratios = q{SELECT string_agg(subject || ': ' || detail, ' ') FROM mlcache.health() WHERE finding = 'hit ratio'};
+
+	$there->(q{CREATE EXTENSION mlcache; CREATE TABLE cold AS SELECT generate_series(1, 1000) id; ALTER TABLE cold ADD PRIMARY KEY (id);
+		SELECT mlcache.attach('cold', 'cold:{id}'); SELECT mlcache.wait_applied(mlcache.last_commit_version(), '1 min');
+		SELECT count(mlcache.get('cold:' || g)) FROM generate_series(1, 999) g});
+	is($there->($ratios), '', 'too few reads to tell');
+	like($there->("$cold; $fetches; $ratios"), qr/^(?=.*cold:\{id\}: Of 1999 keys read)(?=.*fetch: Of 1000 results)/m,
+		'without a Redis, a low hit ratio is a finding');
+	$t->ok_soon(sub { $there->("$misses; $ratios" =~ s/'p:'/'cold:'/r) =~ /reads: Of \d+ keys read within/ }, '...also that of the last minute');
+	unlike($there->("SELECT count(mlcache.get('cold:1')) FROM generate_series(1, 300000) g; $ratios"), qr/cold:/, '...until there are hits');
+	$there->('DROP EXTENSION mlcache CASCADE');
+}
 
 # more than L1 holds, again and again
 my $small = found('L1 too small: L1', 'warning',
 	qr/A line lives about [\d.]+ s: it holds \d+ lines, and evicts \d+ a second\. Values take \d+ % of it\./,
 	qr/^ALTER SYSTEM SET mlcache\.l1_size = '4 MB';/, "SELECT count(mlcache.get('p:' || g)) FROM generate_series(1, 5000) g");
 gone('L1 too small: L1');
-
-# the last seconds, not what was long ago
-$t->wait_for('enough samples', sub { $t->sql('SELECT count(*) >= 60 FROM mlcache.stat_history WHERE seconds = 1') eq 't' });
-found('hit ratio: reads', 'warning', qr/Of \d+ keys read within \d+ s, [\d.]+ % were cached/, qr/ORDER BY misses DESC;$/,
-	"SELECT count(*) FROM mlcache.mget(ARRAY(SELECT 'p:' || (1e6 + random() * 1e9)::int FROM generate_series(1, 2000)))");
-gone('hit ratio: reads');
 
 # ---- the clock ----
 {
@@ -290,6 +285,7 @@ my $document = q{SELECT mlcache.attach_query('part:{id}', 'SELECT n FROM part WH
 $t->sql(q{CREATE TABLE part (id int PRIMARY KEY, n int); SELECT mlcache.attach('part', 'part:{id}', action => 'update')});
 $t->sql(q{UPDATE pg_index SET indisvalid = false WHERE indrelid = 'part'::regclass});
 $t->advice_ends('rule not unique');
+$t->sql(q{SELECT mlcache.detach('part')});
 $t->sql('CREATE TRIGGER mlcache_capture AFTER INSERT OR UPDATE OR DELETE ON part FOR EACH ROW EXECUTE FUNCTION mlcache.capture()');
 $t->advice_ends('trigger without rule', qr/(DROP .*)/);
 $t->sql(qq{REINDEX TABLE part; $document DROP VIEW "part:{id}_document"});

@@ -20,9 +20,9 @@ $t->wait_armed;
 is($t->sql('SELECT count(*) FROM mlcache.health()'), '0', 'nothing to say while all is well');
 $master->command('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru');
 my $advice = $t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'unsafe eviction policy' AND subject = 'redis'");
-is($advice, "redis-cli -h 127.0.0.1 -p $master->{port} CONFIG SET maxmemory-policy volatile-lru",
+is($advice =~ s/ #.*//r, "redis-cli -h 127.0.0.1 -p $master->{port} CONFIG SET maxmemory-policy volatile-lru",
 	'what to type names the master');
-is(system("$advice >/dev/null"), 0, '...and can be typed');
+is(system(">/dev/null $advice"), 0, '...and can be typed');
 is($t->sql('SELECT count(*) FROM mlcache.health()'), '0', '...which helps');
 
 # only Sentinel is left

@@ -1,0 +1,129 @@
+# coverage() on one Redis and on a cluster, and right templates that also match their siblings.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use Test::More;
+
+my $t;
+
+sub coverage
+{
+	my ($columns, $where, $role) = @_;
+
+	return $t->sql('SET ROLE ' . ($role // 'NONE')
+		  . "; SELECT $columns FROM mlcache.coverage(timeout => '$MlcWait::PATIENCE s') WHERE $where ORDER BY 1, 2");
+}
+
+sub fill_shop
+{
+	$t->apply(<<'SQL');
+CREATE TABLE product (id int PRIMARY KEY, cat int);
+CREATE TABLE users (name text PRIMARY KEY, mail text);
+INSERT INTO product SELECT g, g % 3 FROM generate_series(1, 20) g;
+INSERT INTO users SELECT n, n || '@example.org' FROM unnest('{ann,bob,cy}'::text[]) n;
+SELECT mlcache.attach('product', 'shop:product/{id}', action => 'delete');
+SELECT mlcache.attach('product', 'shop:prodcut/{id}/price', action => 'delete');
+SELECT mlcache.attach('users', 'shop:user:{name}', action => 'delete');
+SELECT mlcache.attach_query('shop:list.{c}', 'SELECT * FROM product WHERE cat = {c}', 'delete')
+SQL
+	$t->put((map { ("shop:product/$_", "shop:product/$_/price") } 1 .. 20), 'shop:product/404', 'shop:product/import_lock',
+		(map { "shop:user:$_" } qw(ann bob cy x9f8e)), (map { "shop:session:t${_}k" } 1 .. 5), map { "shop:list.$_" } 0 .. 2);
+	return is(coverage('status, family, keys, relation, template, complete', 'true'), <<'ROWS' =~ s/\n\z//r, $_[0]);
+covered|shop:list.#|3|"shop:list.{c}_document"|shop:list.{c}|t
+covered|shop:product/#|21|product|shop:product/{id}|t
+covered|shop:user:*|3|users|shop:user:{name}|t
+rule without keys||0|product|shop:prodcut/{id}/price|t
+unknown|shop:product/#/price|20|||t
+unknown|shop:product/*|1|||t
+unknown|shop:session:*|5|||t
+unknown|shop:user:*|1|||t
+ROWS
+}
+
+$t = MlcKeys->new('coverage', conf => "mlcache.delete_delays = ''", redis => [ '--enable-debug-command', 'yes' ]);
+fill_shop('rows cover their keys and a cached "not found", but no login or lock');
+is(coverage('example, keys', "family = 'shop:user:*' AND status = 'unknown'"), 'shop:user:x9f8e|1', 'an example has the answer of its row');
+
+my $report = $t->sql('SELECT mlcache.report()');
+
+like($report, qr/"family": "shop:session:\*"/, 'the report has the families');
+unlike($report, qr/shop:session:t\dk/, '...but no key');
+
+# ---------- who sees what ----------
+
+$t->sql('CREATE ROLE app; CREATE ROLE watcher IN ROLE pg_monitor; CREATE ROLE admin IN ROLE mlcache_admin; ALTER TABLE users OWNER TO app');
+like($t->messages('SET ROLE app; SELECT mlcache.coverage()'), qr/permission denied for foreign server/, 'it takes USAGE');
+$t->sql('GRANT USAGE ON FOREIGN SERVER redis TO app');
+is(coverage('count(family) + count(example), string_agg(template, NULL)', 'true', 'app'), '0|shop:user:{name}',
+	'the owner of a table sees no names, and only her rules');
+is(coverage('count(family) + count(example), count(template)', 'true', 'watcher'), '0|4', 'pg_monitor sees all rules');
+$t->apply('ALTER TABLE users ENABLE ROW LEVEL SECURITY');
+$t->put('shop:user:ann');
+is(coverage('count(*), count(example)', "template = 'shop:user:{name}'", 'admin'), '1|0', 'nobody sees keys of rows that a policy hides');
+is(coverage('count(*), count(example)', "template = 'shop:product/{id}'", 'admin'), '1|1', '...while an admin sees the others');
+
+# ---------- many keys, and faults ----------
+
+$t->redis->command('EVAL', <<'LUA', 0);
+for i = 0, 511 do
+	local name = string.char(97 + i % 26, 97 + math.floor(i / 26))
+	for _, part in ipairs({'cart', 'feed', 'mail'}) do redis.call('SET', 'of:u' .. name .. ':' .. part, '') end
+end
+LUA
+is(coverage('family, keys', "family ~ '^of:'"), "of:*:cart|512\nof:*:feed|512\nof:*:mail|512", 'names of users make no families');
+
+$t->sql('CREATE DOMAIN slow AS int; CREATE TABLE tardy (id slow)');
+$t->apply("SELECT mlcache.attach('tardy', 'tardy:{id}', action => 'delete'); ALTER DOMAIN slow ADD CHECK (pg_sleep(600) IS NOT NULL)");
+$t->put('tardy:1');
+is($t->sql("SELECT status, complete FROM mlcache.coverage(timeout => '300 ms') WHERE example = 'tardy:1' OR template ~ 'tardy'"),
+	'unknown|f', 'the timeout ends a lookup, and blames no rule');
+$t->apply("SELECT mlcache.detach('tardy')");
+
+$t->redis->command('DEBUG', 'POPULATE', 60_000, 'filler');
+is(coverage('bool_or(complete), string_agg(template, NULL) FILTER (WHERE keys = 0)', "template ~ 'shop:prod'"),
+	'f|shop:prodcut/{id}/price', 'a large Redis is sampled');
+$t->redis->command('FLUSHDB');
+$t->wait_armed;
+
+$t->sql("CREATE SERVER gone FOREIGN DATA WRAPPER mlcache OPTIONS (url '${\ $t->redis->url}.gone')");
+like($t->messages('SELECT 1 / count(*) FROM mlcache.coverage()'), qr/\A[^\n]*WARNING: [^\n]*"gone"(?!.*ERROR)/s, 'a server that is down costs only its rows');
+$t->sql('DROP SERVER gone');
+
+# ---------- siblings ----------
+
+$t->sql(<<'SQL');
+CREATE TABLE model (id text PRIMARY KEY, base text, title text);
+INSERT INTO model SELECT 'm' || g, 'b' || g, 'title' || g FROM generate_series(1, 4) g;
+SQL
+for my $case (
+	[ 'WARNING', 'lists', 'a:{id}', 'a:m1', map { "a:b$_:list" } 1 .. 4 ],
+	[ 'WARNING', 'keys by another column', 'b:{id}', 'b:m1', map { "b:title$_" } 1 .. 4 ],
+	[ 'WARNING', 'empty lists', 'c:{base}:list', map { "c:x$_:list" } 1 .. 4 ],
+	[ 'ERROR', 'logins', 'd:{id}', 'd:m1', map { "d:session:t$_" } 1 .. 4 ])
+{
+	my ($level, $name, $template, @keys) = @$case;
+
+	$t->put(@keys);
+	like($t->messages("SELECT mlcache.attach('model', '$template', action => 'delete')"), qr/$level:  most keys/, "$level beside $name");
+	$t->apply("SELECT mlcache.invalidate('fence')");
+	is($t->present(@keys), join(',', @keys), '...and nothing is purged');
+}
+$t->apply("SELECT mlcache.attach('model', 'a:{base}:list', action => 'delete')");
+$t->put('a:b1:list', 'a:gone');
+is($t->sql("SELECT key FROM mlcache.audit('model') WHERE key ~ '^a:'"), 'a:gone', 'the key of another rule is no orphan');
+$t->sql('CREATE TABLE post (id int PRIMARY KEY, tags int[])');
+for my $condition ('tags && ARRAY[{t}::int]', 'tags @> ARRAY[{t}::int]')
+{
+	my $reach = "SELECT reach FROM mlcache.explain_query('tag:{t}', 'SELECT id FROM post WHERE %s')";
+
+	is($t->sql(sprintf $reach, $condition), $t->sql(sprintf $reach, '{t} = ANY (tags)'), "$condition finds its keys as ANY does");
+}
+$t->stop;
+
+$t = MlcKeys->new('coverage_cluster', conf => "mlcache.delete_delays = ''", cluster => {});
+fill_shop('a cluster gives the same');
+$t->stop;
+
+done_testing();

@@ -1,0 +1,151 @@
+# The mistakes of a newcomer each get a message that names their cause, and an empty cache gets none.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use Test::More;
+
+my $t = MlcKeys->new('mistakes', bare => 1, conf => "mlcache.delete_delays = ''");
+my $redis = $t->redis;
+my $url = $redis->url;
+my $server = "CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $MlcTest::TIMEOUTS)";
+
+sub attach { return "SELECT mlcache.attach('" . ($_[1] // 'product') . "', '$_[0]', action => 'delete')" }
+sub says { return like($t->messages("BEGIN; $_[0]; ROLLBACK"), $_[1], $_[2] // $_[0]) }
+sub findings { return $t->sql("SELECT string_agg(finding || ': ' || subject, ', ' ORDER BY subject) FROM mlcache.health() WHERE finding ~ '^rule'") }
+sub fill { return $t->put(map { "shop:product/$_" } 1 .. 5) }
+
+$t->sql(<<'SQL');
+CREATE TABLE product (id int PRIMARY KEY, category_id int, name text);
+INSERT INTO product SELECT g, g, 'n' || g FROM generate_series(1, 5) g;
+CREATE VIEW cheap AS TABLE product;
+CREATE ROLE app;
+CREATE TABLE own (id int PRIMARY KEY); ALTER TABLE own OWNER TO app;
+SQL
+
+# ---------- the setup ----------
+
+says($server, qr/foreign-data wrapper "mlcache" does not exist/, 'no CREATE EXTENSION');
+$t->sql('CREATE EXTENSION mlcache');
+says("SELECT mlcache.$_", qr/no such Redis server.*CREATE SERVER/s) for "preview('product', 'p:{id}')", 'coverage()';
+like($t->messages(attach('shop:product/{id}')), qr/WARNING: .*no Redis server is defined.*CREATE SERVER/s, 'no CREATE SERVER');
+is(findings(), 'rule without its server: shop:product/{id}', '...is a finding');
+is($t->sql("SELECT ok FROM mlcache.check_setup() WHERE item = 'server'"), 'f', '...and fails the check');
+
+for my $case (
+	[ "url '127.0.0.1:6379'", qr/redis:\/\// ],
+	[ "host '127.0.0.1'", qr/invalid option "host".*url/s ],
+	[ "url 'redis://127.0.0.1:6379/cache'", qr/database/ ],
+	[ "url 'redis://:secret\@127.0.0.1:6379'", qr/user mapping/i ],
+	[ "url '$url', password 'secret'", qr/user mapping/i ],
+	[ "url '$url.typo'", qr/could not connect.*No such file/s ])
+{
+	says("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS ($case->[0]); " . attach('x:{id}'), $case->[1], $case->[0]);
+}
+
+$redis->command('SELECT', 1);
+fill();
+like($t->messages($server), qr/no key was found.*Redis database 1 of/s, 'a new server has the wrong database number');
+$t->is_soon(\&findings, 'rule matches nothing: shop:product/{id}', '...which is a finding');
+says(attach('shop:product/{category_id}'), qr/Redis database 1 of/, '...and attach says so too');
+$redis->command('FLUSHDB');
+$redis->command('SELECT', 0);
+is(findings(), '', '...for as long as it is true');
+$t->apply(attach('kept', 'own') . "; SELECT mlcache.detach('product')");
+
+# ---------- templates ----------
+
+says(attach($_), qr/WARNING: .*looks like a pattern/s) for 'shop:product/*', 'shop:product/\d+', 'shop:product/%';
+says(attach("shop:product/$_"), qr/WARNING: .*another language's interpolation/s) for '#{id}', '${id}', '%s', '$id', ':id', '{{id}}', '<id>';
+says(q{SELECT mlcache.attach('product', 'product:${id}')}, qr/WARNING: .*interpolation/s);
+says(q{SELECT mlcache.attach_query('list:#{c}', 'SELECT * FROM product WHERE category_id = {c}', 'delete')}, qr/WARNING: .*interpolation/s);
+
+fill();
+$t->put('order#1', 'shop:cart/1', 'shop:session:9f8e', 'users:online');
+says(attach($_), qr/WARNING: .*another prefix/s) for 'product/{id}', 'app:shop:product/{id}', 'store:product/{id}';
+says(attach($_), qr/WARNING: .*another spelling/s)
+  for 'shop:products/{id}', 'shop:prodcut/{id}', 'shop:product:{id}', 'Shop:Product/{id}', 'shop:product/{id} ', '"shop:product/{id}"';
+unlike($t->messages('BEGIN; ' . attach($_)), qr/WARNING|ERROR/, "no warning for $_")
+  for 'shop:product/{id}', 'order#{id}', 'shop:card/{id}', 'shop:review/{id}', 'shop:product/{id}/price', 'user:{name}', 'shop:product/count';
+
+says(attach('shop:product/{product_id}'), qr/column "product_id" .*does not exist/);
+says(attach('shop:product/{ID}'), qr/column "ID" .*does not exist/);
+says(attach('shop:product/#{product.id}'), qr/column "product.id" .*does not exist/);
+says(attach('shop:product/{id'), qr/brace is opened and not closed/);
+says(attach('shop:product/{}'), qr/column has no name/);
+says(attach('{id}'), qr/must have literal text/);
+says(attach('shop:product/{name}'), qr/most keys that match .* have no row/);
+says(attach('page:{1 | 2}'), qr/cannot begin or end with a blank/);
+
+$t->apply(attach('shop:product/*') . '; ' . attach('product/{id}') . '; ' . attach('shop:review/{id}'));
+$t->is_soon(\&findings, 'rule matches nothing: product/{id}, rule matches nothing: shop:product/*', 'wrong templates are findings, and an empty cache is none');
+$t->put('product/1');
+is(findings(), 'rule matches nothing: shop:product/*', '...until a key matches');
+$t->apply("SELECT mlcache.detach('product')");
+
+# ---------- the other arguments ----------
+
+says(attach('p:{id}', 'products'), qr/relation "products" does not exist/);
+says(attach('p:{id}', 'cheap'), qr/attach the tables they read/);
+says("SELECT mlcache.attach('product', 'p:{id}', 'delete')", qr/unknown consistency "delete".*action => 'delete'/s);
+says("SELECT mlcache.attach('product', 'p:{id}', action => 'del')", qr/unknown action "del".*and delete/s);
+says("SELECT mlcache.attach('product', 'p:{id}', action => 'delete', ttl => '1 h')", qr/takes no ttl/);
+says("SELECT mlcache.attach('product', 'p:{id}', 'strong', 'delete')", qr/cannot be strong/);
+says(attach('p:{id}') . '; ' . attach('p:{id}'), qr/already has the cache rule/);
+says("SELECT mlcache.attach('product', 'p:{id}'); " . attach('p:{category_id}'), qr/by the application or by mlcache/);
+says("SELECT mlcache.detach('product', 'p:1')", qr/has no cache rule 'p:1'/);
+says('SET ROLE app; ' . attach('p:{id}'), qr/must be owner of table product/);
+says('SET ROLE app; ' . attach('p:{id}', 'own'), qr/GRANT USAGE ON FOREIGN SERVER redis TO app/);
+says("GRANT USAGE ON FOREIGN SERVER redis TO app; SET ROLE app; SELECT mlcache.preview('own', 'shop:product/{id}')",
+	qr/keys without a row are not shown.*mlcache_admin/s);
+$redis->command('CONFIG', 'SET', 'requirepass', 'secret');
+says(attach('p:{id}'), qr/CREATE USER MAPPING/, 'Redis wants a password');
+$redis->command('CONFIG', 'SET', 'requirepass', '');
+
+# ---------- migrations ----------
+
+my $lost = 'rule lost in a migration: m:{id}';
+my $create = 'CREATE TABLE m.t (id int PRIMARY KEY)';
+my $again = attach('m:{id}', 'm.t');
+
+$t->sql("CREATE SCHEMA m; $create; $again");
+for my $case (
+	[ $lost, "ALTER TABLE m.t RENAME TO old; $create" ],
+	[ $lost, "ALTER TABLE m.t RENAME TO old; $create; DROP TABLE m.old" ],
+	[ $lost, "ALTER TABLE m.t RENAME TO a; ALTER TABLE m.a RENAME TO b; CREATE TABLE m.a (id int)" ],
+	[ $lost, "ALTER TABLE m.t SET SCHEMA public; $create" ],
+	[ $lost, "ALTER SCHEMA m RENAME TO old; CREATE SCHEMA m; $create" ],
+	[ $lost, "DROP TABLE m.t; $create" ],
+	[ $lost, 'DROP SCHEMA m CASCADE' ],
+	[ $lost, "CREATE TABLE m.u (id int); ${\ attach('m:{id}', 'm.u')}; DROP TABLE m.t, m.u; $create; $again" ],
+	[ $lost, "SELECT mlcache.detach('m.t'); CREATE FUNCTION m.f(int) RETURNS bool IMMUTABLE RETURN true;"
+		  . " SELECT mlcache.attach('m.t', 'm:{id}', action => 'delete', filter => 'm.f(id)'); DROP FUNCTION m.f CASCADE" ],
+	[ '', 'ALTER TABLE m.t RENAME TO goods; CREATE VIEW m.t AS TABLE m.goods' ],
+	[ '', "ALTER TABLE m.t RENAME TO old; $create; $again; DROP TABLE m.old" ],
+	[ '', "ALTER TABLE m.t RENAME TO old; $create; $again; DROP TABLE m.old; SELECT mlcache.detach('m.t')" ],
+	[ '', "CREATE TABLE m.new (id int); ${\ attach('m:{id}', 'm.new')}; DROP TABLE m.t; ALTER TABLE m.new RENAME TO t" ],
+	[ '', "DROP TABLE m.t; CREATE TABLE m.goods (id int); ${\ attach('m:{id}', 'm.goods')}" ],
+	[ '', "SELECT mlcache.detach('m.t'); DROP TABLE m.t" ])
+{
+	my ($expected, $migration) = @$case;
+
+	like($t->sql("SET client_min_messages = error; BEGIN; $migration;"
+			  . " SELECT '<' || coalesce(string_agg(finding || ': ' || subject, ','), '') || '>' FROM mlcache.health() WHERE subject = 'm:{id}'; ROLLBACK"),
+		qr/^<\Q$expected\E>$/m, ($expected ? 'a finding after ' : 'none after ') . $migration);
+}
+$t->sql("ALTER TABLE m.t RENAME TO old; $create");
+$t->advice_ends('rule lost in a migration', qr/(.*?;)/);
+$t->sql('DROP TABLE m.t, m.old');
+$t->advice_ends('rule lost in a migration', qr/(DELETE .*)/);
+
+# ---------- an outage ----------
+
+$t->apply(attach('shop:product/{id}'));
+$redis->kill9;
+$t->sql('UPDATE product SET category_id = 8');
+$t->is_soon('SELECT lag_ms > 1000 AND lag_ms_max >= lag_ms FROM mlcache.stat_servers', 't', 'lag grows while Redis is down');
+$redis->start;
+$t->stop;
+
+done_testing();
