@@ -53,29 +53,6 @@ BEGIN
                    (SELECT string_agg(format('%I %s', key, value), ', ') FROM jsonb_each_text(columns)));
 END $$;
 
--- A wrong prefix or database number is no error, and would delete nothing.
-CREATE PROCEDURE sidecar.warn_of_no_match(relation regclass, template text)
-LANGUAGE plpgsql AS $$
-DECLARE
-    seen record;
-BEGIN
-    -- An empty twin of the table keeps the search for rows away from the primary.
-    EXECUTE format('CREATE TABLE sidecar.twin (LIKE %s)', relation);
-    SELECT * INTO seen FROM mlcache.preview('sidecar.twin'::text::regclass, template, timeout => '1 s');
-    DROP TABLE sidecar.twin;
-    IF seen.other_databases <> '{}' THEN
-        RAISE WARNING 'keys that match ''%'' are only in the Redis databases %', template, seen.other_databases
-        USING HINT = 'End MLCACHE_REDIS_URL with the number that your cache uses.';
-    ELSIF seen.matching = 0 THEN
-        RAISE WARNING 'no key was found that matches ''%''', template
-        USING HINT = 'If some are cached, check the prefix. mlcache.preview() shows similar keys.';
-    END IF;
-EXCEPTION WHEN connection_exception THEN
-    RAISE WARNING 'could not look for keys that match ''%'': %', template, SQLERRM;
-WHEN undefined_column THEN
-    NULL;                               -- attach says so, with the table's name
-END $$;
-
 -- Keys that were not the rule's may have expired for a moment, so only keys with rows overturn a failed sample.
 CREATE FUNCTION sidecar.has_rows_now(line sidecar.line) RETURNS boolean
 RETURN (SELECT matching > 0 AND 10 * without_row <= matching FROM mlcache.preview(line.relation::regclass, line.template, timeout => '10 s'));
@@ -130,9 +107,6 @@ BEGIN
                 line.problem := reason;
             ELSIF step = 1 THEN
                 CALL sidecar.import(line, columns);
-                IF line.rule IS NULL AND line.sampled_types IS NULL AND NOT line.has_failed_sample THEN
-                    CALL sidecar.warn_of_no_match(line.relation::regclass, line.template);
-                END IF;
             ELSE
                 CALL sidecar.advance(line);
             END IF;
@@ -199,13 +173,14 @@ BEGIN ATOMIC
     FROM sidecar.line WHERE rule IS NULL ORDER BY number;
 END;
 
--- Anything under which keys may be stale.
-CREATE FUNCTION sidecar.findings() RETURNS SETOF text
+-- Anything under which keys may be stale.  That a rule matches nothing is only a doubt, since the cache may be empty.
+CREATE FUNCTION sidecar.findings(with_doubts boolean DEFAULT false) RETURNS SETOF text
 BEGIN ATOMIC
     SELECT concat('line ' || number || ': ', finding, ': ', subject, ': ', sidecar.explain(detail, NULL, advice))
     FROM mlcache.health() LEFT JOIN sidecar.line
         ON subject = format('%s (rule %s)', template, rule) OR subject = template AND sidecar.is_held(rule)
     WHERE severity = 'critical' OR finding IN ('rule not confirmed', 'deletion overdue', 'waiting for the slot')
+        OR with_doubts AND finding = 'rule matches nothing'
     UNION ALL SELECT format('line %s: its sample fails: %s', number, problem)
     FROM sidecar.line WHERE problem IS NOT NULL AND sidecar.is_held(rule)
     UNION ALL SELECT sidecar.unattached();
@@ -239,7 +214,7 @@ BEGIN
         COMMIT;
         PERFORM pg_sleep(1.5);
         COMMIT;
-        findings := (SELECT string_agg(finding, E'\nINFO:  ' ORDER BY finding) FROM sidecar.findings() finding);
+        findings := (SELECT string_agg(finding, E'\nINFO:  ' ORDER BY finding) FROM sidecar.findings(with_doubts => true) finding);
         gist := regexp_replace(findings, '[\d.]+ m?s\M|\(Seen [^)]*\) ?', '', 'g');
         age := CASE WHEN gist = last_gist THEN age + 1 ELSE 0 END;
         IF age IN (1, 4, 16, 64, 256, 1024) OR findings IS NULL AND was_logged THEN

@@ -236,12 +236,32 @@ class Start(unittest.TestCase):
         primary.sql("CREATE TABLE later (id int PRIMARY KEY)", dbname="raw")
         self.assertEqual(sidecar.healthy().reader(), reader)
 
+    def test_templates_of_other_languages_and_coverage(self):
+        rules = "product items/*\nproduct a/#{id}\nproduct b/${id}\nproduct c/{id}"
+        sidecar = self.start(primary, rules).healthy()
+        log = sidecar.log.read_text()
+        self.assertRegex(log, r"(?s)'items/\*'.*a pattern.*'a/#.*interpolation.*'b/\$.*interpolat")
+        self.assertNotIn("matches 'c/", log)
+
+        def is_logged():
+            fill("items/1")
+            return "rule matches nothing: items/*" in sidecar.log.read_text()
+
+        def is_covered():
+            fill("c/1")
+            return "covered" in str(
+                sidecar.sql("SELECT status FROM mlcache.coverage() WHERE family = 'c/#'")
+            )
+
+        until(is_logged, "the finding")
+        until(is_covered, "a covered family")
+
     def test_wrong_database_number_and_growing_pauses(self):
         network = Network(primary)
         fill("p:1")
         cache.move("p:1", 3)
         sidecar = self.start(network, 'product "p:{id}"').healthy()
-        self.assertIn("'p:{id}' are only in the Redis databases {3}", sidecar.log.read_text())
+        self.assertRegex(sidecar.log.read_text(), "(?s)matches 'p:{id}'.*the Redis database 3")
         for pause in 1, 2, 4:
             sidecar.healthy()
             primary.sql("ALTER ROLE cache NOREPLICATION", user="postgres")
