@@ -22,6 +22,7 @@ import psycopg2
 import psycopg2.pool
 import redis
 
+from consumer import Consumer
 from kinds import KINDS, Kind, Read, cache_aside
 
 ROWS = 200
@@ -58,6 +59,7 @@ class Application:
         self.renders = [0] * (ROWS + 1)
         self.outcomes: dict[str, str] = {}
         self.cache: Any = None
+        self.consumer = Consumer()
 
     def sql(self, query: str, host: str = "primary") -> Any:
         sessions, dsn = vars(self.local), self.places[host]
@@ -115,10 +117,13 @@ class Application:
             mlcache.Options(hold=True, on_read=self.outcomes.__setitem__))
         if former:
             former.close()
+        if self.commits:
+            self.consumer.follow(places)
 
     def install(self) -> None:
         self.sql(f"""CREATE TABLE link (k int PRIMARY KEY, id int UNIQUE);
-            INSERT INTO link SELECT n, n FROM generate_series(1, {ROWS}) n""")
+            INSERT INTO link SELECT n, n FROM generate_series(1, {ROWS}) n;
+            CREATE TABLE ledger (id int PRIMARY KEY); INSERT INTO ledger VALUES (0)""")
         for kind in KINDS:
             self.sql(f"""CREATE TABLE {kind.name} (id int PRIMARY KEY, n int);
                 INSERT INTO {kind.name} SELECT id, 0 FROM link""")
@@ -127,15 +132,25 @@ class Application:
     def attach(self) -> None:
         for kind in KINDS:
             self.sql(kind.rule.replace("$", kind.name))
+        self.sql("SELECT mlcache.attach('ledger', 'ledger:{id}')")
 
     def start(self) -> None:
         site = HTTPServer(("127.0.0.1", self.places["site"]), Site)
         threading.Thread(target=site.serve_forever, daemon=True).start()
+        self.consumer.follow(self.places)
         self.keep_going(self.write, 0.008)
+        self.keep_going(
+            lambda _: self.sql("INSERT INTO ledger SELECT max(id) + 1 FROM ledger"), 0.03)
         self.keep_going(lambda kind: kind.read(self, kind.name, self.current), 0.05)
 
     def count_commits(self) -> int:
         return self.commits
+
+    def last_consumed(self) -> int:
+        return self.consumer.last_row or 0
+
+    def report_events(self) -> dict[str, Any]:
+        return self.consumer.report()
 
     def move_on(self) -> int:
         with self.writing:

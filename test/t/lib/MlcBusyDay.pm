@@ -130,6 +130,7 @@ sub use_redis
 		%{ $self->{ports} },
 		primary => $self->node->connstr('postgres'),
 		standby => ($self->{standby} // $self->node)->connstr('postgres'),
+		$self->{set} ? (sentinels => [ map { 0 + $_->{port} } $self->{set}->sentinels ]) : (),
 		$self->{layout} eq 'cluster' ? (cluster => 0 + ($redis->masters)[0]{port}) : (redis => $redis->socket) });
 }
 
@@ -210,6 +211,20 @@ sub wait_repeated
 	return $self->wait_for('the repeated purges', sub { substr($self->pending || $version, 8) ge substr($version, 8) });
 }
 
+sub judge_events
+{
+	my ($self, $recipe) = @_;
+	my $written = $self->sql('SELECT max(id) FROM ledger');
+
+	$self->ok_soon(sub { $self->ask('last_consumed') > $written }, "$recipe->{name}: the consumer keeps up");
+	my $report = $self->ask('report_events');
+
+	is_deeply($report->{faults}, [], "$recipe->{name}: no event is repeated, older or lost in silence")
+	  or diag explain $report;
+	is($report->{gaps}, 0, "$recipe->{name}: the stream has no gap") if !$recipe->{purges} && !$recipe->{gaps};
+	return;
+}
+
 sub judge
 {
 	my ($self, $recipe) = @_;
@@ -228,6 +243,7 @@ sub judge
 	$self->is_soon(sub { $self->{spare}->command('EXISTS', "page:$self->{row}") }, 0, "$name: the other server follows")
 	  if $self->{spare};
 	$self->wait_repeated($recovered) if $recipe->{purges};
+	$self->judge_events($recipe);
 	push @{ $self->{ends} }, { name => $name, at => time, lsn => $self->node->lsn('insert') };
 	$self->releases_wal($WINDOW);
 	$self->is_soon($FINDINGS, '', "$name: health() is quiet");

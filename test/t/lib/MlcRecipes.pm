@@ -2,7 +2,7 @@
 #	  The operations of the manual, as MlcBusyDay performs them.
 #
 # purges: the manual says that caches start empty.  long: only in the long form.
-# layouts: those that it is for, if not all.
+# gaps: Redis may lose events that the consumer has read.  layouts: those that it is for, if not all.
 package MlcRecipes;
 
 use strict;
@@ -175,6 +175,7 @@ sub replace_in_cluster
 {
 	my ($t) = @_;
 
+	$t->redis->move_slot($t->redis->slot('mlc:events'), $t->redis->owner(0));
 	$t->redis->fail_over($t->redis->owner(0));
 	return $t->use_redis($t->redis);
 }
@@ -187,6 +188,7 @@ sub reshard
 
 	$t->redis->move_slot($t->redis->slot($_), /strong/ ? $t->redis->other_master($_) : $added, between => sub { $t->let_commit })
 	  for map { "$_:" . ($t->{row} + 1) } qw(strong deleted replicated);
+	$t->redis->move_slot($t->redis->slot('mlc:events'), $t->redis->other_master('mlc:events'), between => sub { $t->let_commit });
 	return $t->use_redis($t->redis);
 }
 
@@ -205,7 +207,7 @@ my @RECIPES = (
 	recipe('a restart of nginx', \&restart_nginx, purges => 1),
 	recipe('a restart of the standby', sub { $_[0]{standby}->restart }),
 	recipe('a crash', sub { restart(@_, 'immediate') }),
-	recipe('a Redis that comes back with old data', \&restart_redis, layouts => $PLAIN, long => 1),
+	recipe('a Redis that comes back with old data', \&restart_redis, gaps => 1, layouts => $PLAIN, long => 1),
 	recipe('a pause of nginx', sub { pause(@_, 'web', qr/HTTP cache lags/) }, long => 1),
 	recipe('a dropped slot',
 		sub { stop_relay(@_, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE plugin = 'mlcache'") },
@@ -227,9 +229,9 @@ my @RECIPES = (
 		[ map { "BEGIN; TRUNCATE $_; INSERT INTO $_ SELECT id, -1000 FROM link; COMMIT" } qw(page watched held replicated) ],
 		purges => 1, long => 1),
 	statements('the result cache off and on', [ map { "SELECT mlcache.cache_results($_)" } qw(false true) ], long => 1),
-	recipe('a failover by Sentinel', \&replace_by_sentinel, layouts => qr/sentinel/),
+	recipe('a failover by Sentinel', \&replace_by_sentinel, gaps => 1, layouts => qr/sentinel/),
 	recipe('resharding', \&reshard, layouts => qr/cluster/),
-	recipe('a failover in the cluster', \&replace_in_cluster, layouts => qr/cluster/),
+	recipe('a failover in the cluster', \&replace_in_cluster, gaps => 1, layouts => qr/cluster/),
 	recipe('a new installation', \&reinstall, purges => 1, long => 1),
 	recipe('a failover of PostgreSQL', \&promote, purges => 1));
 
