@@ -8,7 +8,7 @@ from typing import (TYPE_CHECKING, Any, AsyncIterator, Callable, Coroutine, Hash
                     Iterator, Mapping, Sequence)
 
 import redis as driver
-from redis.exceptions import AskError
+from redis.exceptions import AskError, RedisClusterException
 
 from ._base import BaseCache, Taker
 from ._database import lend, own_connection
@@ -95,7 +95,13 @@ class BlockingIo(Exchanges):
         return connection.read_response()
 
     async def _route(self, *command: Argument) -> None:
-        self.client.execute_command(*command)
+        try:
+            self.client.execute_command(*command)
+        except RedisClusterException:
+            # redis-py 4.3 drops the client of a dead node, and cannot pass a seed that has none.
+            for seed in list(self.client.nodes_manager.startup_nodes.values()):
+                self.client.get_redis_connection(seed)
+            self.client.nodes_manager.initialize()
 
     @contextlib.asynccontextmanager
     async def subscription(self, channel: str) -> AsyncIterator[Receive]:
