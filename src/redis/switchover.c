@@ -31,9 +31,9 @@
 /* The sentinel that leads a failover announces the first, a second before all announce the other. */
 static const char *const channels[] = {"+promoted-slave", "+switch-master"};
 
-/* Asks the sentinel for the epoch of conn's master, and subscribes.  False: it is not subscribed. */
+/* Asks the sentinel for the epoch of conn's master, and requests the subscriptions.  False: it has not told. */
 static bool
-subscribe(MlcConn *conn, MlcConn *sentinel)
+ask_for_epoch(MlcConn *conn, MlcConn *sentinel)
 {
 	const char *question[] = {"SENTINEL", "MASTER", conn->options.sentinel};
 	MlcReply   *reply;
@@ -53,26 +53,40 @@ subscribe(MlcConn *conn, MlcConn *sentinel)
 	if (epoch == NULL)
 		return false;
 	(void) mlc_sentinel_raise_epoch(conn->epoch_now, strtoull(epoch, NULL, 10));
+	return true;
+}
+
+/* Reads the answers to those requests. */
+static bool
+is_subscribed(MlcConn *sentinel)
+{
 	while (mlc_conn_pending(sentinel) > 0)
 	{
-		reply = mlc_conn_reply(sentinel);
+		MlcReply   *reply = mlc_conn_reply(sentinel);
+
 		if (reply == NULL || reply->type == MLC_REPLY_ERROR)
 			return false;
 	}
 	return true;
 }
 
-/* Sets conn->announcer to the first sentinel that takes the subscription, if any does. */
+/*
+ * Sets conn->announcer to the first sentinel that knows the master, if that takes the subscription.
+ * The others would refuse it too, and one that hangs would hold up the lock.
+ */
 static void
 find_announcer(MlcConn *conn)
 {
-	for (int i = 0; i < conn->options.nsentinels && conn->announcer == NULL; i++)
+	bool		has_epoch = false;
+
+	for (int i = 0; i < conn->options.nsentinels && !has_epoch; i++)
 	{
 		/* Until it is ours, an error frees it with the caller's memory. */
 		MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache announcer", ALLOCSET_SMALL_SIZES);
 		MlcConn    *sentinel = mlc_sentinel_create(context, &conn->options, i);
 
-		if (subscribe(conn, sentinel))
+		has_epoch = ask_for_epoch(conn, sentinel);
+		if (has_epoch && is_subscribed(sentinel))
 		{
 			MemoryContextSetParent(context, conn->context);
 			conn->announcer = sentinel;

@@ -63,6 +63,21 @@ $new = $t->{redis} = $set->wait_master_is_not($old);
 $new->command('FCALL', 'mlc_lock', 0, $locker->ask('SELECT mlcache.lock_namespace()'), 'planned', 'program', 'X', 3_600_000, 0);
 is($locker->ask($try), 'f', 'a program in the new master excludes a session at once');
 $locker->quit;
+
+# ---------- sentinels whose ACL allows no subscription ----------
+
+# One for each sentinel that has refused it, with a count.
+sub refusals { return map { @{ $_->command(qw(ACL LOG)) } } $set->sentinels }
+
+$_->command(qw(ACL SETUSER default -subscribe)) for $set->sentinels;
+$locker = MlcSession->new($t);
+$locker->ask("SET mlcache.fault_points = ''");
+is($locker->ask($try =~ s/planned/free/r), 't', 'a session locks without the subscription') for 1 .. 2;
+cmp_ok(scalar refusals(), '<', 3, 'and does not ask every sentinel, since one may be slow');
+ok($t->comes_true('another question', sub { $locker->ask($try); grep { $_->[1] > 2 } refusals() }),
+	'but asks again in a while');
+$_->command(qw(ACL SETUSER default +subscribe)) for $set->sentinels;
+$locker->quit;
 $t->clear_fault;
 
 # ---------- a master that has been replaced, and does not know ----------
