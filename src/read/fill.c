@@ -378,5 +378,6 @@ mlc_fill_l1(MlcRead *read)
 		return;					/* gone meanwhile */
 	if (ttl < 0)
 		ttl = read->value == NULL ? mlc_fill_ttl(read->rule, false) : 0;
-	(void) put_into_l1(read, read->lo, ttl);
+	if (!put_into_l1(read, read->lo, ttl) && read->link == NULL)
+		mlc_lease_end_in_vain(read);
 }

@@ -165,7 +165,7 @@ mlc_lease_give_back(MlcRead *read)
 }
 
 static void
-end_flight(MlcRead *read)
+end_flight(MlcRead *read, bool is_stored)
 {
 	MlcFlightEnd end = MLC_FLIGHT_NOT_RUN;
 
@@ -174,10 +174,16 @@ end_flight(MlcRead *read)
 	read->lease.is_held = false;
 	dlist_delete(&read->lease.node);
 	if (read->lease.began != 0)
-		end = read->source == MLC_FROM_LOAD ? MLC_FLIGHT_STORED : MLC_FLIGHT_UNSTORED;
+		end = is_stored ? MLC_FLIGHT_STORED : MLC_FLIGHT_UNSTORED;
 	if (read->link == NULL)
 		mlc_l1_keep(&read->ticket, false);
 	mlc_flight_end(read->lease.key, end, read->lease.took);
+}
+
+void
+mlc_lease_end_in_vain(MlcRead *read)
+{
+	end_flight(read, false);
 }
 
 void
@@ -185,7 +191,7 @@ mlc_lease_end(MlcRead *reads, int n)
 {
 	/* This comes first, since it cannot throw. */
 	for (int i = 0; i < n; i++)
-		end_flight(&reads[i]);
+		end_flight(&reads[i], reads[i].source == MLC_FROM_LOAD);
 	for (int i = 0; i < n; i++)
 		if (reads[i].state == MLC_READ_LEASE)
 			mlc_lease_give_back(&reads[i]);

@@ -39,6 +39,9 @@ extern void mlc_lease_load_ends(MlcRead *read);
 /* Gives a lease back, without waiting for the answer.  The state becomes MLC_READ_ROW. */
 extern void mlc_lease_give_back(MlcRead *read);
 
+/* The fill has left nothing that a waiter could find.  The load counts as one that was not stored. */
+extern void mlc_lease_end_in_vain(MlcRead *read);
+
 /* Frees those who wait for these reads, and gives back the leases that were not used. */
 extern void mlc_lease_end(MlcRead *reads, int n);
 

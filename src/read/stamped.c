@@ -155,12 +155,14 @@ store(MlcResult *result, MlcEntryLoad *load, int64 expiry)
 		result->read.source = MLC_FROM_LOAD;
 	else
 		result->why = mlc_reason_copy(CurrentMemoryContext, result->why);
+	if (expiry <= mlc_clock_coarse_ms())
+		mlc_lease_end_in_vain(&result->read);
 }
 
 void
 mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded) (MlcResult *result))
 {
-	int64		expiry = result->read.ttl > 0 ? mlc_clock_coarse_ms() + result->read.ttl : PG_INT64_MAX;
+	int64		expiry;
 	MlcEntryLoad load;
 	MlcHash128	key = make_key(digest);
 	MlcTick		began;
@@ -168,6 +170,7 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 
 	if (!result->dry_run && look_or_wait(result, key, run_unrecorded == NULL))
 		return;
+	expiry = result->read.ttl > 0 ? mlc_clock_coarse_ms() + result->read.ttl : PG_INT64_MAX;
 	began = mlc_stamps_now();
 	began_ns = mlc_clock_ns();
 	if (run_unrecorded)

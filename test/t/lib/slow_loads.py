@@ -50,7 +50,9 @@ class Session:
 
     def start(self, way, row, waits_for):
         """Begins a read, and returns its future once it waits in this way."""
-        future = pool.submit(self.read, way, row)
+        return self.await_state(pool.submit(self.read, way, row), waits_for)
+
+    def await_state(self, future, waits_for):
         until(lambda: future.done() or admin(
             f"SELECT wait_event_type FROM pg_stat_activity WHERE pid = {self.pid}") == waits_for,
             f"a wait of the type {waits_for}")
@@ -119,6 +121,18 @@ def patient():
     return Session("SET mlcache.lease_wait = '1 h'")
 
 
+def without(safeguard):
+    return f"{GATES[:-1]}, {safeguard}=skip'"
+
+
+def would_wait(call):
+    """Would a reader wait for the load of another?"""
+    reader = Session("SET mlcache.fault_points = 'get-busy=error'")
+    error = pool.submit(reader, f"SELECT {call}").exception()
+    assert error is None or "get-busy" in str(error), error
+    return error is not None
+
+
 def endings(way):
     for ending in ("cancel", "terminate"):
         row, keeper, loader, _ = gated(way, "SET mlcache.lease_timeout = '1 h'")
@@ -147,6 +161,25 @@ def endings(way):
     keeper.connection.close()
 
 
+def endings_without_safeguards():
+    row, keeper, loader, _ = gated("fetch", without("lease-exit"),
+                                   "SET mlcache.lease_timeout = '1 h'")
+    assert admin(f"SELECT pg_terminate_backend({loader.pid}, 100000)")
+    keeper.connection.close()
+    seen = would_wait(WAYS["fetch"].format(row, QUERY))
+    check("without the callback at exit, a loader that has died is waited for", seen, seen)
+    Session("SET mlcache.lease_wait = 0").read("fetch", row)    # uses up the ticket that is kept
+
+    row, keeper, _, loading = gated("fetch", "SET mlcache.lease_timeout = '1 h'")
+    keeper(f"{without('lease-deadlock')}; SET mlcache.lease_wait = '1 h';"
+           "SET statement_timeout = '500 ms'")
+    seen = pool.submit(keeper.read, "fetch", row).exception()
+    check("without a look at its locks, a reader waits for the loader that waits for it",
+          isinstance(seen, psycopg2.errors.QueryCanceled), seen)
+    keeper.connection.close()
+    loading.result()
+
+
 def change_ends_lease():
     row, keeper, _, loading = gated("get")
     waiting = patient().start("get", row, "Extension")
@@ -158,12 +191,34 @@ def change_ends_lease():
 
 
 def lease_is_kept():
-    row, keeper, _, loading = gated("get")
-    admin("SELECT count(mlcache.get('quick:' || n)) FROM generate_series(1, 10000) n")
-    keeper.connection.close()
-    seen = [loading.result(), admin.read("get", row)]
+    def among_quick_ones(*settings):
+        row, keeper, _, loading = gated("get", *settings)
+        admin(f"SELECT count(mlcache.get('quick:' || {row} * 10000 + n))"
+              " FROM generate_series(1, 10000) n")
+        keeper.connection.close()
+        return [loading.result(), admin.read("get", row)]
+
+    seen = among_quick_ones()
     check("a slow load keeps its ticket among many quick ones",
           seen == [(0, "load"), (0, "L1")], seen)
+    seen = among_quick_ones(without("lease-keep-ticket"))
+    check("and would lose it otherwise", seen == [(0, "load"), (0, "load")], seen)
+
+
+def loads_in_vain(what, call):
+    """After three loads that nobody could use, a reader does not wait for the fourth."""
+    def attempt():
+        keeper, loader = Session(GATE_LOCKS), Session()
+        loading = pool.submit(loader, f"SELECT {call} IS NULL;" * 3 + f"{GATES}; SELECT {call}")
+        loader.await_state(loading, "Lock")
+        seen = would_wait(call)
+        keeper.connection.close()
+        loading.result()
+        return seen
+
+    # A stall of a second between two of the loads begins the count anew.
+    seen = attempt() and attempt() and attempt()
+    check(f"nobody goes on waiting for loads {what}", not seen, seen)
 
 
 def deadlines():
@@ -240,6 +295,7 @@ admin = Session()
 set_up()
 for each_way in WAYS:
     endings(each_way)
+endings_without_safeguards()
 history()
 for duration in (0.03, 1, 10) if LONG else (0.03, 1):
     stampedes(duration)
@@ -248,6 +304,14 @@ if CACHE != "stamps":
     crossed_mgets()
 if CACHE == "l1":
     lease_is_kept()
+    admin("CREATE TABLE large AS SELECT 1 AS id, repeat('x', 5000000) AS body;"
+          "ALTER TABLE large ADD PRIMARY KEY (id)")
+    admin("SELECT mlcache.attach('large', 'large:{id}')")
+    until(lambda: admin.read("get", 100)[1] in HITS, "a hit after attach()")
+    loads_in_vain("that are too large for L1", "length(mlcache.get('large:1'))")
+if CACHE == "stamps":
+    loads_in_vain("that outlast their ttl",
+                  f"mlcache.query('{QUERY}', ARRAY['{new_row(0.05)}'], ttl => '10 ms')")
 if CACHE == "redis":
     deadlines()
     crash()
