@@ -164,6 +164,18 @@ mlc_lease_give_back(MlcRead *read)
 	(void) mlc_conn_push(read->link->conn);
 }
 
+/*
+ * Was the loader cancelled, or its session ended?  That says nothing of the key.  Only an
+ * error or the exit leaves a load unfinished, so one of them is being handled.
+ */
+static bool
+was_interrupted(const MlcRead *read)
+{
+	if (read->lease.took != MLC_FLIGHT_UNKNOWN)
+		return false;
+	return proc_exit_inprogress || geterrcode() == ERRCODE_QUERY_CANCELED;
+}
+
 static void
 end_flight(MlcRead *read, bool is_stored)
 {
@@ -173,7 +185,7 @@ end_flight(MlcRead *read, bool is_stored)
 		return;
 	read->lease.is_held = false;
 	dlist_delete(&read->lease.node);
-	if (read->lease.began != 0)
+	if (read->lease.began != 0 && !was_interrupted(read))
 		end = is_stored ? MLC_FLIGHT_STORED : MLC_FLIGHT_UNSTORED;
 	if (read->link == NULL)
 		mlc_l1_keep(&read->ticket, false);

@@ -221,6 +221,22 @@ def loads_in_vain(what, call):
     check(f"nobody goes on waiting for loads {what}", not seen, seen)
 
 
+def cancelled_loads(way):
+    """Without Redis, since there a reader always waits a little."""
+    row, keeper, loader = new_row(20), Session(GATE_LOCKS), Session()
+    for _ in range(3):
+        loading = loader.start(way, row, "Timeout")
+        admin(f"SELECT pg_cancel_backend({loader.pid})")
+        assert loading.exception()
+    loader(GATES)
+    loading = loader.start(way, row, "Lock")
+    seen = would_wait(WAYS[way].format(row, QUERY))
+    check(f"{way}: readers still wait after three loads were cancelled", seen, seen)
+    admin(f"SELECT pg_cancel_backend({loader.pid})")
+    assert loading.exception()
+    keeper.connection.close()
+
+
 def deadlines():
     """Two loads take longer than the default lease, and one's session has set just that."""
     sessions = Session(), Session("SET mlcache.lease_timeout = '5 s'")
@@ -304,6 +320,8 @@ if CACHE != "stamps":
     crossed_mgets()
 if CACHE == "l1":
     lease_is_kept()
+    cancelled_loads("get")
+    cancelled_loads("query")
     admin("CREATE TABLE large AS SELECT 1 AS id, repeat('x', 5000000) AS body;"
           "ALTER TABLE large ADD PRIMARY KEY (id)")
     admin("SELECT mlcache.attach('large', 'large:{id}')")
