@@ -37,7 +37,8 @@ typedef struct MlcApplied
 	int64		rows;
 	int64		refused;
 	List	   *deferred;		/* the keys that wait in the queue */
-	List	   *doubtful;		/* refused changes, for writeback/merge/reorder.h */
+	List	   *doubtful;		/* refused changes, for
+								 * writeback/merge/reorder.h */
 } MlcApplied;
 
 /*

@@ -56,8 +56,8 @@ typedef struct MlcSiteChange
 	MlcSiteKind kind;
 	int64		stamp;
 	List	   *steps;
-	const char *former_key;		/* as text, if writeback/site/rekey.c has found no row
-								 * for it */
+	const char *former_key;		/* as text, if writeback/site/rekey.c has
+								 * found no row for it */
 } MlcSiteChange;
 
 extern void mlc_site_change_add_step(MlcSiteChange *change, MlcSiteColumn *column, MlcSiteVerb verb, int64 stamp, const char *value);
