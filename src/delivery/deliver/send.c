@@ -72,31 +72,49 @@ fit_all(MlcTarget *target, List *events, bool oom, bool streamed)
 	return events;
 }
 
-bool
-mlc_send_queue(MlcTarget *target, List *events, const MlcBatch *batch)
+static void
+queue_parcels(MlcTarget *target, List *parcels)
 {
-	bool		oom = mlc_pipeline_met_oom(target) && !MLC_FAULT_SKIP("relay-oom");
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache command",
 												  ALLOCSET_DEFAULT_SIZES);
-	MemoryContext old;
-	bool		streams = batch != NULL && target->server->stream > 0;
-	List	   *streamed = NIL;
-	MlcPlan		plan;
+	MemoryContext old = MemoryContextSwitchTo(context);
 
-	mlc_incomplete_queue(target, events);
-	if (streams)
-		streamed = fit_all(target, mlc_stream_admit(target, mlc_send_select(target, batch)), oom, true);
-	plan = mlc_plan_make(fit_all(target, events, oom, false), streamed, target->dialect->limits, oom);
-	if (streams)
-		mlc_stream_label(target, plan.parcels, batch->end);
-	old = MemoryContextSwitchTo(context);
-	foreach_ptr(MlcParcel, parcel, plan.parcels)
+	foreach_ptr(MlcParcel, parcel, parcels)
 	{
 		target->dialect->queue(target, parcel);
 		MemoryContextReset(context);
 	}
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
+}
+
+static bool
+queue_stream(MlcTarget *target, const MlcBatch *batch, bool oom)
+{
+	List	   *events = fit_all(target, mlc_stream_admit(target, mlc_send_select(target, batch)), oom, true);
+	MlcPlan		plan = mlc_plan_make(NIL, events, target->dialect->limits, oom);
+
+	mlc_stream_label(target, plan.parcels, batch->end);
+	queue_parcels(target, plan.parcels);
+	return !plan.incomplete;
+}
+
+bool
+mlc_send_queue(MlcTarget *target, List *events, const MlcBatch *batch)
+{
+	bool		oom = mlc_pipeline_met_oom(target) && !MLC_FAULT_SKIP("relay-oom");
+	MlcPlan		plan;
+
+	mlc_incomplete_queue(target, events);
+	plan = mlc_plan_make(fit_all(target, events, oom, false), NIL, target->dialect->limits, oom);
+	queue_parcels(target, plan.parcels);
+
+	/*
+	 * The stream is planned only now, while Redis is at work on a large
+	 * batch.
+	 */
+	if (batch != NULL && target->server->stream > 0 && !queue_stream(target, batch, oom))
+		return false;
 	return !plan.incomplete;
 }
 
