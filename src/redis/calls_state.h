@@ -115,17 +115,19 @@ mlc_call_stream(const char *ns, int cap, bool here, MlcVersion version, const Li
 	return mlc_call("mlc_stream", "+", "sddvL", ns, cap, here, version, rules);
 }
 
+#define MLC_ANY_TURN (-1)
+
 static inline MlcCall *
-mlc_call_streamed(const char *ns, bool settle)
+mlc_call_streamed(const char *ns, bool settle, int64 last_turn)
 {
-	return mlc_call("mlc_streamed", "S", "sd", ns, settle);
+	return mlc_call("mlc_streamed", "S", "sdl", ns, settle, last_turn);
 }
 
 static inline MlcCall *
 mlc_call_stream_add(const char *stream, const char *ns, const char *nonce, int64 turn, int64 cap,
 					MlcVersion complete, const char *page, const MlcArgs *runs)
 {
-	return mlc_call("mlc_stream_add", "+", "s;ssllvsA", stream, ns, nonce, turn, cap, complete, page, runs);
+	return mlc_call("mlc_stream_add", "i", "s;ssllvsA", stream, ns, nonce, turn, cap, complete, page, runs);
 }
 
 static inline MlcCall *

@@ -10,8 +10,8 @@ class Stream(LibraryTest):
         self.fcall("mlc_stream", [], "db", 1000, 0, V(100))
         self.record()
 
-    def record(self):
-        return self.fcall("mlc_streamed", [], "db", 1)
+    def record(self, last_turn=-1):
+        return self.fcall("mlc_streamed", [], "db", 1, last_turn)
 
     def call(self, turn, complete=100, page="", nonce="n1"):
         return ("mlc_stream_add", [STREAM], "db", nonce, turn, 1000, V(complete), page,
@@ -46,6 +46,13 @@ class Stream(LibraryTest):
         self.assertEqual(self.record(), [V(200), V(300) + "bb"])
         self.fcall(*self.call(1, 300))
         self.assertEqual(self.record(), [V(300)])
+
+    def test_a_call_behind_a_refusal_makes_a_gap(self):
+        for last_turn, op in (1, b"invalidate"), (0, b"invalidate_pattern"):
+            self.assertEqual(self.fcall(*self.call(1)), 1)
+            self.record(last_turn)
+            self.fcall("mlc_stream", [], "db", 1000, 1, V(100))
+            self.assertEqual(self.r.xrevrange(STREAM, count=1)[0][1][b"op"], op)
 
     def test_a_new_history_has_no_record(self):
         self.fcall(*self.call(1, 150, V(200) + "aa"))

@@ -31,6 +31,8 @@ for my $kind (qw(single cluster))
 	  reverse @{ $redis->command('SLOWLOG', 'GET', -1) };
 	like("@commands", qr/^(mlc_purge ){5,}XADD$/, "$kind: a pattern is told after the last step of its scan");
 	move_stream($t) if $kind eq 'cluster';
+	news($t);
+	refused_removal($t) if $kind eq 'single';
 	enters_once($t, $kind);
 	set_aside($t) if $kind eq 'single';
 	$t->stop;
@@ -62,6 +64,28 @@ sub faults_and_keys
 		$versions{$key} = $event->{version};
 	}
 	return [ $faults, scalar keys %versions ];
+}
+
+# The stream since the last call, with only the last event of each gap.
+sub story
+{
+	my ($t) = @_;
+
+	return join ' ', map { $_->{key} // $_->{pattern} // () } news($t);
+}
+
+# Redis refuses UNLINK, and takes the append behind it.  A reader may then copy the old entry again.
+sub refused_removal
+{
+	my ($t) = @_;
+	my $errors = sub { $t->sql('SELECT errors FROM mlcache.stat_servers') };
+	my $before = $errors->();
+
+	$t->redis->command(qw(ACL SETUSER default -unlink));
+	$t->sql('INSERT INTO a VALUES (1)');
+	$t->wait_for('three refusals', sub { $errors->() >= $before + 3 });
+	$t->redis->command(qw(ACL SETUSER default +unlink));
+	return is(story($t), 'a:1 * a:1', 'an event that came before its removal comes again, behind one gap');
 }
 
 # Pending deletions take a relay that connects back by a minute here.
@@ -169,7 +193,26 @@ sub move_stream
 		$to->command('ASKING');
 		is(join(' ', grep { /^a:\d/ } map { @{ $_->[1] } } @{ $to->command('XRANGE', 'mlc:events', '-', '+') }),
 			'a:1 a:2 a:3 a:4', 'events follow a stream that is on its way');
+		lose_reply($t, $to);
 	});
+}
+
+# The relay cannot know whether the stream's new node has appended a batch.
+sub lose_reply
+{
+	my ($t, $to) = @_;
+	my $position = $t->log_position;
+
+	$t->set_relay_fault('relay-aside=skip,relay-stream-reply=skip');
+	$t->sql('INSERT INTO a VALUES (5)');
+	$t->wait_log(qr/The stream has moved/, $position);
+	$t->set_relay_fault('relay-aside=skip');
+	$t->wait_applied;
+	$t->sql('INSERT INTO a VALUES (6)');
+	$t->wait_applied;
+	$to->command('ASKING');
+	return like(join(' ', grep { /^(?:a:\d|\*)/ } map { @{ $_->[1] } } @{ $to->command('XRANGE', 'mlc:events', '-', '+') }),
+		qr/a:4 a:5( \* a:5)+ a:6$/, 'a batch whose reply was lost there comes again behind a gap');
 }
 
 # The relay goes on without the server before it has written the stream.

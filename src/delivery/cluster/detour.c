@@ -619,7 +619,7 @@ append_streamed(MlcDetours *detours, MlcConn *conn)
 		if (reply->type == MLC_REPLY_ERROR)
 			return reply->str;
 	}
-	return NULL;
+	return MLC_FAULT_SKIP("relay-stream-reply") ? "The reply was lost." : NULL;
 }
 
 void
@@ -633,6 +633,8 @@ mlc_detour_stream(MlcGroup *group)
 	error = append_streamed(detours, group->side);
 	if (error)
 	{
+		/* The node may have appended some, and the batch comes again. */
+		group->owes_gap = true;
 		mlc_target_fail(detours->streamer, psprintf("The stream has moved to a node that does not take it: %s", error));
 		mlc_detour_hang_up(group);
 	}

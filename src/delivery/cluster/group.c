@@ -255,9 +255,11 @@ send_stream(MlcGroup *group, MlcBatch *batch)
 		group->stream_waits = true;
 		return false;
 	}
-	if (group->stream_waits && has_given_up)
-		mlc_stream_queue_gap(streamer);
+	group->owes_gap |= group->stream_waits && has_given_up;
 	group->stream_waits = false;
+	group->gap_is_sent = group->owes_gap;
+	if (group->owes_gap)
+		mlc_stream_queue_gap(streamer);
 	mlc_send_stream(streamer, batch);
 	return true;
 }
@@ -270,6 +272,9 @@ poll_batch(MlcDestination *destination)
 
 	if (batch == NULL)
 	{
+		if (group->gap_is_sent && reaches_all(destination))
+			group->owes_gap = false;
+		group->gap_is_sent = false;
 		mlc_detour_stream(group);
 		return true;
 	}

@@ -35,6 +35,8 @@ typedef struct MlcGroup
 	int			rounds;			/* of scans for its patterns */
 	bool		failed;			/* a key could not be delivered */
 	bool		stream_waits;	/* the last batch was kept from the stream */
+	bool		owes_gap;		/* the next events must come behind a gap */
+	bool		gap_is_sent;	/* with the batch in flight */
 } MlcGroup;
 
 typedef struct MlcMaster

@@ -218,7 +218,7 @@ static bool
 read_stream(MlcTarget *target, MlcReply *reply, void *parcel)
 {
 	if (reply->type != MLC_REPLY_ERROR)
-		return true;
+		return mlc_stream_read(target, reply, NULL);
 	if (!mlc_cluster_is_redirect(reply) || target->aside)
 		return false;
 	mlc_stream_redirected(target, parcel);

@@ -13,6 +13,7 @@
 #include "base/fault.h"
 #include "base/grow.h"
 #include "delivery/deliver/pipeline.h"
+#include "delivery/deliver/stream.h"
 #include "miscadmin.h"
 #include "redis/size.h"
 #include "utils/memutils.h"
@@ -149,6 +150,8 @@ read_replies(MlcTarget *target)
 			continue;
 		if (reply && !mlc_size_may_be_refusal(reply))
 			mlc_size_answered(target->conn);
+		if (reply)
+			mlc_stream_note_refusal(target);
 		mlc_target_fail(target, wrong);
 	}
 	MemoryContextSwitchTo(old);

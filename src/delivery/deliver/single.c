@@ -20,6 +20,7 @@
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/send.h"
 #include "delivery/deliver/single.h"
+#include "delivery/deliver/stream.h"
 #include "delivery/deliver/void.h"
 #include "redis/index.h"
 
@@ -43,12 +44,22 @@ connect_target(MlcDestination *destination, MlcTarget *target)
 	return mlc_arming_connect(target, false, &purged);
 }
 
+/*
+ * Must the stream wait for the replies to the removals?  Tags and patterns take several steps.
+ * And a Redis that has just failed may refuse again, which would cost a gap each time.
+ */
+static bool
+stream_must_wait(const MlcTarget *target, const MlcBatch *batch)
+{
+	return target->server->stream > 0 && (batch->nlast > 0 || target->refusing_since != 0);
+}
+
 /* Unless it has purges, which wait for their replies, a batch is one pipeline. */
 static void
 send_batch(MlcDestination *destination, MlcBatch *batch)
 {
 	MlcTarget  *target = linitial(destination->targets);
-	bool		stream_later = destination->server->stream > 0 && batch->nlast > 0;
+	bool		stream_later = stream_must_wait(target, batch);
 	List	   *events;
 
 	if (!mlc_target_is_reached(target))
@@ -71,7 +82,6 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 	mlc_send_flush(target, mlc_send_queue(target, events, stream_later ? NULL : batch));
 }
 
-/* Tags and patterns take several steps, and the stream must not tell of them before. */
 static bool
 poll_batch(MlcDestination *destination)
 {
@@ -102,6 +112,8 @@ queue_parcel(MlcTarget *target, MlcParcel *parcel)
 
 	if (kind == MLC_PARCEL_BULK)
 		queue_bulk(target, parcel->events[0]);
+	else if (kind == MLC_PARCEL_STREAM)
+		mlc_pipeline_ask(target, mlc_layout_parcel(&to, parcel), mlc_stream_read, NULL);
 	else
 		mlc_pipeline_ask(target, mlc_layout_parcel(&to, parcel),
 						 free_key ? mlc_send_read_free_key : mlc_send_read, parcel);

@@ -14,6 +14,10 @@
  * and the events of weak rules and documents come after those of later commits.  Versions are
  * compared by position, since another timeline begins with a gap, which clears the record.
  *
+ * Redis goes on with a pipeline after an error, so it may append an event whose removal it has
+ * refused.  A reader would then copy the old entry again.  The next connection therefore begins
+ * with a gap, after which the event comes once more.
+ *
  * In a cluster each master has the record of the time in which it had the stream.
  *
  *-------------------------------------------------------------------------
@@ -64,6 +68,8 @@ struct MlcStreamLog
 	journal_hash *journal;
 	uint32		prune_at;		/* its size at which old notes are removed */
 	int64		turn;			/* calls since the record was read */
+	int64		answered;		/* the last of them that Redis has confirmed */
+	bool		met_refusal;	/* an error has ended that connection */
 };
 
 /* Events with one subject replace each other.  That of a rule's purge is the rule's id. */
@@ -124,8 +130,11 @@ has_stream(MlcTarget *target)
 bool
 mlc_stream_settle(MlcTarget *target)
 {
+	MlcStreamLog *log = target->stream_log;
+	int64		last_turn = log && log->met_refusal ? log->answered : MLC_ANY_TURN;
+
 	return target->server->stream == 0 || !has_stream(target) ||
-		mlc_target_call(target, mlc_call_streamed(target->server->ns, true)) != NULL;
+		mlc_target_call(target, mlc_call_streamed(target->server->ns, true, last_turn)) != NULL;
 }
 
 /* Returns false if the text is no version that is followed by notes. */
@@ -150,7 +159,7 @@ read_page(MlcStreamLog *log, const MlcReply *page, MlcVersion *version)
 static bool
 read_record(MlcTarget *target)
 {
-	MlcReply   *record = mlc_target_call(target, mlc_call_streamed(target->server->ns, false));
+	MlcReply   *record = mlc_target_call(target, mlc_call_streamed(target->server->ns, false, MLC_ANY_TURN));
 	MlcStreamLog *log = target->stream_log;
 
 	if (record == NULL)
@@ -178,37 +187,62 @@ read_record(MlcTarget *target)
 	return true;
 }
 
-static MlcCall *
-resume_call(MlcTarget *target)
+/* The rules that get a "truncate" at a gap. */
+static List *
+streamed_rules(const MlcServer *server)
 {
-	MlcServer  *server = target->server;
 	List	   *rules = NIL;
 
 	foreach_ptr(MlcRelayRule, rule, server->stream > 0 ? mlc_rulebook_all() : NIL)
 	{
 		if (rule->id > MLC_RULE_FREE && (rule->template || rule->tag_glob) && !rule->gone &&
 			mlc_rulebook_names(rule, server->serverid))
-			rules = lappend(rules, psprintf("%d", rule->id));
+			rules = lappend(rules, rule);
 	}
-	return mlc_call_stream(server->ns, (int) server->stream, has_stream(target), target->frontier->applied, rules);
+	return rules;
 }
 
 bool
 mlc_stream_resume(MlcTarget *target)
 {
-	return mlc_target_call(target, resume_call(target)) != NULL &&
-		(target->server->stream == 0 || read_record(target));
-}
+	MlcServer  *server = target->server;
+	List	   *ids = NIL;
+	MlcCall    *call;
 
-/* A stream that is turned on again begins with a gap. */
-void
-mlc_stream_queue_gap(MlcTarget *target)
-{
-	mlc_pipeline_ask(target, mlc_call_stream(target->server->ns, 0, false, target->frontier->applied, NIL), NULL, NULL);
-	mlc_pipeline_ask(target, resume_call(target), NULL, NULL);
+	foreach_ptr(MlcRelayRule, rule, streamed_rules(server))
+		ids = lappend(ids, psprintf("%d", rule->id));
+	call = mlc_call_stream(server->ns, (int) server->stream, has_stream(target), target->frontier->applied, ids);
+	return mlc_target_call(target, call) != NULL && (server->stream == 0 || read_record(target));
 }
 
 /* ---- appending ---- */
+
+static MlcBatchEvent *
+gap_event(MlcTarget *target, MlcRelayRule *rule, char *pattern)
+{
+	MlcBatchEvent *event = palloc0(sizeof(MlcBatchEvent));
+
+	event->op = pattern ? MLC_OP_PATTERN : MLC_OP_TRUNCATE;
+	event->rule = rule;
+	event->key = pattern;
+	event->keylen = pattern ? strlen(pattern) : 0;
+	event->version = target->frontier->applied;
+	return event;
+}
+
+/* These are the events of mlc_stream() in Lua.  As parcels they follow a stream that migrates. */
+void
+mlc_stream_queue_gap(MlcTarget *target)
+{
+	static MlcRelayRule no_rule = {.id = MLC_RULE_FREE};
+	List	   *events = NIL;
+
+	foreach_ptr(MlcRelayRule, rule, streamed_rules(target->server))
+		events = lappend(events, gap_event(target, rule, NULL));
+	events = lappend(events, gap_event(target, &no_rule, "*"));
+	foreach_ptr(MlcParcel, parcel, mlc_plan_make(NIL, events, target->dialect->limits, false).parcels)
+		target->dialect->queue(target, parcel);
+}
 
 static uint64
 noted_rank(const MlcStreamLog *log, uint64 subject)
@@ -310,10 +344,27 @@ mlc_stream_label(MlcTarget *target, List *parcels, MlcVersion end)
 		prune(log);
 }
 
+bool
+mlc_stream_read(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	if (reply->type == MLC_REPLY_ERROR)
+		return false;
+	target->stream_log->answered = Max(target->stream_log->answered, reply->integer);
+	return true;
+}
+
+void
+mlc_stream_note_refusal(MlcTarget *target)
+{
+	if (target->stream_log)
+		target->stream_log->met_refusal = true;
+}
+
 void
 mlc_stream_redirected(MlcTarget *target, MlcParcel *parcel)
 {
-	target->stream_log->turn--;
+	if (parcel->turn > 0)
+		target->stream_log->turn--;
 	parcel->turn = 0;
 }
 

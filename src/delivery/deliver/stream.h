@@ -27,7 +27,7 @@ extern bool mlc_stream_settle(MlcTarget *target);
  */
 extern bool mlc_stream_resume(MlcTarget *target);
 
-/* Queues the announcement of a gap. */
+/* Queues the announcement of a gap.  The current context must be the batch's. */
 extern void mlc_stream_queue_gap(MlcTarget *target);
 
 /* Returns the events that are news to the stream.  They count as sent until the target fails. */
@@ -38,6 +38,12 @@ extern List *mlc_stream_admit(MlcTarget *target, List *events);
  * With the last one the stream has all events up to end.
  */
 extern void mlc_stream_label(MlcTarget *target, List *parcels, MlcVersion end);
+
+/* The reader for the reply to one of the stream's parcels. */
+extern bool mlc_stream_read(MlcTarget *target, MlcReply *reply, void *arg);
+
+/* The target fails over a reply.  What it has appended behind that command came too early. */
+extern void mlc_stream_note_refusal(MlcTarget *target);
 
 /* The target has redirected a parcel, which therefore does not take its turn there. */
 extern void mlc_stream_redirected(MlcTarget *target, MlcParcel *parcel);

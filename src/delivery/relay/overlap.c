@@ -76,6 +76,10 @@ is_steady(MlcDestination *destination)
 	{
 		if (target->aside || target->state == MLC_TARGET_CATCHUP)
 			return false;
+
+		/* Its stream still waits for the replies to the last batch. */
+		if (mlc_target_is_live(target) && !destination->kind->applied(destination))
+			return false;
 	}
 	return true;
 }

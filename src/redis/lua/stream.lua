@@ -67,19 +67,22 @@ do
 		end
 	end
 
-	-- 0 keys; ns, settle (0/1) -> {version, page...}: the record.  settle: the stream is on
-	-- this node, and so has all that is applied.  A relay of 1.6 kept no record, so a batch
-	-- that it has left unfinished then makes a gap.
+	-- 0 keys; ns, settle (0/1), last turn (-1 = any) -> {version, page...}: the record.
+	-- settle: the stream is on this node, and so has all that is applied.  A call that was taken
+	-- after the last turn makes a gap.  So does a batch that a relay of 1.6 has left unfinished,
+	-- since that kept no record.
 	local function mlc_streamed(keys, args)
 		need_keys(keys, 0, 0)
-		need_args(args, 2, 2)
+		need_args(args, 3, 3)
 		local state, settle = state_key(args[1]), need_flag('settle', args[2])
+		local last_turn = tonumber(args[3]) or arg_error('the last turn must be a number')
+		local came_early = last_turn >= 0 and (turns[args[1]] or 0) > last_turn
 		local known = redis.call('HMGET', state, 'stream', 'streamed', 'applied', 'applying')
 		turns[args[1]] = 0
 		if not known[1] then
 			return {NO_VERSION}
 		end
-		if settle and not known[2] and known[3] ~= known[4] then
+		if came_early or (settle and not known[2] and known[3] ~= known[4]) then
 			redis.call('HDEL', state, 'stream')
 			return {NO_VERSION}
 		end
@@ -130,9 +133,9 @@ do
 		end
 	end
 
-	-- 1 key, the stream; ns, nonce, turn, cap, version, page or '', run...: appends events, and
-	-- records that the stream is complete up to version.  A run is "op subject rule width count"
-	-- and a version, followed by width arguments for each event: its key, and its payload.
+	-- 1 key, the stream; ns, nonce, turn, cap, version, page or '', run... -> turn: appends events,
+	-- and records that the stream is complete up to version.  A run is "op subject rule width
+	-- count" and a version, followed by width arguments for each event: its key, and its payload.
 	--
 	-- Redis goes on with a pipeline after a call has failed.  So calls are numbered from
 	-- mlc_streamed on, and none is taken out of turn.  With turn 0 neither that nor the nonce
@@ -158,7 +161,7 @@ do
 		if turn > 0 then
 			turns[ns] = turn
 		end
-		return redis.status_reply('OK')
+		return turn
 	end
 
 	-- 0 keys; ns, cap (0 = no stream), here (0/1), version, rule...: the relay goes on with
