@@ -13,6 +13,7 @@ const { BEGINNING, STREAM, fields, readExtent, readPage } = require('./stream');
 
 const MAX_PART = 2n ** 64n - 1n; // of an id
 const PAUSE = 100; // ms after a failure
+const NEEDS_STREAM = "events() needs a server with the option stream: ALTER SERVER ... OPTIONS (ADD stream '100000')";
 
 /** @param {string} position @returns {CacheEvent} */
 const gapAt = (position) => (
@@ -64,13 +65,17 @@ class Follower {
 
   /** @param {() => boolean} isClosed */
   async* events(isClosed) {
-    await this.#lookUp();
+    const server = await this.#lookUp();
+    if (server && !server.stream) throw new Error(NEEDS_STREAM);
+    this.#namespace = server?.namespace ?? '';
     try {
       while (!isClosed()) {
-        for (const event of await this.#step()) {
+        const events = await this.#step();
+        for (const event of events) {
           if (isClosed()) return;
           yield event;
         }
+        if (events.at(-1)?.op === 'gap' && !isClosed()) await this.#warnIfOff();
       }
     } finally {
       await this.#hangUp();
@@ -78,12 +83,14 @@ class Follower {
   }
 
   /** The stream can be read while PostgreSQL is away, so that is no error. */
-  async #lookUp() {
-    const server = await this.gateway.lookUp().catch(() => null);
-    if (server && !server.stream) {
-      throw new Error("events() needs a server with the option stream: ALTER SERVER ... OPTIONS (ADD stream '100000')");
-    }
-    this.#namespace = server?.namespace ?? '';
+  #lookUp() {
+    return this.gateway.lookUp().catch(() => null);
+  }
+
+  /** The last entry of a stream that is off is a gap. */
+  async #warnIfOff() {
+    const server = await this.#lookUp();
+    if (server && !server.stream) this.gateway.monitor.warn('the stream was turned off', NEEDS_STREAM);
   }
 
   async #step() {

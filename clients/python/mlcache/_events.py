@@ -12,10 +12,13 @@ from redis.exceptions import NoPermissionError, ResponseError
 from ._gateway import Gateway
 from ._interrupts import let_through, tolerated
 from ._io import REDIS_ERRORS, run
+from ._postgres import Server
 from ._stream import BEGINNING, fields, read_extent, read_page
 
 MAX_PART = 2 ** 64 - 1      # of an id
 PAUSE = 0.1                 # seconds after a failure
+NEEDS_STREAM = ("events() needs a server with the option stream: "
+                "ALTER SERVER ... OPTIONS (ADD stream '100000')")
 
 
 class Event(NamedTuple):
@@ -68,6 +71,7 @@ class Follower:
         self.namespace: str | None = None   # empty if PostgreSQL did not answer
         self.has_failed = False
         self.is_at_end = False
+        self.may_be_off = False             # the last entry is a gap, as in a stream that is off
         self.ready: deque[Event] = deque()
 
     async def next_event(self) -> Event | None:
@@ -80,7 +84,9 @@ class Follower:
 
     async def step(self) -> None:
         if self.namespace is None:
-            self.namespace = await self._look_up()
+            self.namespace = await self._find_namespace()
+        elif self.may_be_off:
+            await self._warn_if_off()
         try:
             if self.last_id is None:
                 await self._skip_to_end(is_gap=self.has_failed)
@@ -96,15 +102,24 @@ class Follower:
             self.gateway.monitor.warn("events() waits for Redis", error)
             await self.io.sleep(PAUSE)
 
-    async def _look_up(self) -> str:
+    async def _look_up(self) -> Server | None:
         """The stream can be read while PostgreSQL is away, so that is no error."""
         server = None
         with tolerated():
             server = await self.gateway.look_up(0)
+        return server
+
+    async def _find_namespace(self) -> str:
+        server = await self._look_up()
         if server and not server.stream:
-            raise LookupError("events() needs a server with the option stream: "
-                              "ALTER SERVER ... OPTIONS (ADD stream '100000')")
+            raise LookupError(NEEDS_STREAM)
         return server.namespace if server else ""
+
+    async def _warn_if_off(self) -> None:
+        server = await self._look_up()
+        if server and not server.stream:
+            self.gateway.monitor.warn("the stream was turned off", NEEDS_STREAM)
+        self.may_be_off = False
 
     async def _skip_to_end(self, is_gap: bool) -> None:
         last_id, added, self.trimmed = await read_extent(self.io)
@@ -128,6 +143,7 @@ class Follower:
             gap = [] if is_whole else [Event("gap", last_id)]
             self.ready.extend(gap + [event_of(*entry) for entry in entries])
             self.last_id = entries[-1][0]
+            self.may_be_off = self.ready[-1].op == "gap"
         elif not is_whole:
             await self._skip_to_end(is_gap=True)
 

@@ -105,6 +105,19 @@ class OneRedis(Anywhere):
         self.set("new")
         self.assertEqual(self.cache.answer()["payload"], "new")
 
+    def test_it_warns_when_the_stream_is_turned_off(self):
+        self.set("a")
+        self.take(1)
+        applied("ALTER SERVER redis OPTIONS (DROP stream)")
+        try:
+            until(lambda: self.redis.xlen(STREAM) == 1)
+            self.assertEqual(self.take(2), ["gap", "gap"])
+            self.wait_in_redis()
+        finally:
+            applied("ALTER SERVER redis OPTIONS (ADD stream '10000')")
+        self.assertEqual(self.cache.answer()["op"], "truncate")
+        self.assertIn("the stream was turned off", str(self.cache.warnings()))
+
     def test_a_lost_connection_loses_nothing(self):
         self.wait_in_redis()
         with WIRE.holding(b"xread") as held:
