@@ -510,10 +510,10 @@ report_failure(const MlcRule *rule, const MlcCopy *copy, const ErrorData *error)
 
 	/*
 	 * A key of the application may be a secret.  The caller of audit() may
-	 * read the rows.
+	 * read the rows, but those who read the log may not.
 	 */
 	if ((is_new && !rule->template->verbatim) || !is_auditor)
-		ereport(WARNING,
+		ereport(is_auditor ? WARNING : WARNING_CLIENT_ONLY,
 				(errcode(error->sqlerrcode),
 				 errmsg("keys of cache rule '%s' could not be audited: %s", rule->key,
 						is_auditor ? mlc_redact_message(error) : error->message),

@@ -21,6 +21,7 @@
 #include "storage/ipc.h"
 #include "storage/lock.h"
 #include "storage/proc.h"
+#include "utils/builtins.h"
 
 #define MLC_FAULT_CLASS 0x6d6c63	/* "mlc" */
 
@@ -96,6 +97,8 @@ mlc_fault_point(const char *name)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("fault point \"%s\" reached", name)));
+	else if (strcmp(action, "misread") == 0)
+		(void) pg_strtoint32(name); /* an ERROR that quotes its input */
 	else if (strcmp(action, "exit") == 0)
 		ereport(FATAL,
 				(errcode(ERRCODE_INTERNAL_ERROR),

@@ -11,6 +11,7 @@
 #include "access/xlog.h"
 #include "base/patroni.h"
 #include "base/process.h"
+#include "base/redact.h"
 #include "catalog/pg_database.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -113,6 +114,7 @@ void
 mlc_process_connect(Oid dbid)
 {
 	mlc_process_handle_signals();
+	mlc_redact_log();
 
 	/*
 	 * Connecting is a transaction already, so this comes first.  The source

@@ -13,6 +13,8 @@
 
 #include "base/redact.h"
 
+static emit_log_hook_type next_emit = NULL;
+
 static bool
 is_worded_by_function(const ErrorData *error)
 {
@@ -53,4 +55,43 @@ const char *
 mlc_redact_detail(const ErrorData *error)
 {
 	return is_about_connection(error) ? error->detail : NULL;
+}
+
+/* An error that has a context comes from a statement or function that we have run. */
+static bool
+may_quote_row(const ErrorData *error)
+{
+	int			category = ERRCODE_TO_CATEGORY(error->sqlerrcode);
+
+	if (error->context != NULL && is_worded_by_function(error))
+		return true;
+	if (category == ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION || error->sqlerrcode == ERRCODE_INVALID_PARAMETER_VALUE)
+		return error->context != NULL && !has_harmless_arguments(error);
+	return category == ERRCODE_DATA_EXCEPTION || category == ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION;
+}
+
+void
+mlc_redact_error(ErrorData *error)
+{
+	if (!may_quote_row(error))
+		return;
+	error->message = mlc_redact_message(error);
+	error->detail = error->detail_log = error->hint = error->context = error->internalquery = NULL;
+}
+
+static void
+redact_logged_error(ErrorData *error)
+{
+	if (error->elevel >= ERROR)
+		mlc_redact_error(error);
+	if (next_emit)
+		next_emit(error);
+}
+
+/* A hook that is set this late runs before those of other libraries, which may ship the log. */
+void
+mlc_redact_log(void)
+{
+	next_emit = emit_log_hook;
+	emit_log_hook = redact_logged_error;
 }

@@ -9,6 +9,8 @@ use Test::More;
 my $t = MlcTest->new('errors', no_tables => 1, conf => "mlcache.l1_size = 1MB\nmlcache.warm_on_start = on");
 my $secret = q{'sec' || 'ret'};
 
+sub quoting_findings { return $t->sql("SELECT count(*) FROM mlcache.health() h WHERE h::text LIKE '%' || $secret || '%'") }
+
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
 CREATE TABLE team (id int PRIMARY KEY, name text);
@@ -29,6 +31,7 @@ $t->wait_log(qr/a way back of document.*\n.*invalid input syntax.*22P02/);
 $t->set_conf('mlcache.audit_rate = 1000');
 $t->wait_log(qr/could not be audited: invalid input syntax/);
 $t->clear_fault;
+like(($t->node->psql('postgres', "SELECT mlcache.audit('item')"))[2], qr/could not be audited: .*secret/, 'the caller of audit() sees the value');
 
 my %loaders = (raised => 'refuse(body)', named => 'body::regclass::text');
 
@@ -39,13 +42,34 @@ for my $name (sort keys %loaders)
 $t->wait_published;
 $t->sql('UPDATE item SET id = id');
 $t->is_soon("SELECT count(*) FROM mlcache.health() WHERE finding = 'value not cached'", 2, 'reloads that fail are findings');
-is($t->sql("SELECT count(*) FROM mlcache.health() h WHERE h::text LIKE '%' || $secret || '%'"), 0, 'no finding quotes a row');
+is(quoting_findings(), 0, 'no finding quotes a row');
 
 $t->node->stop;
 $t->redis->command('FLUSHALL');
 $t->node->start;
 $t->wait_log(qr/a hot key could not be loaded: invalid input syntax/);
+
+# An error of this class is not blamed on its row, so the flusher's whole batch fails.
+$t->sql(<<'SQL');
+CREATE TABLE tally (id int PRIMARY KEY, n int, body text);
+INSERT INTO tally SELECT 1, 0, body FROM note;
+CREATE FUNCTION give_up() RETURNS trigger LANGUAGE plpgsql AS
+	$$ BEGIN RAISE query_canceled USING MESSAGE = NEW.body, HINT = NEW.body; END $$;
+CREATE TRIGGER give_up BEFORE UPDATE ON tally FOR EACH ROW EXECUTE FUNCTION give_up();
+SELECT mlcache.attach('tally', 'tally:{id}', merge => '{"n": "sum"}');
+SQL
+$t->wait_published;
+$t->sql(q{SELECT mlcache.merge('tally:1', '{"n": 1}')});
+$t->is_soon("SELECT count(*) FROM mlcache.health() WHERE finding = 'batch fails'", 1, 'a batch that fails is a finding');
+is(quoting_findings(), 0, '...that quotes no row');
 is($t->count_log(qr/secret/), 0, 'nor does the log');
+
+my $position = $t->log_position;
+
+$t->set_fault('relay-turn=misread');
+$t->wait_log(qr/ERROR: +invalid input syntax/, $position);
+$t->clear_fault;
+is($t->count_log(qr/ERROR: .*relay-turn/, $position), 0, 'an error that ends a worker loses its value too');
 
 $t->stop;
 done_testing();

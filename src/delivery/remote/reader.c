@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/list.h"
+#include "base/redact.h"
 #include "base/subxact.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -546,6 +547,7 @@ mlc_reader_main(Datum arg)
 	SetConfigOption("mlcache.synchronous_apply", "off", PGC_SUSET, PGC_S_OVERRIDE);
 	before_shmem_exit(end_stream, (Datum) 0);
 	error = mlc_subxact_try_outside(run, NULL);
+	mlc_redact_error(error);
 
 	/* A lasting failure is logged once. */
 	reason = psprintf("The reason: %s", error->message);

@@ -62,12 +62,16 @@ void
 mlc_pass_report(const char *subject, ErrorData *error)
 {
 	if (error == NULL)
+	{
 		mlc_trouble_clear(MyDatabaseId, &failing, subject);
-	else if (mlc_trouble_report(MyDatabaseId, &failing, subject, error->message,
-								error->hint ? error->hint : "The changes are kept, and tried again until the cause is removed."))
+		return;
+	}
+	mlc_redact_error(error);
+	if (mlc_trouble_report(MyDatabaseId, &failing, subject, error->message,
+						   error->hint ? error->hint : "The changes are kept, and tried again until the cause is removed."))
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
-				 errmsg("could not flush changes of %s: %s", subject, mlc_redact_message(error))));
+				 errmsg("could not flush changes of %s: %s", subject, error->message)));
 }
 
 static void
