@@ -16,8 +16,11 @@ $t->sql(<<"SQL");
 CREATE SERVER single FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $single->url ]}', $TIMEOUTS);
 CREATE SERVER cluster FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $cluster->url ]}', cluster 'true', arming_timeout '0', $TIMEOUTS);
 CREATE TABLE item (id int PRIMARY KEY, n int);
+CREATE TABLE fence (n int);
 CREATE TABLE bulk (id int);
 ALTER TABLE bulk REPLICA IDENTITY FULL;
+CREATE TABLE valued (id int PRIMARY KEY);
+SELECT mlcache.attach('valued', 'valued:{id}', action => 'update', servers => '{redis}');
 INSERT INTO item VALUES (1, 0), (2, 0), (3, 0);
 SELECT mlcache.attach('item', 'item:{id}', action => 'delete'), mlcache.attach('bulk', 'bulk:{id}', servers => '{redis}');
 SQL
@@ -26,7 +29,7 @@ $t->wait_armed($_) for qw(redis single cluster);
 # Rows 1 and 3 change while both are away; a transaction that spans the absence writes row 3.
 sub absence
 {
-	my ($rows) = @_;
+	my ($table, $rows) = @_;
 	my $spanning = $t->node->background_psql('postgres');
 
 	$t->apply("SELECT mlcache.invalidate('fence')");
@@ -40,7 +43,7 @@ sub absence
 	}
 	$spanning->query_safe('COMMIT');
 	$spanning->quit;
-	$t->sql("INSERT INTO bulk SELECT generate_series(1, $rows)") for 1 .. 6;
+	$t->sql("INSERT INTO $table SELECT $_ * $rows + generate_series(1, $rows)") for 1 .. 6;
 	$t->put('item:1');
 	$t->sql('UPDATE item SET n = n + 1 WHERE id = 1');
 	$t->wait_for('the first server', sub { !$t->present('item:1') });
@@ -51,20 +54,39 @@ sub entries
 {
 	my ($name) = @_;
 
+	# One that is caught up stays armed meanwhile.
 	$t->wait_armed($name);
+	$t->wait_applied;
 	return join ',', grep { $redis{$name}->command('EXISTS', "item:$_") } 1 .. 3;
 }
 
-absence(10);
+absence('bulk', 10);
 $t->sql("SELECT mlcache.resume('$_')") for keys %redis;
 is(entries($_), '2', "$_ is caught up after a few changes") for sort keys %redis;
+
+absence('valued', 13_000);
+$t->sql("SELECT mlcache.resume('$_')") for keys %redis;
+is(entries('single'), '', 'values take longer, so fewer of them make a purge');
+$t->wait_armed('cluster');
+
+$single->command('SET', "login:$_", 'valid') for 11 .. 15;
+$t->sql(<<'SQL');
+SELECT mlcache.attach('item', 'login:{id}', action => 'delete', servers => '{single}');
+TRUNCATE valued;
+SQL
+absence('valued', 13_000);
+$t->sql("SELECT mlcache.resume('$_')") for keys %redis;
+is(entries('single'), '2', 'a server with an unconfirmed rule is caught up all the same');
+is($single->command('EXISTS', map { "login:$_" } 11 .. 15), 5, '...and keeps the keys that have no row');
+$t->wait_armed('cluster');
+$t->sql("SELECT mlcache.detach('item', 'login:{id}')");
 
 # Enough keys for several slices of a scan.
 my $populate = q{for i = 1, ARGV[1] do redis.call('SET', '{' .. KEYS[1] .. '}' .. i, '') end};
 
 $single->command('EVAL', $populate, 1, 'filler', 400_000);
 $cluster->owner($cluster->slot('filler'))->command('EVAL', $populate, 1, 'filler', 400_000);
-absence(45_000);
+absence('bulk', 45_000);
 for my $name (sort keys %redis)
 {
 	my $position = $t->log_position;

@@ -24,7 +24,8 @@
 /* All in ns. */
 #define RECORD_COST 400			/* and 1 for each byte */
 #define COMMIT_COST 5000
-#define EVENT_COST 2500
+#define REMOVAL_COST 2500
+#define VALUE_COST 8000			/* cost.c has the same ratio */
 #define VALUE_BYTE_COST 5
 #define LOOKUP_COST 20000
 #define MS INT64CONST(1000000)
@@ -101,8 +102,14 @@ mlc_rewind_note_commit(XLogRecPtr end)
 void
 mlc_rewind_note_event(const MlcEvent *event, bool needs_lookup)
 {
-	if (is_new_commit)
-		work.sending += needs_lookup ? LOOKUP_COST : EVENT_COST + (int64) event->payloadlen * VALUE_BYTE_COST;
+	if (!is_new_commit)
+		return;
+	if (needs_lookup)
+		work.sending += LOOKUP_COST;
+	else if (event->payloadlen > 0)
+		work.sending += VALUE_COST + (int64) event->payloadlen * VALUE_BYTE_COST;
+	else
+		work.sending += REMOVAL_COST;
 }
 
 /* PostgreSQL writes a record of running transactions only every 15 s. */
