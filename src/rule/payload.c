@@ -27,6 +27,7 @@
 #include "catalog/pg_type.h"
 #include "funcapi.h"
 #include "parser/parse_coerce.h"
+#include "rule/json_size.h"
 #include "rule/payload.h"
 #include "rule/rule.h"
 #include "utils/builtins.h"
@@ -79,21 +80,6 @@ check_size(size_t at_least)
 						at_least)));
 }
 
-/* No more than the length of the text in JSON. */
-static size_t
-escaped_length(const char *text, size_t len)
-{
-	size_t		n = len;
-
-	for (size_t i = 0; i < len; i++)
-	{
-		unsigned char c = text[i];
-
-		n += c < '\b' || (c > '\r' && c < ' ') ? 5 : c < ' ' || c == '"' || c == '\\';
-	}
-	return n;
-}
-
 /* As escape_json(), which looks at a string byte by byte while it copies it. */
 static void
 put_string(StringInfo out, const char *text, size_t len)
@@ -109,7 +95,7 @@ put_string(StringInfo out, const char *text, size_t len)
 	if (!plain)
 	{
 		if (len > LARGE)
-			check_size(out->len + escaped_length(text, len));
+			check_size(out->len + mlc_json_size_of_text(text, len));
 		escape_json(out, pnstrdup(text, len));
 		return;
 	}
@@ -312,11 +298,12 @@ mlc_payload_runs_functions(MlcBinding *binding)
 
 bool
 mlc_payload_render(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
-				   StringInfo out)
+				   Size room, StringInfo out)
 {
 	Datum	   *values = palloc(sizeof(Datum) * desc->natts);
 	bool	   *nulls = palloc(sizeof(bool) * desc->natts);
 	bool		usual = true;
+	Size		size = 0;
 
 	heap_deform_tuple(tuple, desc, values, nulls);
 	resetStringInfo(out);
@@ -332,6 +319,10 @@ mlc_payload_render(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
 			(att->atttypid == TEXTOID || att->atttypid == BYTEAOID))
 			check_size(out->len + (toast_raw_datum_size(values[at]) - VARHDRSZ) *
 					   (att->atttypid == BYTEAOID ? 2 : 1));
+		if (room > 0 && att->attlen == -1 && !nulls[at])
+			size += mlc_json_size(&values[at], att->atttypid);
+		if (size > room)
+			return false;
 		if (!usual)
 			continue;
 		if (out->len > 1)

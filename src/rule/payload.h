@@ -31,11 +31,12 @@ extern bool mlc_payload_runs_functions(MlcBinding *binding);
 
 /*
  * The row as JSON into out, letter by letter what a loader's row_to_json()
- * gives.  False when a value is not in WAL.  Allocates in the current context;
+ * gives.  False when a value is not in WAL, or when the JSON would take more
+ * bytes than room, unless that is 0.  Allocates in the current context;
  * wants the formats pinned, no snapshot but that of the change.  ERROR 54000 for
  * a row that is plainly too large; rule/render.h catches errors.
  */
 extern bool mlc_payload_render(MlcBinding *binding, HeapTuple tuple,
-							   TupleDesc desc, StringInfo out);
+							   TupleDesc desc, Size room, StringInfo out);
 
 #endif							/* MLC_RULE_PAYLOAD_H */

@@ -51,7 +51,7 @@ render_row(void *arg)
 {
 	MlcRendering *job = arg;
 
-	if (!mlc_payload_render(job->binding, job->tuple, job->desc, job->out))
+	if (!mlc_payload_render(job->binding, job->tuple, job->desc, job->room, job->out))
 		job->failure = MLC_FAILURE_NOT_HERE;
 }
 

@@ -28,6 +28,7 @@ typedef struct MlcRendering
 	MlcBinding *binding;
 	HeapTuple	tuple;
 	TupleDesc	desc;
+	Size		room;			/* for a row's JSON; 0: any */
 	StringInfo	out;
 
 	/* results */

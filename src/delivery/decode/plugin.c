@@ -405,6 +405,7 @@ emit_new(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 		.binding = binding,
 		.tuple = tuple,
 		.desc = RelationGetDescr(relation),
+		.room = data->sink && !MLC_FAULT_SKIP("large-json") ? mlc_large_queue_limit() : 0,
 		.out = &payload
 	};
 
