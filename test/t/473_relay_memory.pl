@@ -37,10 +37,11 @@ CREATE TABLE unruled (LIKE whole INCLUDING ALL);
 ALTER TABLE unruled REPLICA IDENTITY FULL;
 CREATE TABLE doc (LIKE whole INCLUDING ALL);
 CREATE TABLE packed (id int PRIMARY KEY, n int, body text);
+CREATE TABLE swelling (id int PRIMARY KEY, n int, body text, mask int[], doc jsonb);
 CREATE TABLE thin (id int PRIMARY KEY, n int);
-SELECT format('INSERT INTO %s VALUES (0, 0), (1, 0)', t) FROM unnest('{whole,doc,packed,thin}'::text[]) t \gexec
+SELECT format('INSERT INTO %s VALUES (0, 0), (1, 0)', t) FROM unnest('{whole,doc,packed,swelling,thin}'::text[]) t \gexec
 SELECT mlcache.attach(t::regclass, t || ':{id}') FROM unnest('{whole,thin}'::text[]) t;
-SELECT mlcache.attach(t::regclass, t || ':{id}', action => 'update') FROM unnest('{doc,packed}'::text[]) t;
+SELECT mlcache.attach(t::regclass, t || ':{id}', action => 'update') FROM unnest('{doc,packed,swelling}'::text[]) t;
 SQL
 $t->wait_published;
 
@@ -80,6 +81,11 @@ for (
 	[ 'values that just fit, commit after commit', 'doc', 'delivered',
 		"UPDATE doc SET body = $wide WHERE id BETWEEN 1 AND $work_mem * 5;" x 3 ],
 	[ 'a value that just fits', 'doc', 'delivered', "UPDATE doc SET body = repeat('\"', $work_mem * 250000) WHERE id = 1" ],
+	[ 'a text that swells in JSON', 'swelling', 'delivered', "UPDATE swelling SET body = repeat(chr(1), $work_mem * 250000) WHERE id = 1" ],
+	[ 'numbers that do', 'swelling', 'delivered',
+		"UPDATE swelling SET body = NULL, doc = (SELECT jsonb_agg(1e10000) FROM generate_series(1, $cap * 100)) WHERE id = 1" ],
+	[ 'an array that does', 'swelling', 'delivered',
+		"UPDATE swelling SET doc = NULL, mask = array_fill(NULL::int, ARRAY[$cap * 200000]) WHERE id = 1" ],
 	[ 'a wide row in each savepoint', 'doc', 'purged', in_savepoints($many, "UPDATE doc SET body = $wide WHERE id = i") ],
 	[ 'savepoints that write no cached row', 'thin', 'delivered', "BEGIN; $savepoints; UPDATE thin SET n = 1 WHERE id = 1; COMMIT" ],
 	[ 'a row in the last of many savepoints', 'thin', 'purged',
@@ -90,6 +96,7 @@ for (
 
 	is(outcome($table, $sql), $expected, $name);
 }
+is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'value not cached'"), 0, 'no row has run the relay out of memory');
 is($t->present('packed:0'), 'packed:0', 'what a savepoint has rolled back purges nothing');
 note 'the peak of private and touched shared memory was ', status_mb($relay, 'VmHWM'), ' MB' if kill 0, $relay;
 
@@ -125,19 +132,59 @@ for (
 	is(outcome($table, $sql), 'the relay has died', "without $switch");
 }
 
+# Under this kind of cap, an allocation fails where another would have the relay killed.
+start_afresh('large-json=skip');
+cap_relay();
+outcome('swelling', 'UPDATE swelling SET mask = array_fill(NULL::int, ARRAY[cardinality(mask)]) WHERE id = 1');
+like($t->sql("SELECT detail FROM mlcache.health() WHERE finding = 'value not cached'"), qr/out of memory/, 'without large-json');
+
 # ---------- a commit that kills ----------
 
-start_afresh('replay-before-poll=kill');
+start_afresh('replay-before-poll=wait');
 
 my $position = $t->log_position;
+my $holder = $t->hold('replay-before-poll');
+my $holder_pid = $holder->query_safe('SELECT pg_backend_pid()');
 
 $t->put('thin:1');
-$t->node->psql('postgres', 'INSERT INTO thin SELECT g, 0 FROM generate_series(2, 1000) g');
+$t->sql('INSERT INTO thin SELECT g, 0 FROM generate_series(2, 1000) g');
+$t->wait_held('replay-before-poll');
+
+# A shutdown in the middle of the replay must not count.  The holder is stopped, so that it outlasts the relay.
+$relay = $t->running_relay;
+kill 'STOP', $holder_pid;
+kill 'INT', slurp_file($t->node->data_dir . '/postmaster.pid') =~ /^(\d+)/;
+$t->wait_for('the end of the relay', sub { !kill 0, $relay });
+kill 'CONT', $holder_pid;
+$t->node->stop('fast', fail_ok => 1);
+$holder->quit;
+$t->set_fault('replay-before-poll=kill');
+$t->node->start;
 $t->wait_log(qr/WAL at \S+ cannot be decoded/, $position);
 is($t->count_log(qr/terminated by signal 9/, $position), 2, 'a commit is given up after it has crashed the server twice');
 $t->clear_fault;
 $t->wait_published;
 is($t->present('thin:1'), '', '...and a purge stands in for it');
+
+start_afresh('replay-before-poll=kill');
+$position = $t->log_position;
+$t->put('thin:1', 'whole:0');
+$t->node->psql('postgres', 'INSERT INTO thin SELECT g, 0 FROM generate_series(1001, 30000) g');
+$t->wait_log(qr/rows of the transaction at \S+ are given up|cannot be decoded/, $position);
+$t->wait_published;
+is($t->count_log(qr/terminated by signal 9/, $position), 2, 'so is a large one');
+is($t->present('thin:1', 'whole:0'), 'whole:0', '...and that purges only the rules of its tables');
+
+# The commit has been decoded by then.
+$t->sql("SELECT mlcache.attach_query('twins:{n}', 'SELECT b.id FROM packed a JOIN doc b ON b.n = a.id WHERE a.n = {n}')");
+$t->wait_published;
+start_afresh('relay-lookup-read=kill');
+$position = $t->log_position;
+$t->node->psql('postgres', 'INSERT INTO doc VALUES (-1, 0)');
+$t->wait_log(qr/cannot be decoded/, $position);
+is($t->count_log(qr/terminated by signal 9/, $position), 2, 'a commit whose lookups kill the relay is given up too');
+$t->clear_fault;
+$t->wait_published;
 
 $t->stop;
 done_testing();

@@ -8,7 +8,10 @@
  * any process.  The file lies in the slot's directory, and goes with the slot.
  *
  * Memory runs out at another record each time, or only when the batch is sent.  So a large
- * transaction is noted too, until the relay has read all WAL or is told to stop.
+ * transaction is noted too, until the relay has sent all that is in WAL or is told to stop.
+ *
+ * After two deaths the rows of such a transaction are given up, which purges only their rules
+ * (large.c).  The slot is given up if rows were not the cause, or if that has not helped.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,6 +24,7 @@
 #include "delivery/decode/deaths.h"
 #include "storage/fd.h"
 #include "storage/ipc.h"
+#include "utils/timestamp.h"
 
 #define LARGE_BYTES ((Size) 1024 * 1024)
 #define LARGE_SUBTRANSACTIONS 1000
@@ -30,23 +34,33 @@ typedef struct DeathPlace
 {
 	XLogRecPtr	record;
 	XLogRecPtr	transaction;	/* its first record */
+	XLogRecPtr	met_at;			/* the last record that was seen to be its own */
+	bool		has_rows;		/* that were queued while it was large */
+	TimestampTz stopped_in;		/* the start of the server in which the relay
+								 * was told to stop there, or 0 */
 } DeathPlace;
 
 typedef struct DeathFile
 {
 	DeathPlace	now;
 	DeathPlace	last;			/* where a relay has died */
+	XLogRecPtr	given_up;		/* the transaction whose rows are dropped */
 } DeathFile;
 
 static DeathFile unmapped;
 static DeathFile *file = &unmapped;
 static bool has_failed = false;
 
+/* Only the next relay can tell whether this one was terminated, or the whole server shut down. */
 static void
 end_in_order(int code, Datum arg)
 {
-	if (!has_failed && file->now.record == InvalidXLogRecPtr)
+	if (has_failed)
+		return;
+	if (file->now.record == InvalidXLogRecPtr)
 		mlc_deaths_note_rest();
+	else
+		file->now.stopped_in = PgStartTime;
 }
 
 /* Without the file, deaths go uncounted. */
@@ -69,30 +83,72 @@ map_file(const char *path)
 		CloseTransientFile(fd);
 }
 
+static bool
+is_same(XLogRecPtr a, XLogRecPtr b)
+{
+	return a != InvalidXLogRecPtr && a == b;
+}
+
+static bool
+has_died(const DeathPlace *place)
+{
+	if (place->stopped_in != 0 && place->stopped_in != PgStartTime)
+		return false;
+	return place->record != InvalidXLogRecPtr || place->transaction != InvalidXLogRecPtr;
+}
+
+/* Only one transaction is remembered, so an earlier one must not take turns with it. */
+static bool
+may_give_up_rows(void)
+{
+	const DeathPlace *now = &file->now;
+
+	if (is_same(now->record, file->last.record) && now->record != now->met_at)
+		return false;
+	return is_same(now->transaction, file->last.transaction) && now->has_rows && now->transaction > file->given_up;
+}
+
+/* Returns what mlc_deaths_open() does. */
+static XLogRecPtr
+judge_death(void)
+{
+	if (may_give_up_rows())
+	{
+		file->given_up = file->now.transaction;
+		ereport(WARNING,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("mlcache: the rows of the transaction at %X/%X are given up", LSN_FORMAT_ARGS(file->given_up)),
+				 errdetail("Two relays have died over it. The rules of its tables are purged instead."),
+				 errhint("If the relays were killed for want of memory, lower mlcache.relay_work_mem.")));
+		return InvalidXLogRecPtr;
+	}
+	if (is_same(file->now.record, file->last.record))
+		return file->now.record;
+	return is_same(file->now.transaction, file->last.transaction) ? file->now.transaction : InvalidXLogRecPtr;
+}
+
 XLogRecPtr
 mlc_deaths_open(const char *slot)
 {
 	static bool is_registered = false;
-	DeathFile	was;
 
 	if (!is_registered)
 		on_proc_exit(end_in_order, (Datum) 0);
 	is_registered = true;
 	mlc_deaths_close();
 	map_file(psprintf("pg_replslot/%s/mlcache_deaths", slot));
-	was = *file;
-	if (was.now.record == InvalidXLogRecPtr && was.now.transaction == InvalidXLogRecPtr)
-		return InvalidXLogRecPtr;
+	if (has_died(&file->now))
+	{
+		XLogRecPtr	hopeless = judge_death();
 
-	/*
-	 * The file stays as it is, should this relay die before it has dropped
-	 * the slot.
-	 */
-	if (was.now.record != InvalidXLogRecPtr && was.now.record == was.last.record)
-		return was.now.record;
-	if (was.now.transaction != InvalidXLogRecPtr && was.now.transaction == was.last.transaction)
-		return was.now.transaction;
-	file->last = was.now;
+		/*
+		 * The file stays as it is, should this relay die before it has
+		 * dropped the slot.
+		 */
+		if (hopeless != InvalidXLogRecPtr)
+			return hopeless;
+		file->last = file->now;
+	}
 	memset(&file->now, 0, sizeof(DeathPlace));
 	return InvalidXLogRecPtr;
 }
@@ -112,11 +168,30 @@ mlc_deaths_note_record(XLogRecPtr lsn)
 	file->now.record = lsn;
 }
 
-void
-mlc_deaths_note_transaction(const ReorderBufferTXN *txn)
+bool
+mlc_deaths_is_given_up(const ReorderBufferTXN *txn)
 {
-	if (txn->total_size >= LARGE_BYTES || rbtxn_is_serialized(txn) || txn->nsubtxns >= LARGE_SUBTRANSACTIONS)
-		file->now.transaction = txn->first_lsn;
+	return is_same(txn->first_lsn, file->given_up);
+}
+
+static bool
+is_large(const ReorderBufferTXN *txn)
+{
+	return txn->total_size >= LARGE_BYTES || rbtxn_is_serialized(txn) || txn->nsubtxns >= LARGE_SUBTRANSACTIONS;
+}
+
+void
+mlc_deaths_note_transaction(const ReorderBufferTXN *txn, bool by_row)
+{
+	static XLogRecPtr with_rows = InvalidXLogRecPtr;
+
+	if (!is_large(txn) && !mlc_deaths_is_given_up(txn))
+		return;
+	if (by_row)
+		with_rows = txn->first_lsn;
+	file->now.transaction = txn->first_lsn;
+	file->now.met_at = file->now.record;
+	file->now.has_rows = with_rows == txn->first_lsn;
 }
 
 void

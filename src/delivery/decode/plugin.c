@@ -174,7 +174,7 @@ begin_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 	data->version.lsn = txn->end_lsn;
 	if (data->sink == NULL)
 		return;
-	mlc_deaths_note_transaction(txn);
+	mlc_deaths_note_transaction(txn, false);
 	data->sink->begin(txn, data->version);
 }
 

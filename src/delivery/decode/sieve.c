@@ -382,11 +382,11 @@ judge_wanted(LogicalDecodingContext *ctx, MlcLargeRecord *record)
 	record->txn = top_transaction(ctx);
 	if (record->txn == NULL)
 		return MLC_LARGE_QUEUE;
-	mlc_deaths_note_transaction(record->txn);
+	mlc_deaths_note_transaction(record->txn, true);
 	record->any_number = mlc_large_cdn_backlog > 0 && (entry == NULL || entry->shares_keys);
 	record->table = entry && OidIsValid(entry->root) ? entry->root : MLC_REL_FILE_NUMBER(record->file);
 	record->cost = entry ? entry->cost : MLC_COST_UNKNOWN;
-	record->is_stand_in = is_stand_in;
+	record->is_stand_in = is_stand_in || mlc_deaths_is_given_up(record->txn);
 	record->bytes = XLogRecGetDataLen(ctx->reader) + XLogRecGetBlock(ctx->reader, 0)->data_len;
 	return mlc_large_judge(record);
 }

@@ -346,7 +346,6 @@ mlc_slot_read(void)
 		if (end >= flushed)
 		{
 			read_up_to = flushed;
-			mlc_deaths_note_rest();
 			return false;
 		}
 	}
@@ -376,8 +375,6 @@ mlc_slot_read(void)
 	else if (oversize_at != InvalidXLogRecPtr)
 		has_read = pass_oversize();
 	mlc_deaths_note_record(InvalidXLogRecPtr);
-	if (!has_read)
-		mlc_deaths_note_rest();
 	CurrentResourceOwner = owner;
 	MemoryContextSwitchTo(old);
 	return has_read;

@@ -32,6 +32,7 @@
 #include "base/list.h"
 #include "base/wal.h"
 #include "delivery/decode/catalogs.h"
+#include "delivery/decode/deaths.h"
 #include "delivery/decode/intake.h"
 #include "miscadmin.h"
 #include "delivery/relay/edge.h"
@@ -65,6 +66,7 @@ static int64 took;				/* likewise, in microseconds */
 static int64 nwaiting = 0;
 static Size waiting_bytes = 0;
 static MlcVersion waiting_before;
+static XLogRecPtr waiting_first;	/* the end of their first commit */
 static TimestampTz waiting_since;
 static XLogRecPtr owed_after = PG_UINT64_MAX;	/* see mlc_edge_owe() */
 
@@ -111,6 +113,7 @@ mlc_round_note(const MlcEvent *event, const MlcRule *source)
 	if (nwaiting++ == 0)
 	{
 		waiting_before = mlc_intake_position();
+		waiting_first = mlc_intake_version().lsn;
 		waiting_since = mlc_intake_committed();
 	}
 	if (!lookup->has_news)
@@ -318,7 +321,9 @@ run_round(MlcBatch *batch)
 
 	MLC_FAULT("document-round");
 	hold->before = nwaiting > 0 ? waiting_before : mlc_intake_position();
+	mlc_deaths_note_record(nwaiting > 0 ? waiting_first : InvalidXLogRecPtr);
 	hold->steps = look_up_all(batch, began);
+	mlc_deaths_note_record(InvalidXLogRecPtr);
 	hold->until = horizon = mlc_wal_insert_end();
 	MemoryContextSwitchTo(context);
 	holds = lappend(holds, hold);

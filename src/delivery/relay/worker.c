@@ -87,6 +87,8 @@ turn(void)
 	mlc_agenda_between_batches();
 	dispatched = mlc_feed_dispatch();
 	mlc_flow_poll();
+	if (ended && dispatched)
+		mlc_deaths_note_rest();
 	mlc_agenda_between_batches();
 	mlc_agenda_end_turn(!ended);
 	if (ended && (dispatched || mlc_flow_in_flight()))
