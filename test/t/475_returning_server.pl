@@ -92,12 +92,11 @@ for my $name (sort keys %redis)
 	my $position = $t->log_position;
 	my $holder = $t->hold('relay-purge');
 
-	$t->set_relay_fault('relay-purge=wait');
+	$t->set_relay_fault('relay-purge=wait', 'relay-before-applied=wait');
 	$t->sql("SELECT mlcache.resume('$name')");
 	$t->wait_held('relay-purge');
 	$t->put('item:1');
 	$t->sql('UPDATE item SET n = n + 1 WHERE id = 1');
-	$t->set_fault('relay-before-applied=wait');
 
 	my $delivery = $t->hold('relay-before-applied');
 
