@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('rendering', no_refill => 1, no_tables => 1);
+my $t = MlcTest->new('rendering', no_refill => 1, no_tables => 1, conf => 'mlcache.relay_work_mem = 4GB');
 my $redis = $t->redis;
 
 # Types that are text inside, with built-in functions that fail for some values.

@@ -7,7 +7,8 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('large_cluster', no_refill => 1, no_tables => 1, cluster => {});
+my $t = MlcTest->new('large_cluster', no_refill => 1, no_tables => 1, cluster => {},
+	conf => 'mlcache.relay_work_mem = 256MB');
 my $redis = $t->redis;
 
 $_->command(qw(CONFIG SET cluster-node-timeout 120000 busy-reply-threshold 120000)) for $redis->running;
