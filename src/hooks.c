@@ -300,7 +300,7 @@ transaction_event(XactEvent event, void *arg)
 	{
 		if (mlc_commit_has_work || mlc_held || TransactionIdIsValid(GetTopTransactionIdIfAny()))
 			before_commit(event == XACT_EVENT_PRE_PREPARE);
-		if (IsBackgroundWorker)
+		if (MyBackendType == B_BG_WORKER)
 			mlc_continuity_watch();
 		mlc_commit_is_logged = true;
 		return;
