@@ -13,7 +13,6 @@
 #include "base/fault.h"
 #include "base/grow.h"
 #include "delivery/deliver/pipeline.h"
-#include "delivery/deliver/stream.h"
 #include "miscadmin.h"
 #include "redis/size.h"
 #include "utils/memutils.h"
@@ -38,6 +37,7 @@ struct MlcPipeline
 	int			npushed;		/* nasked at the last push */
 	uint64		nearlier;		/* commands before the last reset */
 	bool		held;
+	bool		met_refusal;
 	TimestampTz silent_since;
 	TimestampTz oom_until;
 	MemoryContext args;
@@ -150,8 +150,7 @@ read_replies(MlcTarget *target)
 			continue;
 		if (reply && !mlc_size_may_be_refusal(reply))
 			mlc_size_answered(target->conn);
-		if (reply)
-			mlc_stream_note_refusal(target);
+		pipeline->met_refusal |= reply != NULL;
 		mlc_target_fail(target, wrong);
 	}
 	MemoryContextSwitchTo(old);
@@ -233,6 +232,18 @@ bool
 mlc_pipeline_met_oom(MlcTarget *target)
 {
 	return target->pipeline->oom_until > GetCurrentTimestamp();
+}
+
+bool
+mlc_pipeline_met_refusal(MlcTarget *target)
+{
+	return target->pipeline->met_refusal;
+}
+
+void
+mlc_pipeline_forget_refusal(MlcTarget *target)
+{
+	target->pipeline->met_refusal = false;
 }
 
 void

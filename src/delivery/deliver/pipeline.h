@@ -48,6 +48,10 @@ extern bool mlc_pipeline_is_silent(MlcTarget *target, int ms);
 /* Has Redis said a moment ago that it is out of memory? */
 extern bool mlc_pipeline_met_oom(MlcTarget *target);
 
+/* Has a reply failed the target since that was last forgotten?  Redis runs the commands behind it. */
+extern bool mlc_pipeline_met_refusal(MlcTarget *target);
+extern void mlc_pipeline_forget_refusal(MlcTarget *target);
+
 /* Fails an idle target whose connection the server has closed. */
 extern void mlc_pipeline_check_closed(MlcTarget *target);
 

@@ -30,6 +30,7 @@
 #include "delivery/deliver/dialect.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/layout.h"
+#include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/stream.h"
 #include "redis/calls_state.h"
 #include "utils/builtins.h"
@@ -69,7 +70,6 @@ struct MlcStreamLog
 	uint32		prune_at;		/* its size at which old notes are removed */
 	int64		turn;			/* calls since the record was read */
 	int64		answered;		/* the last of them that Redis has confirmed */
-	bool		met_refusal;	/* an error has ended that connection */
 };
 
 /* Events with one subject replace each other.  That of a rule's purge is the rule's id. */
@@ -131,7 +131,7 @@ bool
 mlc_stream_settle(MlcTarget *target)
 {
 	MlcStreamLog *log = target->stream_log;
-	int64		last_turn = log && log->met_refusal ? log->answered : MLC_ANY_TURN;
+	int64		last_turn = log && mlc_pipeline_met_refusal(target) ? log->answered : MLC_ANY_TURN;
 
 	return target->server->stream == 0 || !has_stream(target) ||
 		mlc_target_call(target, mlc_call_streamed(target->server->ns, true, last_turn)) != NULL;
@@ -164,6 +164,7 @@ read_record(MlcTarget *target)
 
 	if (record == NULL)
 		return false;
+	mlc_pipeline_forget_refusal(target);
 	if (log == NULL)
 		log = target->stream_log = MemoryContextAlloc(target->context, sizeof(MlcStreamLog));
 	else
@@ -351,13 +352,6 @@ mlc_stream_read(MlcTarget *target, MlcReply *reply, void *arg)
 		return false;
 	target->stream_log->answered = Max(target->stream_log->answered, reply->integer);
 	return true;
-}
-
-void
-mlc_stream_note_refusal(MlcTarget *target)
-{
-	if (target->stream_log)
-		target->stream_log->met_refusal = true;
 }
 
 void

@@ -42,9 +42,6 @@ extern void mlc_stream_label(MlcTarget *target, List *parcels, MlcVersion end);
 /* The reader for the reply to one of the stream's parcels. */
 extern bool mlc_stream_read(MlcTarget *target, MlcReply *reply, void *arg);
 
-/* The target fails over a reply.  What it has appended behind that command came too early. */
-extern void mlc_stream_note_refusal(MlcTarget *target);
-
 /* The target has redirected a parcel, which therefore does not take its turn there. */
 extern void mlc_stream_redirected(MlcTarget *target, MlcParcel *parcel);
 
