@@ -222,7 +222,9 @@ $t->sql('CREATE DATABASE alone');
 	like($there->("$cold; $fetches; $ratios"), qr/^(?=.*cold:\{id\}: Of 1999 keys read)(?=.*fetch: Of 1000 results)/m,
 		'without a Redis, a low hit ratio is a finding');
 	$t->ok_soon(sub { $there->("$misses; $ratios" =~ s/'p:'/'cold:'/r) =~ /reads: Of \d+ keys read within/ }, '...also that of the last minute');
-	unlike($there->("SELECT count(mlcache.get('cold:1')) FROM generate_series(1, 300000) g; $ratios"), qr/cold:/, '...until there are hits');
+	my $enough = $there->('SELECT 10 * max(misses) FROM mlcache.stat_rules');
+
+	unlike($there->("SELECT count(mlcache.get('cold:1')) FROM generate_series(1, $enough) g; $ratios"), qr/cold:/, '...until there are hits');
 	$there->('DROP EXTENSION mlcache CASCADE');
 }
 
