@@ -31,7 +31,8 @@
 #define MOST_UNKNOWN 200		/* rows; smaller families are merged */
 #define LEAST_PATIENCE 1000		/* ms for an answer of Redis */
 #define SCAN_SHARE 3			/* the scan gets one in so many ms */
-#define LOOKUP_SHARE 3			/* and a rule as much of what is left */
+#define LOOKUP_SHARE 3			/* the lookups keep as much, and a rule gets
+								 * that share of what is left */
 
 typedef struct SurveyKey
 {
@@ -113,15 +114,32 @@ take_sample(Survey *survey)
 		key->base.name = name;
 		survey->keys[survey->nkeys++] = key;
 	}
-	mlc_family_group((MlcFamilyKey **) survey->keys, survey->nkeys, survey->rules);
+}
+
+static void
+group_keys(Survey *survey, int64 deadline)
+{
+	mlc_family_group((MlcFamilyKey **) survey->keys, survey->nkeys, survey->rules, deadline);
+	if (mlc_clock_ms() >= deadline)
+		survey->result->complete = false;
 }
 
 /* ---- the rules ---- */
 
+static void
+hide_keys(const Survey *survey, const MlcRule *rule)
+{
+	for (int i = 0; i < survey->nkeys; i++)
+	{
+		SurveyKey  *key = survey->keys[i];
+
+		key->is_hidden |= mlc_key_gives(rule->template, key->base.name, strlen(key->base.name));
+	}
+}
+
 static List *
 matching_groups(const Survey *survey, const MlcRule *rule)
 {
-	bool		is_hidden = mlc_access_hides_rows(rule, GetUserId());
 	const char *family = NULL;
 	SurveyGroup *group = NULL;
 	List	   *groups = NIL;
@@ -139,7 +157,6 @@ matching_groups(const Survey *survey, const MlcRule *rule)
 			family = key->base.family;
 		}
 		group->keys = lappend(group->keys, key);
-		key->is_hidden |= is_hidden;
 	}
 	return groups;
 }
@@ -321,12 +338,15 @@ mlc_covered_survey(MlcCovered *covered)
 	}
 	covered->complete = true;
 	take_sample(&survey);
+	group_keys(&survey, deadline - (covered->timeout + LOOKUP_SHARE - 1) / LOOKUP_SHARE);
 	foreach_ptr(MlcRule, rule, survey.rules)
 	{
 		int			left = (int) (deadline - mlc_clock_ms());
 		bool		is_unseen = list_member_ptr(survey.unseen, rule);
 
 		CHECK_FOR_INTERRUPTS();
+		if (!is_unseen && mlc_access_hides_rows(rule, GetUserId()))
+			hide_keys(&survey, rule);
 		if (!is_unseen && left < LOOKUP_SHARE)
 			covered->complete = false;
 		else if (is_unseen || !judge_rule(&survey, rule, left / LOOKUP_SHARE))

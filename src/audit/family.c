@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "audit/family.h"
+#include "base/clock.h"
 #include "base/strings.h"
 #include "miscadmin.h"
 #include "model/rule.h"
@@ -148,10 +149,10 @@ set_family(MlcFamilyKey **keys, int nkeys, const char *family)
 
 /* The keys have this beginning of a family in common. */
 static void
-split(MlcFamilyKey **keys, int nkeys, const char *family, const KnownTokens *known)
+split(MlcFamilyKey **keys, int nkeys, const char *family, const KnownTokens *known, int64 deadline)
 {
 	CHECK_FOR_INTERRUPTS();
-	if (strlen(family) > LONGEST_FAMILY)
+	if (strlen(family) > LONGEST_FAMILY || mlc_clock_ms() >= deadline)
 	{
 		set_family(keys, nkeys, psprintf("%s*", family));
 		return;
@@ -168,9 +169,9 @@ split(MlcFamilyKey **keys, int nkeys, const char *family, const KnownTokens *kno
 		if (len == 0)
 			set_family(keys + i, n, family);
 		else if (len > 0)
-			split(keys + i, n, psprintf("%s%s", family, pnstrdup(token, len)), known);
+			split(keys + i, n, psprintf("%s%s", family, pnstrdup(token, len)), known, deadline);
 		else
-			split(keys + i, n, psprintf("%s%c", family, len == VARIES_AS_NUMBER ? '#' : '*'), known);
+			split(keys + i, n, psprintf("%s%c", family, len == VARIES_AS_NUMBER ? '#' : '*'), known, deadline);
 	}
 }
 
@@ -197,11 +198,11 @@ tokens_of(List *rules)
 }
 
 void
-mlc_family_group(MlcFamilyKey **keys, int nkeys, List *rules)
+mlc_family_group(MlcFamilyKey **keys, int nkeys, List *rules, int64 deadline)
 {
 	KnownTokens known = tokens_of(rules);
 
 	for (int i = 0; i < nkeys; i++)
 		keys[i]->rest = keys[i]->name;
-	split(keys, nkeys, "", &known);
+	split(keys, nkeys, "", &known, deadline);
 }

@@ -26,7 +26,8 @@ typedef struct MlcFamilyKey
 /*
  * Sets the family of each key, and sorts the array so that those of a family are next to each
  * other.  Words in the templates of the rules count as literal, however few keys have them.
+ * From the deadline on, which is a time of mlc_clock_ms(), the rest of each name counts as *.
  */
-extern void mlc_family_group(MlcFamilyKey **keys, int nkeys, List *rules);
+extern void mlc_family_group(MlcFamilyKey **keys, int nkeys, List *rules, int64 deadline);
 
 #endif							/* MLC_AUDIT_FAMILY_H */

@@ -64,6 +64,11 @@ $t->put('shop:user:ann');
 is(coverage('count(*), count(example)', "template = 'shop:user:{name}'", 'admin'), '1|0', 'nobody sees keys of rows that a policy hides');
 is(coverage('count(*), count(example)', "template = 'shop:product/{id}'", 'admin'), '1|1', '...while an admin sees the others');
 
+my $hurried = "SELECT family, status, complete FROM mlcache.coverage(timeout => '1 ms') WHERE keys > 0";
+
+is($t->sql($hurried), '*|unknown|f', 'the timeout ends the grouping');
+is($t->sql("SET ROLE admin; $hurried"), '|unknown|f', '...and what a policy hides stays hidden');
+
 # ---------- many keys, and faults ----------
 
 $t->redis->command('EVAL', <<'LUA', 0);
