@@ -276,6 +276,7 @@ check_slot(Check *check)
 	if (look.lost)
 		add(check, MLC_FINDING_SLOT, slot,
 			pstrdup("It has lost WAL, or is about to (max_slot_wal_keep_size); every cache is then purged."),
+			max_slot_wal_keep_size_mb < 0 ? pstrdup("SELECT * FROM mlcache.stat_servers;") :
 			advise_more_wal("max_slot_wal_keep_size", Max(max_slot_wal_keep_size_mb * MB, look.retained)));
 	else if (look.left >= 0 &&
 			 exceeds(check, MLC_FINDING_SLOT, slot, look.retained,

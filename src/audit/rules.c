@@ -66,7 +66,7 @@ check_drift(List **findings, const MlcRule *rule)
 							 written->last_query ? "Reads fail until its query fits the schema: %s." :
 							 "It is up to date, but not what its query would give: %s.", written->drift),
 					psprintf("Give it the query that it should have: SELECT mlcache.alter_query(%s, query => '...'); or %s",
-							 quote_literal_cstr(rule->key), mlc_hint_detach(rule)));
+							 quote_literal_cstr(rule->key), mlc_hint_detach_if_unused(rule)));
 	return written->last_query != NULL;
 }
 
@@ -184,7 +184,7 @@ check_rule(List **findings, MlcRule *rule)
 			mlc_finding_add(findings, MLC_FINDING_NOT_BOUND, rule->key,
 							psprintf("Its %s does not fit the schema, or comes from version 1.0 and is parsed anew for each use.",
 									 mlc_bound_kind_name(kind)),
-							psprintf("%s -- once all that it uses is there; or %s", repair_advice(), mlc_hint_detach(rule)));
+							psprintf("%s -- once all that it uses is there; or %s", repair_advice(), mlc_hint_detach_if_unused(rule)));
 }
 
 static void
@@ -213,10 +213,14 @@ add_ended(List **findings, const MlcEndedRule *rule)
 	const char *fate = rule->is_gone ? "It was dropped with its table, or with something that it used" :
 	"It has stayed with its table, which was renamed or moved";
 
+	/* A rule that lives on needs its other names for the next migration. */
+	const char *of_name = rule->is_gone ? "" :
+	psprintf(" AND format('%%I.%%I', schema_name, table_name) = %s", quote_literal_cstr(rule->table));
+
 	mlc_finding_add(findings, MLC_FINDING_LEFT_BEHIND, rule->key,
 					psprintf("%s. No change of %s deletes these keys.", fate, rule->table),
-					psprintf("SELECT mlcache.attach(%s, %s, action => 'delete'); -- or, if they are no longer cached: DELETE FROM mlcache.attached_table WHERE rule = %d;",
-							 rule->is_replaced ? quote_literal_cstr(rule->table) : "'...'", quote_literal_cstr(rule->key), rule->id));
+					psprintf("SELECT mlcache.attach(%s, %s, action => 'delete'); -- or, if they are no longer cached: DELETE FROM mlcache.attached_table WHERE rule = %d%s;",
+							 rule->is_replaced ? quote_literal_cstr(rule->table) : "'...'", quote_literal_cstr(rule->key), rule->id, of_name));
 }
 
 static void

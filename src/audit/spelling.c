@@ -18,6 +18,7 @@
 
 #define LONGEST_NAME 250		/* bytes */
 #define MOST_STEPS 200			/* ends of values that are tried for one name */
+#define UUID_DIGITS 32
 #define SHORTEST_TYPO 4			/* letters of a word that may have one */
 
 /* Over the text of a template, in which a literal brace is written twice. */
@@ -33,6 +34,9 @@ static const struct
 	{"(?:\\?+|%)$", "{_}", "a pattern", true},
 	{"%(?:\\(\\w+\\))?[sdv]\\M|\\$\\w+|<\\w+>|[#$]?\\{\\{ *\\w+ *\\}\\}$|\\[\\w*id\\]|(?<=[/:]):\\w*id\\M", "{_}", "another language's interpolation", true},
 };
+
+/* Behind such a word, a row's name is the key of something else than its cached value. */
+static const char *const other_uses[] = {"lock", "locks", "mutex", "limit", "rate", "ratelimit", "throttle", "session", "job", "queue"};
 
 struct MlcSpelling
 {
@@ -132,7 +136,7 @@ is_same_word(const char *a, const char *b)
 	return word_length(a) == word_length(b) && pg_strncasecmp(a, b, word_length(a)) == 0;
 }
 
-/* Do the words differ by a plural, by a missing letter, or by two letters that have changed places? */
+/* Do the words differ by a plural, by a missing letter after the first, or by two letters that have changed places? */
 static bool
 is_typo(const char *a, const char *b)
 {
@@ -149,7 +153,7 @@ is_typo(const char *a, const char *b)
 	if (longer == shorter + 2)
 		return same >= shorter - 1 && pg_strncasecmp(b + shorter, "es", 2) == 0;
 	if (longer == shorter + 1)
-		return pg_strncasecmp(a + same, b + same + 1, shorter - same) == 0;
+		return same > 0 && pg_strncasecmp(a + same, b + same + 1, shorter - same) == 0;
 
 	/*
 	 * One other letter makes another word of a short one, as in "cart" and
@@ -183,6 +187,23 @@ mlc_spelling_prepare(const MlcRule *rule)
 	return spelling;
 }
 
+/* Appends a value as PostgreSQL prints it, where other languages spell its type differently. */
+static void
+append_value(StringInfo key, MlcKeyType type, const char *value, int len)
+{
+	if (type == MLC_KEY_BOOL && (is_same_word(value, "true") || is_same_word(value, "false")) && len == word_length(value))
+		len = 1;
+	for (int i = 0; i < len; i++)
+	{
+		if (type == MLC_KEY_UUID && len == UUID_DIGITS && (i == 8 || i == 12 || i == 16 || i == 20))
+			appendStringInfoChar(key, '-');
+		if (type == MLC_KEY_UUID || type == MLC_KEY_BOOL)
+			appendStringInfoChar(key, (char) pg_ascii_tolower(value[i]));
+		else
+			appendStringInfoChar(key, value[i]);
+	}
+}
+
 /* The template's key for the values that were found, or NULL if its columns cannot hold them. */
 static char *
 render(const MlcSpelling *spelling)
@@ -195,7 +216,7 @@ render(const MlcSpelling *spelling)
 		if (spelling->literals[i])
 			appendStringInfoString(&key, spelling->literals[i]);
 		else
-			appendBinaryStringInfo(&key, spelling->values[i], spelling->lens[i]);
+			append_value(&key, spelling->template->types[spelling->template->parts[i].column], spelling->values[i], spelling->lens[i]);
 	}
 	if (mlc_key_gives(spelling->template, key.data, key.len))
 		return key.data;
@@ -249,6 +270,17 @@ names_table(const MlcSpelling *spelling, const char *word)
 	return false;
 }
 
+static bool
+names_other_use(const char *word)
+{
+	for (size_t i = 0; i < lengthof(other_uses); i++)
+	{
+		if (is_same_word(word, other_uses[i]))
+			return true;
+	}
+	return false;
+}
+
 char *
 mlc_spelling_correct(MlcSpelling *spelling, const char *name, bool *of_prefix)
 {
@@ -263,7 +295,9 @@ mlc_spelling_correct(MlcSpelling *spelling, const char *name, bool *of_prefix)
 		return match_from(spelling, 0, NULL, name, false);
 	for (const char *word = head; *word != '\0'; word = next_word(word))
 	{
-		bool		takes_prefix = word == head || (!is_same_word(head, first) && names_table(spelling, word));
+		/* Django's keys begin with the number of a version. */
+		bool		follows_version = is_digit(*head) && is_digit(*first) && word == next_word(head);
+		bool		takes_prefix = word == head || (!is_same_word(head, first) && (follows_version || names_table(spelling, word)));
 
 		for (const char *at = first; *at != '\0' && (at == first || takes_prefix); at = next_word(at))
 		{
@@ -272,6 +306,8 @@ mlc_spelling_correct(MlcSpelling *spelling, const char *name, bool *of_prefix)
 			*of_prefix = word != head || at != first;
 			if (key)
 				return key;
+			if (names_other_use(at))
+				break;
 		}
 	}
 	return NULL;

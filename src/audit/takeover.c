@@ -570,9 +570,7 @@ mlc_takeover_after(const MlcMeetings *before)
 	now = mlc_takeover_before();
 	foreach_ptr(MlcServer, server, now->servers)
 		met = list_concat_unique_ptr(met, meet_server(before, server, now->rules));
-	if (before->restores)
-		mlc_ended_record(InvalidOid);
-	else
+	if (!before->restores)
 		mlc_unmatched_warn(mlc_unmatched_check(met, NULL, unmatched_timeout()));
 }
 

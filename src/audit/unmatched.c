@@ -26,6 +26,7 @@
 #include "rule/hint.h"
 #include "rule/match.h"
 #include "rule/rule.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
 
 #define CHECK_KEYS 10000		/* in the sample of one database */
@@ -253,7 +254,7 @@ explain(const UnmatchedSearch *search, const UnmatchedRule *each)
 		return unmatched(rule,
 						 psprintf("Keys that match are in %s of server \"%s\", which its url does not name.",
 								  mlc_keyspace_shows_names(each->serverid) ? psprintf("the Redis database %d", each->database) : "another Redis database", server),
-						 pstrdup("If that is your application's cache, end the url with its number."));
+						 pstrdup("If that is your application's cache, end the url with its number. If it uses both databases, create a second server instead."));
 	if (each->placeholder && (each->fits_placeholder || !search->is_poll))
 		return unmatched(rule, describe(each->placeholder), pstrdup(PLACEHOLDER_ADVICE));
 	if (is_misspelled(search, each))
@@ -283,6 +284,16 @@ ask_server(UnmatchedSearch *search, void (*work) (void *), Oid serverid, List *r
 		each->is_cleared = true;
 }
 
+/* Its rows could not be looked up, and health() must not wait for a migration. */
+static bool
+is_locked(const MlcRule *rule)
+{
+	if (!ConditionalLockRelationOid(rule->relid, AccessShareLock))
+		return true;
+	UnlockRelationOid(rule->relid, AccessShareLock);
+	return false;
+}
+
 static List *
 find_unmatched(UnmatchedSearch *search, List *rules, List *reachable)
 {
@@ -295,7 +306,7 @@ find_unmatched(UnmatchedSearch *search, List *rules, List *reachable)
 	{
 		UnmatchedRule *each = palloc0(sizeof(UnmatchedRule));
 
-		if (!rule->template->verbatim)
+		if (!rule->template->verbatim || (search->is_poll && is_locked(rule)))
 			continue;
 		each->rule = rule;
 		each->database = -1;

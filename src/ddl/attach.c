@@ -278,7 +278,10 @@ mlc_attach_restored(bool inserted)
 
 	CommandCounterIncrement();
 	if (inserted && OidIsValid(mlc_rule_relid()))
+	{
 		exclude_writers_of_new_rules();
+		mlc_ended_record_all();
+	}
 	foreach(lc, mlc_rule_every())
 	{
 		mlc_ddl_invalidate(((MlcRule *) lfirst(lc))->relid);

@@ -47,6 +47,7 @@
 #include "ddl/table_ddl.h"
 #include "ddl/watch.h"
 #include "miscadmin.h"
+#include "rule/ended.h"
 #include "rule/match.h"
 #include "rule/watched.h"
 #include "rule/written.h"
@@ -403,6 +404,8 @@ mlc_rule_ddl_after(const MlcStatement *statement, bool toplevel, bool outermost)
 	follow_triggers(statement);
 	if (OidIsValid(statement->renamed))
 		warn_renamed(statement->renamed, statement->old_name);
+	if (IsA(node, RenameStmt) && ((RenameStmt *) node)->renameType == OBJECT_SCHEMA && mlc_match_any_rule())
+		mlc_ended_record_all();
 	if (IsA(node, AlterDatabaseSetStmt))
 		mlc_document_after_setting((AlterDatabaseSetStmt *) node);
 	if (IsA(node, RefreshMatViewStmt))

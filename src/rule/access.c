@@ -459,7 +459,7 @@ mlc_access_obstacle(const MlcRule *rule)
 	{
 		obstacle.detail = pstrdup("After a change of the schema its query could not be analyzed, so reads in SQL do not cache it.");
 		obstacle.advice = psprintf("Mend what the query uses and SELECT mlcache.repair_rules(); or %s",
-								   mlc_hint_detach(rule));
+								   mlc_hint_detach_if_unused(rule));
 	}
 	return obstacle;
 }

@@ -38,10 +38,26 @@ has_table(const char *name)
 	return OidIsValid(get_relname_relid(name, get_rel_namespace(mlc_rule_relid())));
 }
 
-void
-mlc_ended_record(Oid relid)
+/* Only inserts, so it waits for no other migration.  rules is a condition on "r". */
+static void
+add_names(const char *rules)
 {
-	char	   *rules = OidIsValid(relid) ? psprintf("r.relation = %u::oid", relid) : "true";
+	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT r.id, r.key, n.nspname, c.relname"
+								" FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation JOIN pg_namespace n ON n.oid = c.relnamespace"
+								" WHERE r.action = 'delete' AND r.loader IS NULL AND %s EXCEPT TABLE mlcache.attached_table", rules));
+}
+
+void
+mlc_ended_record_all(void)
+{
+	if (has_table("attached_table"))
+		add_names("true");
+}
+
+static void
+record_table(Oid relid)
+{
+	char	   *rules = psprintf("r.relation = %u::oid", relid);
 
 	if (!has_table("attached_table"))
 		return;
@@ -54,9 +70,7 @@ mlc_ended_record(Oid relid)
 								" WHERE r.id = a.rule AND r.key <> a.key AND %s", rules));
 	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table a USING mlcache.rule r"
 								" WHERE r.id = a.rule AND r.action <> 'delete' AND %s", rules));
-	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT r.id, r.key, n.nspname, c.relname"
-								" FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation JOIN pg_namespace n ON n.oid = c.relnamespace"
-								" WHERE r.action = 'delete' AND r.loader IS NULL AND %s EXCEPT TABLE mlcache.attached_table", rules));
+	add_names(rules);
 }
 
 /* Removes the rows of the rules "a" whose successions meet the condition. */
@@ -78,7 +92,7 @@ mlc_ended_table(const MlcRule *rule)
 		return;
 	if (!rule->document)
 	{
-		mlc_ended_record(rule->relid);
+		record_table(rule->relid);
 		forget_succeeded(psprintf("a.rule = %d OR (b.rule = %d AND " IS_GONE ")", rule->id, rule->id));
 	}
 	ereport(WARNING,
@@ -96,7 +110,7 @@ mlc_ended_name(const MlcRule *rule)
 			(errmsg("cache rule '%s' stays with the table that is now \"%s.%s\"", rule->key,
 					get_namespace_name(get_rel_namespace(rule->relid)), get_rel_name(rule->relid)),
 			 errhint("If another table takes its place, attach that one.")));
-	mlc_ended_record(rule->relid);
+	record_table(rule->relid);
 }
 
 void
@@ -126,7 +140,7 @@ mlc_ended_attached(const MlcRule *rule)
 		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.dropped_query WHERE key = %s", key));
 	if (!has_table("attached_table"))
 		return;
-	mlc_ended_record(rule->relid);
+	record_table(rule->relid);
 
 	/*
 	 * Tables may share a template.  So a rule that has a predecessor by name

@@ -20,8 +20,8 @@ extern void mlc_ended_table(const MlcRule *rule);
 extern void mlc_ended_name(const MlcRule *rule);
 extern void mlc_ended_query(const MlcRule *rule);
 
-/* Records the names that this table, or with InvalidOid each, has under its rules that delete. */
-extern void mlc_ended_record(Oid relid);
+/* Records the current names of all tables with rules that delete, after a restore or a schema's renaming. */
+extern void mlc_ended_record_all(void);
 
 /* A user has attached this template or altered its rule, or has detached these rules. */
 extern void mlc_ended_attached(const MlcRule *rule);

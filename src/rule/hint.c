@@ -44,3 +44,9 @@ mlc_hint_detach(const MlcRule *rule)
 	return psprintf("SELECT mlcache.detach(%s, %s%s);", mlc_hint_regclass(rule->relid),
 					rule->tag ? "tag => " : "", quote_literal_cstr(rule->key));
 }
+
+char *
+mlc_hint_detach_if_unused(const MlcRule *rule)
+{
+	return psprintf("%s -- if nobody reads or caches its keys any more", mlc_hint_detach(rule));
+}

@@ -21,4 +21,7 @@ extern char *mlc_hint_regclass(Oid relid);
 /* The statement that removes the rule, or the document that it belongs to. */
 extern char *mlc_hint_detach(const MlcRule *rule);
 
+/* The same as the end of a finding's advice, with the condition under which it is safe. */
+extern char *mlc_hint_detach_if_unused(const MlcRule *rule);
+
 #endif							/* MLC_RULE_HINT_H */

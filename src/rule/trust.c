@@ -69,7 +69,8 @@ missing_for_policies(List *tables, Oid owner)
 	{
 		if (!OidIsValid(use->role) && mlc_use_has_row_security(use, owner) &&
 			!has_privs_of_role(owner, mlc_catalog_owner(use->object)))
-			return psprintf("ALTER ROLE %s BYPASSRLS;", quote_identifier(GetUserNameFromId(owner, false)));
+			return psprintf("ALTER ROLE %s BYPASSRLS; -- only if it may see what policies hide in all tables; otherwise give the rule other servers",
+							quote_identifier(GetUserNameFromId(owner, false)));
 	}
 	return NULL;
 }

@@ -17,7 +17,7 @@ sub findings { return $t->sql("SELECT string_agg(finding || ': ' || subject, ', 
 sub fill { return $t->put(map { "shop:product/$_" } 1 .. 5) }
 
 $t->sql(<<'SQL');
-CREATE TABLE product (id int PRIMARY KEY, category_id int, name text);
+CREATE TABLE product (id int PRIMARY KEY, category_id int, name text, code uuid, sold boolean);
 INSERT INTO product SELECT g, g, 'n' || g FROM generate_series(1, 5) g;
 CREATE VIEW cheap AS TABLE product;
 CREATE ROLE app;
@@ -32,6 +32,17 @@ says("SELECT mlcache.$_", qr/no such Redis server.*CREATE SERVER/s) for "preview
 like($t->messages(attach('shop:product/{id}')), qr/WARNING: .*no Redis server is defined.*CREATE SERVER/s, 'no CREATE SERVER');
 is(findings(), 'rule without its server: shop:product/{id}', '...is a finding');
 is($t->sql("SELECT ok FROM mlcache.check_setup() WHERE item = 'server'"), 'f', '...and fails the check');
+
+# A dump of 1.6 lacks the names of the tables.
+my ($dump) = PostgreSQL::Test::Utils::run_command([ 'pg_dump', '--exclude-table-data=mlcache.attached_table', $t->node->connstr('postgres') ]);
+
+$t->sql('CREATE DATABASE restored');
+$t->node->safe_psql('restored', $dump);
+is($t->node->safe_psql('restored', <<'SQL'), 'shop:product/{id}', 'a swap is found after the restore of an older dump');
+ALTER TABLE product RENAME TO old; CREATE TABLE product (id int);
+SELECT subject FROM mlcache.health() WHERE finding = 'rule lost in a migration'
+SQL
+$t->sql('DROP DATABASE restored');
 
 for my $case (
 	[ "url '127.0.0.1:6379'", qr/redis:\/\// ],
@@ -50,8 +61,17 @@ like($t->messages($server), qr/no key was found.*Redis database 1 of/s, 'a new s
 $t->is_soon(\&findings, 'rule matches nothing: shop:product/{id}', '...which is a finding');
 says(attach('shop:product/{category_id}'), qr/Redis database 1 of/, '...and attach says so too');
 $redis->command('FLUSHDB');
-$redis->command('SELECT', 0);
 is(findings(), '', '...for as long as it is true');
+$t->put('shop:product/900');
+is(findings(), '', 'keys without rows are those of another application');
+
+my $locker = $t->node->background_psql('postgres');
+
+$locker->query_safe('BEGIN; LOCK product');
+is(findings(), '', '...also while a migration locks the table');
+$locker->quit;
+$redis->command('FLUSHDB');
+$redis->command('SELECT', 0);
 $t->apply(attach('kept', 'own') . "; SELECT mlcache.detach('product')");
 
 # ---------- templates ----------
@@ -62,12 +82,15 @@ says(q{SELECT mlcache.attach('product', 'product:${id}')}, qr/WARNING: .*interpo
 says(q{SELECT mlcache.attach_query('list:#{c}', 'SELECT * FROM product WHERE category_id = {c}', 'delete')}, qr/WARNING: .*interpolation/s);
 
 fill();
-$t->put('order#1', 'shop:cart/1', 'shop:session:9f8e', 'users:online');
-says(attach($_), qr/WARNING: .*another prefix/s) for 'product/{id}', 'app:shop:product/{id}', 'store:product/{id}';
+$t->put('order#1', 'shop:cart/1', 'shop:session:9f8e', 'users:online', 'lock:offer:1', 'preview:1',
+	':1:item:1', 'code:20f3acc1216b4de991eed289f53fd0e2', 'sold:1:True');
+says(attach($_), qr/WARNING: .*another prefix/s) for 'product/{id}', 'app:shop:product/{id}', 'store:product/{id}', ':2:item:{id}';
 says(attach($_), qr/WARNING: .*another spelling/s)
-  for 'shop:products/{id}', 'shop:prodcut/{id}', 'shop:product:{id}', 'Shop:Product/{id}', 'shop:product/{id} ', '"shop:product/{id}"';
+  for 'shop:products/{id}', 'shop:prodcut/{id}', 'shop:product:{id}', 'Shop:Product/{id}', 'shop:product/{id} ', '"shop:product/{id}"',
+  'code:{code}', 'sold:{id}:{sold}';
 unlike($t->messages('BEGIN; ' . attach($_)), qr/WARNING|ERROR/, "no warning for $_")
-  for 'shop:product/{id}', 'order#{id}', 'shop:card/{id}', 'shop:review/{id}', 'shop:product/{id}/price', 'user:{name}', 'shop:product/count';
+  for 'shop:product/{id}', 'order#{id}', 'shop:card/{id}', 'shop:review/{id}', 'shop:product/{id}/price', 'user:{name}', 'shop:product/count',
+  'offer:{id}', 'review:{id}';
 
 says(attach('shop:product/{product_id}'), qr/column "product_id" .*does not exist/);
 says(attach('shop:product/{ID}'), qr/column "ID" .*does not exist/);
@@ -116,6 +139,7 @@ for my $case (
 	[ $lost, "ALTER TABLE m.t RENAME TO a; ALTER TABLE m.a RENAME TO b; CREATE TABLE m.a (id int)" ],
 	[ $lost, "ALTER TABLE m.t SET SCHEMA public; $create" ],
 	[ $lost, "ALTER SCHEMA m RENAME TO old; CREATE SCHEMA m; $create" ],
+	[ $lost, 'ALTER SCHEMA m RENAME TO n; ALTER TABLE n.t RENAME TO old; CREATE TABLE n.t (id int)' ],
 	[ $lost, "DROP TABLE m.t; $create" ],
 	[ $lost, 'DROP SCHEMA m CASCADE' ],
 	[ $lost, "CREATE TABLE m.u (id int); ${\ attach('m:{id}', 'm.u')}; DROP TABLE m.t, m.u; $create; $again" ],
@@ -136,7 +160,11 @@ for my $case (
 }
 $t->sql("ALTER TABLE m.t RENAME TO old; $create");
 $t->advice_ends('rule lost in a migration', qr/(.*?;)/);
-$t->sql('DROP TABLE m.t, m.old');
+$t->sql("DROP TABLE m.old; ALTER TABLE m.t RENAME TO goods; $create");
+$t->advice_ends('rule lost in a migration', qr/(DELETE .*)/);
+$t->sql('ALTER TABLE m.goods RENAME TO older; CREATE TABLE m.goods (id int)');
+is(findings(), $lost, 'an answer for one name leaves the others watched');
+$t->sql('DROP TABLE m.t, m.older, m.goods');
 $t->advice_ends('rule lost in a migration', qr/(DELETE .*)/);
 
 # ---------- an outage ----------

@@ -48,7 +48,7 @@ mlc_buffer_report(const MlcBufferState *state)
 	if (state->evicts)
 		(void) mlc_trouble_report(MyDatabaseId, &evicts, state->writer,
 								  "An allkeys-* policy could evict pending changes, so mlc_merge answers \"unarmed\".",
-								  "redis-cli CONFIG SET maxmemory-policy volatile-lru");
+								  "Only if your own keys expire, since a full Redis then refuses writes: redis-cli CONFIG SET maxmemory-policy volatile-lru");
 	else
 		mlc_trouble_clear(MyDatabaseId, &evicts, state->writer);
 }
@@ -88,7 +88,7 @@ mlc_buffer_report_stuck(const char *writer, const char *why)
 	if (why)
 		(void) mlc_trouble_report(MyDatabaseId, &stuck, writer,
 								  psprintf("Changes that this Redis may hold cannot be brought into their tables: %s.", why),
-								  "Bring the server back (see mlcache.stat_servers), or give it up with DROP SERVER.");
+								  "Bring the server back (see mlcache.stat_servers). Only if it is gone for good, give up those changes with DROP SERVER.");
 	else
 	{
 		mlc_trouble_clear(MyDatabaseId, &stuck, writer);
