@@ -326,13 +326,36 @@ unlock_first(List *relids, int count)
 		UnlockRelationOid(list_nth_oid(relids, i), AccessShareLock);
 }
 
+/*
+ * Whoever has a lock on the relation passes those that wait for it.  Before PostgreSQL 17 a
+ * conditional request does not, so two such relations would seem busy in turn without end.
+ */
+static bool
+lock_without_waiting(Oid relid)
+{
+	LOCKTAG		tag;
+
+	if (ConditionalLockRelationOid(relid, AccessShareLock))
+		return true;
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
+	for (LOCKMODE mode = RowShareLock; mode <= MaxLockMode; mode++)
+	{
+		if (mlc_lock_held_by_me(&tag, mode))
+		{
+			LockRelationOid(relid, AccessShareLock);
+			return true;
+		}
+	}
+	return false;
+}
+
 /* Locks all of them, or else none and returns one that is busy. */
 static Oid
 lock_if_free(List *relids)
 {
 	for (int i = 0; i < list_length(relids); i++)
 	{
-		if (ConditionalLockRelationOid(list_nth_oid(relids, i), AccessShareLock))
+		if (lock_without_waiting(list_nth_oid(relids, i)))
 			continue;
 		unlock_first(relids, i);
 		return list_nth_oid(relids, i);

@@ -201,6 +201,15 @@ is($t->sql('SELECT count(*) FROM pg_locks JOIN pg_class c ON c.oid = relation'
 		  . " WHERE granted AND relnamespace = 'north'::regnamespace AND pid = " . $application->pid), 0, '...and holds no other');
 is($migration->error_of('ALTER TABLE north.brand ADD a int; ALTER TABLE north.product ADD a int; ROLLBACK') . $application->finish,
 	'', '...so both end');
+
+# Two migrations wait for a writer, which then loads from both their tables.
+my $second = MlcJob->new($t);
+
+$application->run('BEGIN; LOCK north.product, north.ranking IN ROW EXCLUSIVE MODE');
+$migration->start('BEGIN; LOCK north.product; END');
+$second->start('BEGIN; LOCK north.ranking; END');
+is($application->error_of(q{SELECT mlcache.get('north:3'); END}) . $migration->finish . $second->finish,
+	'', 'a load passes the migrations that wait for its transaction');
 $migration->run('CREATE OR REPLACE FUNCTION north.loud(text) RETURNS text RETURN upper($1)');
 $t->is_soon($followed, 0, 'a table that is no longer read is let go');
 $_->run('RESET search_path') for $migration, $application;
