@@ -9,6 +9,7 @@
  *
  * Locks: our calls sample before they lock a table.  Where the transaction has locked writers
  * out earlier, the sample is cut short, and the monitor repeats it if that has left a doubt.
+ * It is not left out, since only the call can refuse a template, and programs wait for its purge.
  *
  *-------------------------------------------------------------------------
  */
@@ -23,6 +24,7 @@
 #include "base/compat.h"
 #include "base/delays.h"
 #include "base/fault.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "ddl/carrier.h"
@@ -54,6 +56,9 @@
 
 /* The reason of a hold that the monitor is to look at. */
 #define CUT_SHORT "The check was cut short, since writers were locked out. A background worker repeats it."
+
+/* The reason of a hold that ends with the rule's others. */
+#define PASSED "The check has passed here, but not on another server, which a purge would reach too."
 
 /* What a sample says of one rule on one server. */
 typedef struct TakeoverSample
@@ -184,18 +189,49 @@ draft_rule(const TakeoverSample *sample)
 	return sample->declaration ? mlc_document_draft_rule(sample->declaration) : mlc_check_draft(sample->attach);
 }
 
+/* Can the rule be held until the monitor has taken the full sample? */
+static bool
+can_repeat(const TakeoverSample *sample)
+{
+	return can_hold(sample->rule) && sample->attach->former == NULL && mlc_monitor_enabled;
+}
+
+/* Writers wait for a short sample only, unless that would cost a refusal or a hold. */
+static bool
+is_in_haste(const TakeoverSample *sample)
+{
+	bool		only_warns = !sample->rule->template->verbatim || (sample->attach->former && !has_text(sample));
+
+	return (only_warns || can_repeat(sample)) && mlc_locks_block_writers();
+}
+
+/* Might more time change the verdict? */
+static bool
+is_undecided(const TakeoverSample *sample, const MlcPreview *preview)
+{
+	if (is_thin(preview) && preview->without_row != NIL)
+		return true;
+	return !preview->complete && sample->reason && !sample->lacks_rows;
+}
+
 static void
 take_sample(void *arg)
 {
 	TakeoverSample *sample = arg;
 	MlcPreview	preview = {.timeout = SCAN_TIMEOUT,.lookup_timeout = LOOKUP_TIMEOUT,.most = SAMPLE_KEYS,.foreign_only = true};
-	bool		in_haste = mlc_locks_block_writers();
-	int			shorter = in_haste ? HASTE : 1;
+	bool		in_haste;
+	int			shorter = 1;
 
 	if (sample->rule == NULL)
 		sample->rule = draft_rule(sample);
 	if (sample->rule->template->ncolumns == 0)
 		return;
+	in_haste = is_in_haste(sample);
+	if (in_haste)
+	{
+		MLC_FAULT("takeover-haste");
+		shorter = HASTE;
+	}
 	if (!has_text(sample) && !sample->rule->template->verbatim)
 		shorter = GLANCE;
 	preview.timeout /= shorter;
@@ -213,8 +249,12 @@ take_sample(void *arg)
 		scan(sample, &preview);
 	}
 	judge(sample, &preview);
-	if (sample->reason && in_haste && !preview.complete && preview.without_row == NIL && can_hold(sample->rule) && sample->attach->former == NULL)
+	if (in_haste && can_repeat(sample) && is_undecided(sample, &preview))
+	{
+		sample->message = psprintf("could not finish the check of the keys that match '%s'", sample->attach->key);
 		sample->reason = CUT_SHORT;
+		sample->lacks_rows = sample->is_plain = false;
+	}
 }
 
 /* outage is the error with which this server has just failed, or NULL. */
@@ -273,6 +313,28 @@ hold(const MlcRule *rule, const TakeoverSample *sample)
 			 errhint("%s", mlc_unconfirmed_advice(rule->key))));
 }
 
+/* A held rule has passed on this server.  Its purge reaches all its servers, so it waits for the last. */
+static void
+release(const MlcRule *rule, const char *server)
+{
+	List	   *passed = NIL;
+
+	mlc_unconfirmed_set(rule->id, server, PASSED);
+	foreach_ptr(void, each, mlc_spi_run(psprintf("SELECT server, reason FROM mlcache.held_rule"
+												 " JOIN pg_foreign_server ON srvname = server WHERE rule = %d", rule->id)))
+	{
+		char	  **row = each;
+
+		if (strcmp(row[1], PASSED) == 0)
+			passed = lappend(passed, row[0]);
+		else if (mlc_rule_names(rule->servers, rule->nservers, row[0]))
+			return;
+	}
+	foreach_ptr(char, name, passed)
+		mlc_unconfirmed_set(rule->id, name, NULL);
+	mlc_ddl_purge(rule);
+}
+
 int
 mlc_takeover_confirm(const char *key)
 {
@@ -303,8 +365,7 @@ mlc_takeover_repeat(MlcRule *rule, const char *server, int timeout)
 	take_sample(&sample);
 	if (sample.message == NULL)
 	{
-		mlc_unconfirmed_set(rule->id, server, NULL);
-		mlc_ddl_purge(rule);
+		release(rule, server);
 		return MLC_SAMPLE_PASSED;
 	}
 	if (has_text(&sample) && sample.is_plain)
@@ -546,12 +607,10 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 		sample = sample_stored(rule, server->serverid, outage);
 		if (sample->error && ERRCODE_TO_CATEGORY(sample->error->sqlerrcode) == ERRCODE_CONNECTION_EXCEPTION)
 			outage = sample->error;
-		if (sample->message == NULL)
-		{
+		if (sample->message == NULL && is_known)
+			release(rule, server->name);
+		else if (sample->message == NULL)
 			mlc_unconfirmed_set(rule->id, server->name, NULL);
-			if (is_known)
-				mlc_ddl_purge(rule);
-		}
 		else if (can_hold(rule))
 			hold(rule, sample);
 		else if (sample->error == NULL)
@@ -612,7 +671,8 @@ mlc_takeover_catch_up(void)
 	again = find_cut_short();
 	if (again == NULL || strcmp(again[0], row[0]) != 0 || strcmp(again[1], row[1]) != 0)
 		return;
-	mlc_unconfirmed_set(rule->id, sample->server->servername, sample->reason);
-	if (sample->reason == NULL)
-		mlc_ddl_purge(rule);
+	if (sample->reason)
+		mlc_unconfirmed_set(rule->id, sample->server->servername, sample->reason);
+	else
+		release(rule, sample->server->servername);
 }
