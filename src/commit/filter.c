@@ -22,6 +22,7 @@
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_type.h"
 #include "commit/filter.h"
+#include "common/string.h"
 #include "executor/executor.h"
 #include "model/keytype.h"
 #include "nodes/makefuncs.h"
@@ -32,6 +33,7 @@
 #include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/uses.h"
+#include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -188,23 +190,36 @@ strip_printing(Node *node, void *found)
 									cast->resultcollid, COERCE_IMPLICIT_CAST);
 }
 
+/* LIKE refuses a pattern that ends in its escape character. */
+static bool
+is_plain_pattern(Node *pattern)
+{
+	return IsA(pattern, Const) && !((Const *) pattern)->constisnull && ((Const *) pattern)->consttype == TEXTOID &&
+		!pg_str_endswith(TextDatumGetCString(((Const *) pattern)->constvalue), "\\");
+}
+
 /* A leakproof function raises no error that depends on its arguments, but it may refuse a collation. */
 static bool
 call_may_raise(Oid function, Oid collation, List *args)
 {
-	static const Oid comparisons[] = {F_ENUM_EQ, F_ENUM_NE, F_NUMERIC_EQ, F_NUMERIC_NE,
-	F_NUMERIC_LT, F_NUMERIC_LE, F_NUMERIC_GT, F_NUMERIC_GE};
+	static const Oid harmless[] = {
+		F_ENUM_EQ, F_ENUM_NE, F_ENUM_LT, F_ENUM_LE, F_ENUM_GT, F_ENUM_GE,
+		F_NUMERIC_EQ, F_NUMERIC_NE, F_NUMERIC_LT, F_NUMERIC_LE, F_NUMERIC_GT, F_NUMERIC_GE,
+		F_JSONB_OBJECT_FIELD, F_JSONB_OBJECT_FIELD_TEXT, F_JSONB_EXISTS
+	};
 
 	foreach_ptr(Node, arg, args)
 	{
 		if (type_is_collatable(exprType(arg)) && !(OidIsValid(collation) && get_collation_isdeterministic(collation)))
 			return true;
 	}
-	for (int i = 0; i < (int) lengthof(comparisons); i++)
+	for (int i = 0; i < (int) lengthof(harmless); i++)
 	{
-		if (function == comparisons[i])
+		if (function == harmless[i])
 			return false;
 	}
+	if (function == F_TEXTLIKE || function == F_TEXTNLIKE)
+		return !is_plain_pattern(lsecond(args));
 	return function >= FirstGenbkiObjectId || !get_func_leakproof(function);
 }
 

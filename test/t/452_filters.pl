@@ -102,12 +102,13 @@ is($t->sql(q{UPDATE switch SET shown = false; DELETE FROM offer; SELECT mlcache.
 
 # The point is reached by a filter that takes a subtransaction for each row.
 $t->sql(<<'SQL');
-CREATE TABLE lot (id int PRIMARY KEY, n int, live bool, name text, state state, price numeric);
-INSERT INTO lot SELECT g, 0, false, 'a', 'draft', 1 FROM generate_series(1, 3) g;
+CREATE TABLE lot (id int PRIMARY KEY, n int, live bool, name text, state state, price numeric, data jsonb);
+INSERT INTO lot SELECT g, 0, false, 'a', 'draft', 1, '7' FROM generate_series(1, 3) g;
 CREATE FUNCTION claims(int) RETURNS boolean IMMUTABLE LEAKPROOF LANGUAGE plpgsql AS 'BEGIN RETURN 1 / $1 > 0; END';
 SQL
 for ([ 0, 'live' ], [ 0, q{name IN ('b', 'c') OR name IS NULL} ], [ 0, q{state = 'live' AND price > 2 AND n::bigint <> 7} ],
-	[ 1, '1 / n > 0' ], [ 1, 'name::int > 0' ], [ 1, q{name ~ name} ], [ 1, 'claims(n)' ], [ 1, 'live OR -n > 0' ])
+	[ 0, q{data -> 'a' ->> 'b' = 'c' OR data ? 'd'} ], [ 0, q{state >= 'live'} ], [ 0, q{name LIKE 'b%'} ],
+	[ 1, q{name LIKE '%\\'} ], [ 1, 'name NOT LIKE name' ], [ 1, '1 / n > 0' ], [ 1, 'name::int > 0' ], [ 1, q{name ~ name} ], [ 1, 'claims(n)' ], [ 1, 'live OR -n > 0' ])
 {
 	my ($may_raise, $filter) = @$_;
 
