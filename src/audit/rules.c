@@ -15,6 +15,7 @@
 #include "audit/preview.h"
 #include "audit/rules.h"
 #include "base/compat.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
@@ -146,7 +147,9 @@ put_off_obstacle(const MlcRule *rule)
 							   " The monitor follows that once no transaction uses them. Until then %s.",
 							   !rule->template->verbatim ? "it is not cached" :
 							   psprintf("it deletes more keys than it must%s%s", tables->len > 0 ? ": all at each change of " : "", tables->data));
-	obstacle.advice = pstrdup("End the long transactions on its tables. If they are never idle: SELECT mlcache.repair_rules();");
+	obstacle.advice = pstrdup(mlc_monitor_enabled ?
+							  "End the long transactions on its tables. If they are never idle: SELECT mlcache.repair_rules();" :
+							  "The monitor is turned off, so: SELECT mlcache.repair_rules();");
 	return obstacle;
 }
 

@@ -261,6 +261,7 @@ for my $sql (@statements)
 	block_all_but($expected);
 	is($migration->error_of($sql), '', "waits for no further lock: $sql");
 	$blocker->run('ROLLBACK');
+	$t->wait_for('the monitor', sub { !$observer->run('SELECT count(*) FROM mlcache.document WHERE unchecked') });
 	$t->wait_applied;
 	is($observer->run($amiss), '', "leaves every key right: $sql");
 }
