@@ -200,14 +200,15 @@ my $indexes = "SELECT advice FROM mlcache.health() WHERE subject LIKE 'slow%' AN
 $t->sql($t->sql($indexes));
 is($t->sql($indexes), '', 'which ends the finding');
 
-# A way back has been read, and waits for a table that is being renamed.
+# A way back has been read when its table is renamed.  No other may come to the fault point first.
 my $offset = -s $t->node->logfile;
 
+$t->sql("SELECT mlcache.detach_query(key) FROM mlcache.documents WHERE key <> 'page:{id}'");
 $t->set_relay_conf($patient);
 fill('page:9', 'page:20');
 my $stop = $t->hold('relay-lookup-read');
 
-$t->set_relay_fault('relay-lookup-read=wait');
+$t->set_relay_conf($patient, 'relay-lookup-lock-wait=skip', 'relay-lookup-read=wait');
 rename_agency(9);
 $t->wait_held('relay-lookup-read');
 $t->sql('SET client_min_messages = error; ALTER TABLE actor RENAME TO player');

@@ -231,8 +231,12 @@ static void
 run_search(void *arg)
 {
 	LookupRun  *run = arg;
+	long		lock_wait = run->lookup->locked_out ? 0 : Min(LOCK_WAIT, run->limit / 2);
 
-	begin_transaction(run->lookup->locked_out ? 0 : Min(LOCK_WAIT, run->limit / 2));
+	/* A fault point waits for a lock, too. */
+	if (MLC_FAULT_SKIP("relay-lookup-lock-wait"))
+		lock_wait = run->limit;
+	begin_transaction(lock_wait);
 	enable_timeout_every(STATEMENT_TIMEOUT, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), run->limit),
 						 CANCEL_AGAIN);
 	run->complete = search(run->lookup, run->batch, run->version);
