@@ -567,7 +567,8 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 		ereport(NOTICE,
 				(rule->template->verbatim ?
 				 errmsg("query '%s' deletes more keys until a background worker has followed this change", rule->key) :
-				 errmsg("document '%s' is not cached until a background worker has followed this change", rule->key)));
+				 errmsg("document '%s' is not cached until a background worker has followed this change", rule->key),
+				 errhint("If its tables are never idle, or the monitor is off: SELECT mlcache.repair_rules();")));
 	if (!renewal.followed)
 		mlc_document_unfollow(rule);
 	if (renewal.changed || renewal.followed == unfollowed)
@@ -683,14 +684,18 @@ mlc_document_after_setting(const AlterDatabaseSetStmt * stmt)
 	}
 }
 
-void
+int
 mlc_document_repair(void)
 {
 	DdlChange	change = {.owners = true,.repairs = true,.may_lock = true};
+	int			put_off = 0;
 
 	if (!OidIsValid(mlc_spi_document_relid()))
-		return;
+		return 0;
+	foreach_ptr(MlcRule, rule, mlc_document_rules())
+		put_off += mlc_written_is_put_off(rule->id);
 	follow_change(&change);
+	return put_off;
 }
 
 /* ---- in the monitor ---- */

@@ -39,7 +39,10 @@ extern void mlc_document_put_back(List *all);
  */
 extern bool mlc_document_catch_up(void);
 
-/* Gives documents to the owners of their tables, and retries failed analyses. */
-extern void mlc_document_repair(void);
+/*
+ * Gives documents to the owners of their tables, retries failed analyses, and finishes what was
+ * left to the monitor.  Returns for how many documents it has done the last.
+ */
+extern int	mlc_document_repair(void);
 
 #endif							/* MLC_DDL_DOCUMENT_DDL_H */

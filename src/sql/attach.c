@@ -314,8 +314,9 @@ mlc_rules_restored(PG_FUNCTION_ARGS)
 static Datum
 repair_rules(PG_FUNCTION_ARGS)
 {
-	mlc_document_repair();
-	PG_RETURN_INT32(mlc_repair_all());
+	int			documents = mlc_document_repair();
+
+	PG_RETURN_INT32(documents + mlc_repair_all());
 }
 
 /* mlcache.repair_rules() returns how many things it has put right. */

@@ -212,6 +212,11 @@ is($application->error_of(q{SELECT mlcache.get('north:3'); END}) . $migration->f
 	'', 'a load passes the migrations that wait for its transaction');
 $migration->run('CREATE OR REPLACE FUNCTION north.loud(text) RETURNS text RETURN upper($1)');
 $t->is_soon($followed, 0, 'a table that is no longer read is let go');
+
+# A migration need not wait for a free moment.
+$migration->run('BEGIN; CREATE OR REPLACE FUNCTION north.loud(text) RETURNS text STABLE RETURN (SELECT min(name) FROM north.brand)');
+is($migration->run('SELECT mlcache.repair_rules()') . $migration->run($followed), '10', 'repair_rules() finishes a document, and counts it');
+$migration->run('ROLLBACK');
 $_->run('RESET search_path') for $migration, $application;
 
 # ---------- a writer is open while its rows get another meaning ----------
