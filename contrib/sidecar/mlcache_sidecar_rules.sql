@@ -154,7 +154,8 @@ BEGIN
     EXCEPTION WHEN OTHERS OR query_canceled THEN
         GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
         outage := sidecar.explain('the primary does not tell its columns: ' || SQLERRM, regexp_replace(detail, '\s+', ' ', 'g'),
-                                  'Check MLCACHE_PRIMARY_URL, where a % in the password is written %25.');
+                                  CASE WHEN detail ~ 'password' THEN 'Check the password. In MLCACHE_PRIMARY_URL, a % is written %25.'
+                                       ELSE 'Check MLCACHE_PRIMARY_URL, and that the primary admits this host.' END);
     END;
     LOOP
         -- A new foreign table makes all its lines due.
@@ -167,10 +168,11 @@ BEGIN
     END LOOP;
 END $$;
 
+-- What well-formed lines have in common, such as an outage, is said once.
 CREATE FUNCTION sidecar.unattached() RETURNS SETOF text
 BEGIN ATOMIC
-    SELECT format('could not attach line %s: %s', number, coalesce(problem, 'it has not been tried yet.'))
-    FROM sidecar.line WHERE rule IS NULL ORDER BY number;
+    SELECT format('could not attach %s: %s', string_agg('line ' || number, ', ' ORDER BY number), coalesce(problem, 'it has not been tried yet.'))
+    FROM sidecar.line WHERE rule IS NULL GROUP BY problem, CASE WHEN relation IS NULL THEN number END ORDER BY min(number);
 END;
 
 -- Anything under which keys may be stale.  That a rule matches nothing is only a doubt, since the cache may be empty.
@@ -186,9 +188,11 @@ BEGIN ATOMIC
     UNION ALL SELECT sidecar.unattached();
 END;
 
+-- Without a rule there is no relay to wait for.
 CREATE FUNCTION sidecar.health() RETURNS SETOF text
 BEGIN ATOMIC
-    SELECT 'Redis has not had all deletions yet.' WHERE NOT mlcache.wait_applied(mlcache.fill_version(), '5 s')
+    SELECT 'Redis has not had all deletions yet.'
+    WHERE CASE WHEN EXISTS (SELECT FROM mlcache.rules) THEN NOT mlcache.wait_applied(mlcache.fill_version(), '5 s') END
     UNION ALL SELECT 'not all rules are attached' WHERE EXISTS (SELECT sidecar.unattached())
     UNION ALL SELECT sidecar.findings();
 END;

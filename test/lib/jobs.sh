@@ -123,7 +123,7 @@ mlc_tier_third-long-days()
 {
 	echo long:{plain:installcheck,history,storefront,shop,clients:{files,sessions,node,tenants},django:{commands,sharing}}
 	echo long:plain:tap:{520,521,522,523}
-	echo long:plain:{tap:{543,511},sidecar:history} long:sidecar:scenes
+	echo long:plain:{tap:{543,511},sidecar:history} long:sidecar:{scenes,start}
 }
 
 mlc_tier_third-long-reads() { echo long:tap:{277,410,345}; }

@@ -7,7 +7,7 @@ import subprocess
 import unittest
 import urllib.parse
 
-from mlctest import PATIENCE, main, until
+from mlctest import LONG, PATIENCE, main, until
 from world import PASSWORD, WORK, Network, Primary, Sidecar, cache, execute, fill
 
 RULES = re.search(r"```text\n(# table.*?)```", pathlib.Path("sidecar.md").read_text("utf-8"), re.S)[
@@ -66,12 +66,18 @@ class Start(unittest.TestCase):
     def assert_log_ends_with(self, sidecar, words):
         until(lambda: re.search(f"{words}.*\n$", sidecar.log.read_text()), words)
 
+    def assert_is_told(self, sidecar, words):
+        """The log tells of a finding only when that has lasted for some seconds."""
+        until(lambda: re.search(words, sidecar.complaint()), words, pause=0.1)
+        if LONG:
+            self.assert_log_ends_with(sidecar, words)
+
     def test_errors_that_end_it(self):
         for rules, variables, words in (
             (RULES, {"MLCACHE_REDIS_URL": ""}, "set MLCACHE_REDIS_URL"),
             (RULES, {"MLCACHE_REDIS_URL_FILE": "/none"}, "only one of"),
             (RULES, {"MLCACHE_REDIS_PASSWORD_FILE": "/none"}, "cannot read"),
-            ("# none", {}, "has no rule"),
+            *([("# none", {}, "has no rule")] if LONG else []),
             (
                 RULES,
                 {"MLCACHE_PRIMARY_URL": f"postgres://cache:{PASSWORD}@{primary.host}/shop"},
@@ -103,7 +109,8 @@ class Start(unittest.TestCase):
             ("a-b l:{id}", None, "double quotes"),
         ]
         text = "\r".join(line for line, _, _ in lines)
-        for content in text.encode() + b"\n# caf\xe9\nproduct \xe9", text.encode("utf-16"):
+        contents = [text.encode() + b"\n# caf\xe9\nproduct \xe9", text.encode("utf-16")]
+        for content in contents if LONG else contents[:1]:
             sidecar = self.start(primary, content)
             until(lambda: "could not attach" in sidecar.log.read_text(), "the first round")
             self.assertEqual(
@@ -167,19 +174,19 @@ class Start(unittest.TestCase):
         other.sql("ALTER ROLE cache NOLOGIN", user="postgres")
         fill("n:1", "n:lock", "shop/7")
         sidecar = self.start(other, "n n:{id} confirmed\nn shop/{shop}")
-        self.assert_log_ends_with(sidecar, "line 2: .*not permitted to log in")
+        self.assert_is_told(sidecar, "line 1, line 2: .*not permitted to log in")
         other.sql("ALTER ROLE cache LOGIN", user="postgres")
-        self.assert_log_ends_with(sidecar, "line 2: the primary has no table public.n")
+        self.assert_is_told(sidecar, "line 2: the primary has no table public.n")
         other.sql("CREATE TABLE n (id int PRIMARY KEY); INSERT INTO n VALUES (1), (2)")
         self.assert_log_ends_with(sidecar, "wal_level = logical")
         other.stop()
         other.start("--max_wal_senders=1 --max_replication_slots=2")
-        self.assert_log_ends_with(sidecar, 'line 2: column "shop"')
+        self.assert_is_told(sidecar, 'line 2: column "shop"')
         other.sql("ALTER TABLE n ADD shop int DEFAULT 7")
-        self.assert_log_ends_with(sidecar, "line 2: table not followed.*USING INDEX")
+        self.assert_is_told(sidecar, "line 2: table not followed.*USING INDEX")
         reader = sidecar.reader()
         other.sql("ALTER TABLE n REPLICA IDENTITY NOTHING")
-        self.assert_log_ends_with(sidecar, "no replica identity")
+        self.assert_is_told(sidecar, "no replica identity")
         other.sql("ALTER TABLE n REPLICA IDENTITY FULL")
         self.assertEqual(sidecar.healthy().reader(), reader)
         until(lambda: not cache.exists("n:1", "shop/7"), "the purges")
@@ -204,11 +211,13 @@ class Start(unittest.TestCase):
             self.assertRegex(sidecar.log.read_text(), "line 1: WARNING:  could not look up")
             execute(migration, "COMMIT")
         until(lambda: not cache.exists(*right), "the purge")
-        self.assert_log_ends_with(sidecar, 'line 2: rule not confirmed.* 3 have none.*"confirmed"')
-        self.assertRegex(sidecar.complaint(), 'could not attach line 3: .*no row.*"confirmed"')
+        refusal = 'could not attach line 3: .*no row.*"confirmed"'
+        until(lambda: re.search(refusal, sidecar.complaint()), "the refusal", pause=0.1)
+        self.assert_is_told(sidecar, 'line 2: rule not confirmed.* 3 have none.*"confirmed"')
         self.assertEqual(cache.exists(*absent), 3)
-        primary.sql("INSERT INTO m VALUES (7), (8), (9)")
-        until(lambda: fill(*absent) or "line 2" not in sidecar.complaint(), "the release")
+        if LONG:
+            primary.sql("INSERT INTO m VALUES (7), (8), (9)")
+            until(lambda: fill(*absent) or "line 2" not in sidecar.complaint(), "the release")
         self.assertTrue(cache.delete("user_session"))
 
     def test_bad_line_and_bad_bytes_cost_their_rule(self):
@@ -236,6 +245,7 @@ class Start(unittest.TestCase):
         primary.sql("CREATE TABLE later (id int PRIMARY KEY)", dbname="raw")
         self.assertEqual(sidecar.healthy().reader(), reader)
 
+    @unittest.skipUnless(LONG, "these warnings are those of attach")
     def test_templates_of_other_languages_and_coverage(self):
         rules = "product items/*\nproduct a/#{id}\nproduct b/${id}\nproduct c/{id}"
         sidecar = self.start(primary, rules).healthy()
@@ -262,7 +272,7 @@ class Start(unittest.TestCase):
         cache.move("p:1", 3)
         sidecar = self.start(network, 'product "p:{id}"').healthy()
         self.assertRegex(sidecar.log.read_text(), "(?s)matches 'p:{id}'.*the Redis database 3")
-        for pause in 1, 2, 4:
+        for pause in (1, 2, 4) if LONG else (1, 2):
             sidecar.healthy()
             primary.sql("ALTER ROLE cache NOREPLICATION", user="postgres")
             network.cut()
