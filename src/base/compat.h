@@ -380,15 +380,6 @@ mlc_my_proc_number(void)
 	walrcv_connect((subscription)->conninfo, true, name, error)
 #endif
 
-/* The same with a connection string, and always for logical replication. */
-#if PG_VERSION_NUM >= 170000
-#define mlc_replication_connect(conninfo, name, error) walrcv_connect(conninfo, true, true, false, name, error)
-#elif PG_VERSION_NUM >= 160000
-#define mlc_replication_connect(conninfo, name, error) walrcv_connect(conninfo, true, false, name, error)
-#else
-#define mlc_replication_connect(conninfo, name, error) walrcv_connect(conninfo, true, name, error)
-#endif
-
 /*
  * PostgreSQL 19 tells decoding for REPACK from any other.  It also starts with
  * wal_level = replica, and then logs enough only while a logical slot exists.
