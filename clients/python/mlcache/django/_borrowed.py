@@ -10,7 +10,7 @@ import pickle
 from typing import Any, Callable, Mapping
 
 from django.apps import apps
-from django.core.cache import CacheHandler, caches
+from django.core.cache import BaseCache, CacheHandler, caches
 
 from .._interrupts import let_through
 from .._load import open_loads, run_within, spoil
@@ -18,6 +18,8 @@ from .._stable import digest, items_of, stable
 
 ABSENT = object()
 FIRST_ARGUMENTS = ("key", "keys", "data")
+# Django's base class makes these of the others, which have their hooks.
+COMPOSED = ("get_many", "has_key", "set_many", "delete_many", "decr")
 Method = Callable[..., Any]
 _to_json = json.JSONEncoder(default=str).encode
 
@@ -118,8 +120,13 @@ def _watch(backend: Any, alias: str) -> Any:
         "set": writing(False, 2), "add": writing(False, 2), "set_many": writing(True, 1),
         "delete": writing(False, 0), "delete_many": writing(True, 0), "clear": clear}
     for name, hook in hooks.items():
-        setattr(backend, name, _within_loads(getattr(backend, name), hook))
+        if name not in COMPOSED or not _inherits(backend, name):
+            setattr(backend, name, _within_loads(getattr(backend, name), hook))
     return backend
+
+
+def _inherits(backend: Any, name: str) -> bool:
+    return getattr(type(backend), name, None) is getattr(BaseCache, name)
 
 
 def _within_loads(plain: Method, hook: Method) -> Method:
