@@ -42,11 +42,10 @@ function obstacleOf(ofCache, { vary, scope, key }) {
 function later({ work, key, tenantOf, label, monitor }, args, spelled) {
   const tenant = spell(() => tenantOf(args));
   return async (load) => {
-    const isAsCalled = spell(() => (key ? key(...args) : args)) === spelled;
-    const given = isAsCalled || key ? args : values.parse(spelled);
-    const hasLeft = () => spell(() => tenantOf(given)) !== tenant;
-    if (!isAsCalled) load?.skip(CHANGED); // The function may reach the originals in another way.
-    if (hasLeft() || (key && !isAsCalled)) {
+    const given = key || spell(() => args) === spelled ? args : values.parse(spelled);
+    const hasLeft = () => spell(() => tenantOf(given)) !== tenant || (key && spell(() => key(...args)) !== spelled);
+    if (given !== args) load?.skip(CHANGED); // The function may reach the originals in another way.
+    if (hasLeft()) {
       load?.skip(CHANGED);
       monitor.warn(`a call of ${label} is not cached`, CHANGED);
     }

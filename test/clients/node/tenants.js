@@ -183,6 +183,25 @@ test('a broken promise stores nothing', async () => {
   }
 });
 
+test('a tenant that changes after the start stores nothing', async () => {
+  for (const options of [{ key: ofVariable }, { vary: ofVariable }, { scope: ofVariable }]) {
+    const app = application({ vary: [], steady: true });
+    setTenant(1);
+    await app.cache.memoize(async () => [await app.name(1), setTenant(2), current], options)();
+    assert.deepEqual(app.outcomes, ['not_stored']);
+  }
+});
+
+test('a guessed key that changes before the start stores nothing', async () => {
+  const [app, store] = [application(), {}];
+  const read = app.cache.memoize(() => app.name(storage.getStore().id));
+  const call = (id) => storage.run(Object.assign(store, { id }), read);
+  await call(1); // Now the key holds the store.
+  await LOOPS['all at once'](call);
+  assert.deepEqual(await LOOPS['in turn'](call), NAMES);
+  assert.equal(app.outcomes.at(-1), 'redis');
+});
+
 test('a scope that is an object may change', async () => {
   const [app, scope] = [application(), {}];
   const read = app.cache.memoize(() => app.name(scope.id), { scope });

@@ -5,6 +5,7 @@
 // A storage is named by the place that has read it first, which other processes can find too.
 const { AsyncLocalStorage } = require('node:async_hooks');
 const { OwnStorage, context } = require('../context');
+const { spell } = require('../nested');
 const { callerOf } = require('../source');
 const values = require('../values');
 
@@ -51,14 +52,18 @@ class Ambient {
   /** Returns a call's part of its key, and what watches its load. Throws TypeError if a store has no text. */
   look() {
     const known = [...this.#read];
-    const watch = (/** @type {Load} */ load) => listeners.set(load, (storage) => {
-      if (known.includes(storage)) return;
-      this.#read.add(storage);
-      load.skip('It reads an AsyncLocalStorage, whose store its key has from now on.');
-    });
-    const spelled = known.map((storage) => values.stringify([names.get(storage), storage.getStore()]));
+    const spellStores = () => known.map((storage) => values.stringify([names.get(storage), storage.getStore()])).sort();
+    const spelled = spellStores();
+    const watch = (/** @type {Load} */ load) => {
+      if (spell(spellStores) !== values.stringify(spelled)) load.skip('The store of an AsyncLocalStorage has changed since its call.');
+      listeners.set(load, (storage) => {
+        if (known.includes(storage)) return;
+        this.#read.add(storage);
+        load.skip('It reads an AsyncLocalStorage, whose store its key has from now on.');
+      });
+    };
     if (new Set(known.map((storage) => names.get(storage))).size < known.length) throw new TypeError('two of them cannot be told apart');
-    return { spelled: spelled.sort(), watch };
+    return { spelled, watch };
   }
 }
 
