@@ -45,6 +45,12 @@ class Keyed:
         return current
 
 
+@dataclasses.dataclass(frozen=True)
+class Finder:
+    def __call__(self):
+        return current
+
+
 class Proxy:
     def __getattr__(self, name):
         return shared.get()[name]
@@ -94,6 +100,7 @@ HOMES = [
     (lambda: proxy.state.id, tuple, False),
     (lambda number: number, lambda: [current], False),
     (lambda given: given.tenant, lambda: [job], False),
+    (Finder(), tuple, False),
 ]
 # These are found in the arguments, and are the key themselves.
 ARGUMENTS = [

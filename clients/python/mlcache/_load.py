@@ -55,6 +55,8 @@ class Request:
     """The same before they were spelled."""
     inner_vary: frozenset[str] = frozenset()
     """Those of them that a load around it must have too."""
+    own_key: tuple[str, object] = ("", None)
+    """What the option key has given, spelled and as it was."""
     keyed_by: Sequence[object] = ()
     """The functions that have given its vary and scope."""
     private: str = ""

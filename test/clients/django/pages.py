@@ -507,6 +507,22 @@ class Keys(Case):
         self.settles(lambda: [self.page(async_to_sync(view)) for current.product in "ab"],
                      ["a", "b"])
 
+    def test_a_coroutine_has_its_argument_as_called_after_each_turn_of_the_thread(self):
+        async def read(given):
+            return str(given["id"]) + await sync_to_async(names)()
+
+        async def go_on(given, turns):
+            for _ in range(turns):
+                await sync_to_async(int)()
+            given["id"] = 2
+
+        async def call(turns):
+            given = {"id": 1}
+            cached = memoize(ttl=1000 + turns)(read)
+            return (await asyncio.gather(cached(given), go_on(given, turns)))[0][0]
+
+        self.assertEqual([async_to_sync(call)(turns) for turns in range(12)], ["1"] * 12)
+
     def test_the_dispatch_of_an_async_class(self):
         def hiding(view):
             return lambda request: view(request)

@@ -15,9 +15,11 @@ Case.session = start("tasks", "MLCACHE['OPTIONS']['vary'] = ()")
 if True:    # models can be imported only now
     from django import forms
     from django.core.exceptions import SynchronousOnlyOperation
-    from django.http import HttpResponse
+    from django.http import Http404, HttpResponse
     from django.test import RequestFactory
+    from django.utils.decorators import method_decorator
     from django.utils.functional import SimpleLazyObject
+    from django.views import View
     from mlcache.django import cache_view, get_cache, memoize
     from shop.models import Maker, Product
     from shop.views import names, runs
@@ -116,6 +118,31 @@ class Tasks(Case):
                 with self.subTest(way, steady=steady):
                     self.assertEqual([self.runs_of(functools.partial(visit, call), "1")
                                       for _ in range(3)], expected)
+
+    def test_only_the_first_call_that_relies_on_its_key_runs_twice(self):
+        @method_decorator(cache_view(vary=lambda request: request.account.real), "dispatch")
+        class Missing(View):
+            view_is_async = True    # Django finds that out from 4.1 on
+
+            async def get(self, request):
+                return await missing(request)
+
+        async def missing(request):
+            starts.append(None)
+            raise Http404(str(request.account))
+
+        async def visit(view):
+            request = RequestFactory().get("/")
+            request.account = SimpleLazyObject(Product.objects.count)
+            await view(request)
+
+        for view in Missing.as_view(), memoize(key=lambda request: request.account.real)(missing):
+            starts = []
+            with self.subTest(view), self.assertLogs("mlcache") as logs:
+                for _ in range(3):
+                    self.assertRaises(Http404, async_to_sync(visit), view)
+                self.assertEqual(len(starts), 4)
+                self.assertEqual(sum("a second time" in line for line in logs.output), 1)
 
     def test_a_query_in_the_loop_fails_and_later_calls_still_start_at_once(self):
         job = self.enter(Job())

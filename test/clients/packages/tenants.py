@@ -130,6 +130,39 @@ class Awaiting(Case):
         await gathered(call)
         self.assertEqual([await call(number) for number in TENANTS], TENANTS)
 
+    async def test_a_tenant_that_changes_after_the_start_stores_nothing(self):
+        async def read():
+            await self.query()
+            tenant["id"] += tenant.pop("step", 0)
+            return tenant["id"]
+
+        for way in WAYS:
+            with self.subTest(way):
+                tenant = {"id": 1, "step": 1}
+                of_cache, options = WAYS[way](lambda: tenant["id"])
+                self.cache = await self.cache_with(steady=True, **of_cache)
+                with self.outcomes(not_stored=1):
+                    await self.cache.memoize(**options)(read)()
+
+    async def test_a_guessed_key_that_changes_before_the_start_stores_nothing(self):
+        cache = await self.cache_with()
+
+        @cache.memoize()
+        async def read():
+            found = tenant["id"]
+            await query()
+            return found
+
+        async def call(number):
+            tenant["id"] = number
+            return await read()
+
+        tenant, query = {}, self.query
+        await call(0), await call(0)
+        await gathered(call)
+        self.assertEqual([await call(number) for number in TENANTS * 2], TENANTS * 2)
+        self.assertGreater(cache.stats()["hits"], 0)
+
     async def test_a_scope_whose_dictionary_changes(self):
         async def call(number):
             scope["id"] = number
