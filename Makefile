@@ -103,6 +103,17 @@ $(DATA_built): mlc-always
 	@test -n "$(mlc_interface)" || { echo "no SQL in interface/" >&2; exit 1; }
 	@$(mlc_join) | cmp -s - $@ || { $(mlc_join) > $@.tmp && mv $@.tmp $@; }
 
+# At the top of a checkout, "import mlcache" would load mlcache.so.  Python prefers a package.
+ifeq ($(mlc_top),.)
+.PHONY: remove-link
+all: mlcache
+mlcache:
+	ln -sfn clients/python/mlcache $@
+clean: remove-link
+remove-link:
+	test ! -L mlcache || rm mlcache
+endif
+
 # An earlier release has left its script for a fresh install, which PostgreSQL would
 # prefer to the update scripts.  That of 1.0 is where those begin.
 mlc_outdated = $(filter-out $(notdir $(DATA)),$(shell echo $(notdir $(DATA)) | tr ' ' '\n' | sed -n 's/^\(mlcache--.*\)--.*/\1.sql/p'))

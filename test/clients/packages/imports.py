@@ -1,6 +1,8 @@
 """The parts of the client that are imported when they are first used."""
+import pathlib
 import subprocess
 import sys
+import tempfile
 import threading
 
 import psycopg
@@ -8,6 +10,7 @@ import psycopg
 import mlcache
 from mlctest import PATIENCE, main
 from recorded import OPTIONS, URL, Case
+from rig import HERE
 
 NAME = "SELECT name FROM item WHERE id = 1"
 TOLD = f"vary=lambda: 'north', timeout={PATIENCE}, lease={PATIENCE}"
@@ -27,6 +30,14 @@ class Imports(Case):
                 cache.memoize()(lambda: connection.execute({NAME!r}).fetchone())()
             late = [name for name in set(sys.modules) - before if name.startswith("mlcache")]
             assert not late, late"""], check=True, timeout=PATIENCE)
+
+    def test_the_top_of_a_built_checkout_gives_the_client(self):
+        top = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for name in "Makefile", "mlcache.control", "clients":
+            (top / name).symlink_to(HERE.parents[2] / name)
+        (top / "mlcache.so").touch()
+        subprocess.run(["make", "--silent", "mlcache"], cwd=top, check=True)
+        subprocess.run([sys.executable, "-Bc", "from mlcache import Cache"], cwd=top, check=True)
 
     def test_what_is_first_used_after_close_starts_no_thread(self):
         cache = mlcache.Cache(URL, self.enterContext(psycopg.connect(autocommit=True)), OPTIONS)
