@@ -94,6 +94,7 @@ mlc_tier_third-releases()
 		echo clients:"$release":{blocking,asyncio,ioredis,node-redis,cluster,holds,many,merges,replies,python_only,guests,imports}
 		echo clients:"$release":{node,memoize,callers,vary,alchemy,spans,sessions,pgpool,prisma,jest,examples,sharing}
 		echo django:"$release":{querysets,pages,sessions,commands,sharing}
+		[ "$release" = 1.5 ] || echo clients:"$release":tenants django:"$release":tasks
 	done
 }
 
