@@ -17,6 +17,7 @@ from ._stable import BY_REPR, name_of, state_of
 from ._start import Call
 
 DEPTH = 3           # of the containers inside an argument
+HOLDERS = 2         # objects on the way from an argument to a response
 MOST_ITEMS = 200    # of one container
 UNNAMED = "*args"
 RECEIVERS = ("self", "cls", UNNAMED)    # a decorator may hide the signature
@@ -61,10 +62,33 @@ def _differs(old: State, new: State) -> bool:
 
 
 def _state(value: Any) -> State:
+    """Its own, and that of the responses which it holds, as a dependency of FastAPI may."""
+    state = _own_state(value)
+    with tolerated():
+        for path, response in _responses(value, (), HOLDERS):
+            state.values[path] = _own_state(response).values
+    return state
+
+
+def _responses(holder: object, path: Path, depth: int) -> Iterator[tuple[Path, object]]:
+    for name, each in state_of(holder).items() if depth and _is_watched(holder) else ():
+        if hasattr(type(each), "status_code") or _is_watched(each) and (
+                "status_code" in state_of(each)):
+            yield (*path, name, "response"), each
+        elif not name.startswith("_"):
+            yield from _responses(each, (*path, name), depth - 1)
+
+
+def _is_watched(value: object) -> bool:
+    kind: Any = type(value)
+    return not (kind in BY_REPR or issubclass(kind, type) or kind_of(value))
+
+
+def _own_state(value: Any) -> State:
     """Its items and public attributes.  None of its code runs."""
     kind: Any = type(value)
     state = State({}, set())
-    if kind in BY_REPR or issubclass(kind, type) or kind_of(value):
+    if not _is_watched(value):
         return state
     with tolerated():       # another thread may change it meanwhile
         state.values.update(_leaves(value, ("",), DEPTH))

@@ -51,12 +51,15 @@ test('a request of Express asks Redis once, and sees the commits before it', asy
 
 test('a function that changes the response of Express runs each time, and one that reads its request hits', async () => {
   const app = application({ vary: [] });
-  const changes = { none() {}, status: ({ res }) => res.status(201), header: ({ res }) => res.set('X-Made', 'here') };
+  const changes = {
+    none() {}, status: ({ res }) => res.status(201), header: ({ res }) => res.set('X-Made', 'here'), local: ({ res }) => Object.assign(res.locals, { user: 1 }),
+  };
   const read = app.cache.memoize((request) => [changes[request.params.change](request), app.name(1)][1], { key: ({ url }) => url });
   const server = express().get('/:change', async (request, response) => response.json(await read(request))).listen(0, '127.0.0.1');
   afterTest(() => server.close().closeAllConnections());
   await once(server, 'listening');
-  for (const [change, ...expected] of [['none', 200, null, 'redis'], ['status', 201, null, 'uncacheable'], ['header', 200, 'here', 'uncacheable']]) {
+  for (const [change, ...expected] of [['none', 200, null, 'redis'], ['status', 201, null, 'uncacheable'], ['header', 200, 'here', 'uncacheable'],
+    ['local', 200, null, 'uncacheable']]) {
     const get = () => fetch(`http://127.0.0.1:${server.address().port}/${change}`);
     const { status, headers } = await get() && await get();
     assert.deepEqual([status, headers.get('X-Made'), app.outcomes.at(-1)], expected);

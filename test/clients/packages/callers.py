@@ -159,6 +159,18 @@ class Keys(Blocking):
             read([]), read([])
         self.assertRegex(*logs.output, "changes its argument errors")
 
+    def test_a_function_that_changes_a_response_which_its_argument_holds(self):
+        @self.cache.memoize(vary=(), key=lambda _, status: status)
+        def respond(context, status):
+            context.http.response.status_code = self.name() and status
+
+        for status, expected in (200, {"miss": 1, "redis": 1}), (202, {"uncacheable": 2}):
+            with self.outcomes(**expected):
+                for _ in range(2):
+                    http = types.SimpleNamespace(response=types.SimpleNamespace(status_code=200))
+                    respond(types.SimpleNamespace(http=http), status)
+                    self.assertEqual(http.response.status_code, status)
+
     def test_state_that_changes_after_the_decoration(self):
         class Service:
             @property
