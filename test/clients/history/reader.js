@@ -5,6 +5,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { Pool } = require('pg');
 const { Cache } = require('../../../clients/node');
 const { Hold } = require('../../../clients/node/lib/holder');
+const { connect } = require('./sentinel');
 
 const [kind, port, count, flaw] = process.argv.slice(2);
 const keys = Array.from({ length: Number(count) }, (_, n) => `account:${n}`);
@@ -22,15 +23,6 @@ Hold.prototype.hit = function (key) {
 };
 if (flaw === 'drop') Hold.prototype.drop = () => {};
 process.on('SIGUSR2', () => { blocked = 1500; }).on('SIGHUP', () => { blocked = 300; });
-
-async function connect() {
-  const sentinels = [{ host: '127.0.0.1', port: Number(port) }];
-  if (kind === 'ioredis') return new (require('ioredis').Redis)({ name: 'main', sentinels });
-  const patient = { socket: { connectTimeout: 180_000 } };
-  return require('redis').createSentinel({
-    name: 'main', sentinelRootNodes: sentinels, nodeClientOptions: patient, sentinelClientOptions: patient,
-  }).on('error', () => {}).connect();
-}
 
 async function burst(cache) {
   const [runs, latest, stop] = [[], [], now() + BURST_NS];
@@ -54,7 +46,7 @@ async function burst(cache) {
 
 async function main() {
   const pool = new Pool({ max: 1 }).on('error', () => {});
-  const cache = new Cache(await connect(), pool, { hold: true, timeout: 2000, retryAfter: 200 });
+  const cache = new Cache(await connect(kind, port), pool, { hold: true, timeout: 2000, retryAfter: 200 });
   for (;;) {
     if (blocked) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blocked);
     blocked = 0;
