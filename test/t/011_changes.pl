@@ -165,6 +165,7 @@ $t->sql("SELECT mlcache.detach('u'); UPDATE u SET n = n + 1 WHERE id = 1");
 $t->sql("TRUNCATE i");
 $t->clear_fault;
 $t->wait_applied;
-none_of('TRUNCATE and detach while no relay runs', 'i:2', 'u:1');
+none_of('TRUNCATE while no relay runs', 'i:2');
+is($t->look_up('u:1'), 'quarantined', '...and the key of a detached rule is gone, and takes no fill');
 $t->stop;
 done_testing();
