@@ -64,7 +64,9 @@ is($db->sql("SELECT mlcache.get('c5:änn\@X.org')::json->>'v'; SELECT source FRO
 	"1\nrow", 'get() finds the row by the equality of its type, and does not cache it');
 
 $db->change("SELECT mlcache.detach('k', 'c0:{c0}')");
-is($db->fill_outside('c0:042', $row), 'ok', 'a rule that is gone refuses nothing');
+is($db->fill_outside('c0:042', $row), 'quarantined', 'the template of a rule that is gone takes no fill');
+$db->change("DELETE FROM mlcache.detached");
+is($db->fill_outside('c0:042', $row), 'ok', '...and once it is freed, refuses no spelling');
 $db->change("CREATE TABLE a (id text PRIMARY KEY); SELECT mlcache.attach('a', key => 'a:{id}')");
 is($db->fill_outside('a:01', '{}'), 'ok', '01 is a text');
 $db->change('ALTER TABLE a ALTER id TYPE int USING 1');
