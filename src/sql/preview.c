@@ -108,6 +108,7 @@ mlc_sql_preview(PG_FUNCTION_ARGS)
 	attach.nservers = mlc_arg_names(fcinfo, 3, "servers", &attach.servers);
 	preview.rule = mlc_check_draft(&attach);
 	servers = mlc_preview_require_servers(&attach);
+	Assert(servers != NIL);
 
 	/* Half of a server's time is kept for the rows, or for the nearest keys. */
 	preview.timeout = (int) Min(timeout / list_length(servers) / 2, PG_INT32_MAX);
