@@ -36,13 +36,13 @@ mlc_tier_first()
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,vary}
 	echo django:{querysets,pages,sessions}
 	echo tap:{401,028,071,211,034,061,190,011,202,321,012,150,160,222,272,310}
-	echo tap:{394,360,361,350,330,016,196,020,300,014,032,120,240}
-	echo tap:{023,134,200,029,124,022,052,073,151,174,220,121,370,452}
+	echo tap:{394,360,330,016,196,020,300,014,032,120,240}
+	echo tap:{023,134,200,029,022,073,174,452}
 }
 
 # Costly variants of what other files test.  Only the third tier runs them, some in their long form.
-MLC_LATE_TAP=(tap:{213,092,162,212})
-MLC_ONLY_LONG_TAP=(tap:{214,036,091,265,093,035})
+MLC_LATE_TAP=(tap:{213,092,162,212,260,323})
+MLC_ONLY_LONG_TAP=(tap:{214,036,091,265,093,035,082,345,362,395})
 
 # The other variants and faults.  A TAP file is here unless it is listed above.
 # Those from 500 to 599 run on the plain build.
@@ -50,7 +50,7 @@ mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; s/^/plain:/'
-	echo sidecar:{scenes,start} tap:080 history shop plain:installcheck clients:examples tap:{410,276,260,010,323,362,345}
+	echo sidecar:{scenes,start} tap:080 history shop plain:installcheck clients:examples tap:{044,410,473,276,010}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,spans,events}
 	echo django:{commands,sharing,tasks,many_to_many}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
@@ -115,15 +115,15 @@ mlc_tier_third-sanitizers-results()
 
 mlc_tier_third-long-faults()
 {
-	echo "${MLC_ONLY_LONG_TAP[@]/#/long:}" "${MLC_LATE_TAP[@]}"
+	echo long:tap:{214,036,091,265,093,035} "${MLC_LATE_TAP[@]}"
 	echo long:tap:{080,001,002,003,004,005,006,007,008,009,010,011,015,018,019,130}
-	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
+	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423,044}
 }
 
 mlc_tier_third-long-days()
 {
 	echo long:{plain:installcheck,history,storefront,shop,clients:{files,sessions,node,tenants},django:{commands,sharing}}
-	echo long:plain:tap:{520,521,522,523}
+	echo long:plain:tap:{520,521,522,523,500,550}
 	echo long:plain:{tap:{543,511},sidecar:history} long:sidecar:{scenes,start}
 }
 
