@@ -239,7 +239,8 @@ static MlcSink sink = {
  * costs, and nobody wakes a relay that is awake.  A batch after a quiet moment
  * goes at once, and so does a backlog.  Most commits of a watched table remove
  * nothing, and so make no batch.  They keep the same distance, or each of them
- * would wake the relay.
+ * would wake the relay.  Without new WAL there is nothing to hold back, and a pause
+ * would only add a sleep to each lone commit.
  */
 static void
 keep_distance(void)
@@ -252,7 +253,7 @@ keep_distance(void)
 	/* Who has just waited for a commit is likely to wait for the next one. */
 	if (pg_atomic_read_u32(&mlc_relay->hurry) > 0)
 		awaited_at = now;
-	if (now >= awaited_at && now < awaited_at + BUSY_DISTANCE)
+	if ((now >= awaited_at && now < awaited_at + BUSY_DISTANCE) || !mlc_slot_has_more())
 		return;
 	if (busy && now >= awaited_at + UNAWAITED)
 		distance = UNAWAITED_DISTANCE;
