@@ -101,11 +101,13 @@ mlc_call_vouch(const char *ns, const char *nonce, int64 deadline)
 	return mlc_call("mlc_vouch", "i", "ssl", ns, nonce, deadline);
 }
 
+/* keys are removed first, unless that is NULL. */
 static inline MlcCall *
-mlc_call_publish(const char *ns, const char *nonce, MlcVersion expected, MlcVersion applied,
-				 MlcVersion applying)
+mlc_call_publish(const MlcArgs *keys, const char *ns, const char *nonce, MlcVersion expected,
+				 MlcVersion applied, MlcVersion applying)
 {
-	return mlc_call("mlc_publish", "i", "ssvvv", ns, nonce, expected, applied, applying);
+	return mlc_call(keys ? "mlc_unlink_and_publish" : "mlc_publish", "i", "A;ssvvv", keys, ns, nonce,
+					expected, applied, applying);
 }
 
 /* rules are the texts of their ids. */

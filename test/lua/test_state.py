@@ -1,4 +1,6 @@
 """The state of a namespace: histories, arming, publication."""
+import redis
+
 from harness import LibraryTest, V
 
 
@@ -130,6 +132,25 @@ class State(LibraryTest):
     def test_publish_compares_timelines_first(self):
         self.fcall("mlc_publish", [], "db", "n1", V(100), V(100), V(5, 2))
         self.refuses("MLCCAS", "mlc_publish", [], "db", "n1", V(5, 2), V(100), V(999, 1))
+
+    def small_batch(self):
+        return ("mlc_unlink_and_publish", ["k", "mlc:{k}"], "db", "n1", V(100), V(120), V(120))
+
+    def test_one_call_removes_and_publishes(self):
+        self.cache()
+        self.assertEqual(self.fcall(*self.small_batch()), 1)
+        self.assertEqual([self.entry(), self.guard()], [None, None])
+        self.assertEqual(self.state()[1:3], [V(120), V(120)])
+        self.refuses("MLCCAS", *self.small_batch())
+
+    def test_a_refused_removal_publishes_nothing(self):
+        self.cache()
+        self.r.execute_command("ACL", "SETUSER", "default", "-unlink")
+        self.addCleanup(self.r.execute_command, "ACL", "SETUSER", "default", "+unlink")
+        with self.assertRaises(redis.exceptions.NoPermissionError):
+            self.fcall(*self.small_batch())
+        self.assertEqual(self.state()[1:3], [V(100), V(100)])
+        self.refuses("MLCCAS", "mlc_publish", [], "db", "n1", V(120), V(120), V(130))
 
     def test_publish_after_disarm(self):
         self.fcall("mlc_disarm", [], "db", "n2", "sys")

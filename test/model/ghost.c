@@ -42,7 +42,7 @@ bury_relay(State *n)
 			break;
 		case RELAY_REPLIED:
 			/* L1 is opened before anything more is sent */
-			if (scenario->l1)
+			if (scenario->l1 || relay.unread_error)
 				return;
 			/* FALLTHROUGH */
 		case RELAY_OPENED:
@@ -69,6 +69,19 @@ ghost_commit(const State *s, int position)
 	return old_prefix(s, position) & ~old_prefix(s, position - 1);
 }
 
+/* The batch that the dead relay had chosen was a small one. */
+static void
+ghost_small_batch(const State *s)
+{
+	const Ghost *ghost = &s->ghost;
+	State		n = *s;
+
+	n.ghost = no_ghost;
+	redis_apply(&n, ghost_commit(s, ghost->to), ghost->to, ghost->timeline, ghost->nonce);
+	(void) redis_publish_both(&n, ghost->nonce, ghost->expected, ghost->to, ghost->to);
+	emit(&n, STEP_GHOST_SMALL, 0);
+}
+
 void
 ghost_steps(const State *s)
 {
@@ -90,6 +103,9 @@ ghost_steps(const State *s)
 				emit(&n, STEP_GHOST_BEGIN, 0);
 			break;
 		case GHOST_APPLYING:
+			if (scenario->small && ghost->next == ghost->pos && ghost->to > ghost->expected)
+				ghost_small_batch(s);
+
 			/* Refused or not, the commands follow. */
 			n.ghost.phase = GHOST_SENDING;
 			n.ghost.expected = 0;

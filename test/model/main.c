@@ -81,7 +81,7 @@ change(Scenario *s, const char *option)
 		CHOICE(transactions), CHOICE(strong), CHOICE(action), CHOICE(two_rows),
 		CHOICE(statement), CHOICE(positions), CHOICE(evict), CHOICE(l1), CHOICE(prepare), CHOICE(close),
 		CHOICE(standby), CHOICE(fresh), CHOICE(async), CHOICE(confirm), CHOICE(readers),
-		CHOICE(sync), CHOICE(pipeline),
+		CHOICE(sync), CHOICE(pipeline), CHOICE(small),
 		CHOICE(crashes), CHOICE(server), CHOICE(failovers), CHOICE(flushes),
 		CHOICE(promotions)
 #undef CHOICE
@@ -154,7 +154,7 @@ run_without(const Mutation *m, bool spare)
 static void
 check_steps(void)
 {
-	static const Step unsafe[] = {STEP_START, STEP_OWN_FILL, STEP_OLD_SNAPSHOT, STEP_OLD_RELAY};
+	static const Step unsafe[] = {STEP_START, STEP_OWN_FILL, STEP_OLD_SNAPSHOT, STEP_OLD_RELAY, STEP_SMALL_OTHER};
 	int			missing = 0;
 
 	for (int step = 0; step < STEP_COUNT; step++)

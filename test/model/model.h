@@ -142,7 +142,9 @@ typedef struct Relay
 	uint32_t	live:3;			/* commits that were live when listed */
 	uint32_t	purge:1;
 	uint32_t	closes:2;		/* as they were when listed */
-	uint32_t	unused:6;
+	uint32_t	published:2;	/* applied of a small batch in flight */
+	uint32_t	unread_error:1; /* Redis has refused a command in flight */
+	uint32_t	unused:3;
 } Relay;
 
 /* What a dead relay left in the network. */
@@ -273,6 +275,9 @@ _Static_assert(sizeof(State) == 32, "a state has 32 bytes");
 	X(RELAY_TIMELINE, "the rule that a relay leaves a target of a later timeline alone") \
 	X(APPLYING_FIRST, "applying published before the first command") \
 	X(REPLIES_FIRST, "applied published only after every reply") \
+	X(SMALL_STOPS, "the end of a small batch's call at a failed removal") \
+	X(SMALL_IDLE, "the rule that a small batch's call follows no unread reply") \
+	X(SMALL_RAISES, "the rule that a small batch's call raises applying") \
 	X(STANDBY_CHECK, "the standby's check") \
 	X(STANDBY_APPLYING, "applying in the standby's check") \
 	X(FLUSH_FIRST, "the flush of asynchronous commits before the fill") \
@@ -339,6 +344,11 @@ typedef enum Safeguard
 	X(STEP_APPLYING, "relay: publishes applying") \
 	X(STEP_COMMAND, "relay: one command") \
 	X(STEP_COALESCED, "relay: one command for the whole batch") \
+	X(STEP_SMALL, "relay: one call removes the key and publishes applied") \
+	X(STEP_SMALL_OTHER, "relay: such a call for other keys follows unread replies") \
+	X(STEP_SMALL_FAILS, "relay: the removal in that call fails") \
+	X(STEP_COMMAND_FAILS, "relay: one command fails") \
+	X(STEP_READ_ERROR, "relay: reads that a command has failed") \
 	X(STEP_OPEN, "relay: opens L1") \
 	X(STEP_APPLIED, "relay: publishes applied") \
 	X(STEP_REFUSED, "relay: a publication is refused") \
@@ -357,6 +367,7 @@ typedef enum Safeguard
 	X(STEP_GHOST_BEGIN, "late, of a dead relay: begins a history") \
 	X(STEP_GHOST_ARM, "late, of a dead relay: arms") \
 	X(STEP_GHOST_APPLYING, "late, of a dead relay: publishes applying") \
+	X(STEP_GHOST_SMALL, "late, of a dead relay: removes the key and publishes applied") \
 	X(STEP_GHOST_COMMAND, "late, of a dead relay: one command") \
 	X(STEP_GHOST_APPLIED, "late, of a dead relay: publishes applied") \
 	X(STEP_GHOST_LOST, "what the dead relay sent is lost") \
@@ -403,6 +414,8 @@ typedef struct Scenario
 	int			async;			/* synchronous_commit = off */
 	int			sync;			/* but not for this transaction */
 	int			pipeline;		/* several batches may be in flight */
+	int			small;			/* one call may remove and publish; a removal
+								 * may fail, in place of a crash */
 	int			confirm;		/* the slot moves on: gaps can be too long */
 	int			readers;
 	int			crashes;		/* of the relay ... */
@@ -511,6 +524,7 @@ extern void redis_evict(State *s, bool entry, bool guard);
 extern void redis_apply(State *s, unsigned txs, int version, int timeline, int nonce);
 extern bool redis_publish_applying(State *s, int nonce, int previous, int next);
 extern bool redis_publish_applied(State *s, int nonce, int previous, int next);
+extern bool redis_publish_both(State *s, int nonce, int previous, int applied, int applying);
 extern void redis_set_nonce(State *s, int nonce);
 extern bool redis_adopt(State *s, int expected, int nonce, int seen);
 extern void redis_disarm(State *s, int nonce);

@@ -449,3 +449,14 @@ redis_publish_applied(State *s, int nonce, int previous, int next)
 	r->applied = next;
 	return true;
 }
+
+/* One compare-and-set of applying, which carries applied. */
+bool
+redis_publish_both(State *s, int nonce, int previous, int applied, int applying)
+{
+	if (!redis_publish_applying(s, nonce, previous, applying))
+		return false;
+	if (s->redis.applied < (unsigned) applied)
+		s->redis.applied = applied;
+	return true;
+}

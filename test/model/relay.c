@@ -81,6 +81,10 @@ adopt(const State *s)
 		relay->purge = 1;
 		relay->phase = RELAY_PURGING;
 	}
+
+	/* If a small batch has published itself, no redelivery would open L1. */
+	if (scenario->small)
+		open_line(&n);
 	emit(&n, STEP_ADOPT, 0);
 }
 
@@ -141,6 +145,15 @@ refused(const State *s)
 	emit(&n, STEP_REFUSED, 0);
 }
 
+/* A small batch may have published as much already. */
+static bool
+publish_applied(State *n, const Relay *relay, int applied)
+{
+	int			previous = relay->published > relay->pos ? relay->published : relay->pos;
+
+	return redis_publish_applied(n, relay->nonce, previous, applied > previous ? applied : previous);
+}
+
 /*
  * Batches follow each other on one connection, so Redis runs the next one after the last
  * command of those before it.  Their replies are read at any later time.
@@ -161,7 +174,7 @@ pipeline_steps(const State *s)
 		close_line(&n);
 		emit(&n, STEP_FOLLOW, 0);
 	}
-	for (int pos = relay->pos + 1; pos <= relay->next && pos < relay->to; pos++)
+	for (int pos = relay->pos + 1; pos <= relay->next && pos < relay->to && !relay->unread_error; pos++)
 	{
 		State		n = *s;
 
@@ -169,9 +182,66 @@ pipeline_steps(const State *s)
 		forget_prepared(&n, pos);
 		if (!KEEPS(L1_CLOSED_TO_LAST))
 			open_line(&n);
-		if (redis_publish_applied(&n, relay->nonce, relay->pos, pos))
+		if (publish_applied(&n, relay, pos))
 			emit(&n, STEP_PASS, 0);
 	}
+}
+
+/* A small batch is one call, which removes the key and then publishes the batch as applied. */
+static void
+small_batch_steps(const State *s)
+{
+	const Relay *relay = &s->relay;
+	State		sent = *s;
+	State		n;
+
+	if (relay->next != relay->pos)
+		return;
+	if (relay->to <= relay->applying && KEEPS(SMALL_RAISES))
+		return;
+	sent.relay.next = sent.relay.published = relay->to;
+	sent.relay.applying = relay->to > relay->applying ? relay->to : relay->applying;
+	sent.relay.phase = RELAY_REPLIED;
+
+	n = sent;
+	redis_apply(&n, wal_prefix(s, relay->to) & ~wal_prefix(s, relay->next), relay->to,
+				s->rest.timeline, relay->nonce);
+	if (!redis_publish_both(&n, relay->nonce, relay->applying, relay->to, n.relay.applying))
+		n.relay.unread_error = 1;
+	emit(&n, STEP_SMALL, 0);
+
+	if (s->rest.crashes == 0)
+		return;
+	n = sent;
+	n.rest.crashes--;
+	n.relay.unread_error = 1;
+	if (!KEEPS(SMALL_STOPS))
+		(void) redis_publish_both(&n, relay->nonce, relay->applying, relay->to, n.relay.applying);
+	emit(&n, STEP_SMALL_FAILS, 0);
+}
+
+/* Its applied covers the batches before it, whatever has become of their commands. */
+static void
+small_batch_of_other_keys(const State *s)
+{
+	State		n = *s;
+
+	n.relay.published = s->relay.to;
+	if (redis_publish_both(&n, s->relay.nonce, s->relay.applying, s->relay.to, s->relay.applying))
+		emit(&n, STEP_SMALL_OTHER, 0);
+}
+
+/* Redis goes on with the pipeline, and the relay reads the error later. */
+static void
+fail_command(const State *s)
+{
+	State		n = *s;
+
+	n.rest.crashes--;
+	n.relay.unread_error = 1;
+	if (++n.relay.next == n.relay.to)
+		n.relay.phase = RELAY_REPLIED;
+	emit(&n, STEP_COMMAND_FAILS, 0);
 }
 
 void
@@ -227,11 +297,13 @@ relay_steps(const State *s)
 			break;
 
 		case RELAY_CHOSEN:
+			if (scenario->small)
+				small_batch_steps(s);
 			n.relay.applying = relay->to > relay->applying || !KEEPS(PUBLISH_CAS) ?
 				relay->to : relay->applying;
 			n.relay.phase = RELAY_SENDING;
-			if (redis_publish_applying(&n, relay->nonce, relay->applying,
-									   n.relay.applying))
+			if (redis_publish_both(&n, relay->nonce, relay->applying, relay->published,
+								   n.relay.applying))
 				emit(&n, STEP_APPLYING, 0);
 			else
 			{
@@ -244,6 +316,8 @@ relay_steps(const State *s)
 			break;
 
 		case RELAY_SENDING:
+			if (scenario->small && s->rest.crashes)
+				fail_command(s);
 			n.relay.next++;
 			if (n.relay.next == relay->to)
 				n.relay.phase = RELAY_REPLIED;
@@ -269,6 +343,14 @@ relay_steps(const State *s)
 			break;
 
 		case RELAY_REPLIED:
+			if (!KEEPS(SMALL_IDLE))
+				small_batch_of_other_keys(s);
+			if (relay->unread_error)
+			{
+				relay_is_down(&n);
+				emit(&n, STEP_READ_ERROR, 0);
+				break;
+			}
 			open_line(&n);
 			forget_prepared(&n, relay->to);
 			n.relay.phase = RELAY_OPENED;
@@ -280,9 +362,9 @@ relay_steps(const State *s)
 			/* FALLTHROUGH */
 		case RELAY_OPENED:
 			n.relay.pos = relay->to;
-			n.relay.to = n.relay.next = 0;
+			n.relay.to = n.relay.next = n.relay.published = 0;
 			n.relay.phase = RELAY_IDLE;
-			if (redis_publish_applied(&n, relay->nonce, relay->pos, relay->to))
+			if (publish_applied(&n, relay, relay->to))
 				emit(&n, STEP_APPLIED, 0);
 			else
 				refused(s);

@@ -33,9 +33,11 @@ is($t->purges($log), 0, 'no purge was needed');
 
 # ---------- with and without looking at the replies ----------
 
-for my $skip (0, 1)
+# A small batch is one call.  A larger one is a pipeline, whose publication does not depend on the removal.
+for my $case ([ 0, 1001, 0 ], [ 0, 1002, 100 ], [ 1, 1002, 100 ])
 {
-	my $id = 1001 + $skip;
+	my ($skip, $id, $more) = @$case;
+	my $update = "UPDATE i SET n = n + 1 WHERE id = $id OR id < $more";
 	my $old;
 
 	$t->fill_key("i:$id");
@@ -47,7 +49,7 @@ for my $skip (0, 1)
 	if ($skip)
 	{
 		# acknowledged, though it was refused
-		$t->sql("UPDATE i SET n = n + 1 WHERE id = $id");
+		$t->sql($update);
 		$t->wait_applied;
 		accept_again();
 		$t->clear_fault;
@@ -58,7 +60,7 @@ for my $skip (0, 1)
 	{
 		my $position = $t->log_position;
 
-		$t->sql("UPDATE i SET n = n + 1 WHERE id = $id");
+		$t->sql($update);
 		$t->wait_log(qr/Redis answered: NOPERM/, $position);
 		accept_again();
 		$t->wait_applied;

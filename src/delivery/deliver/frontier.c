@@ -7,6 +7,10 @@
  * also carries the "applied" of the batch before, so Redis never claims what an unread
  * error would deny.  One that a dead relay left in a socket has the wrong nonce.
  *
+ * A small batch of removals is one call with its own "applied".  If the removal fails, that
+ * call publishes nothing.  Publications behind it repeat its "applied", and are refused
+ * because they expect its "applying".
+ *
  * Now and then it also moves the deadline until which Redis serves the entries of read
  * sets.  That is a time on the clock of Redis, so a call that is delayed prolongs nothing.
  *
@@ -123,10 +127,11 @@ read_publication(MlcTarget *target, MlcReply *reply, void *arg)
 {
 	MlcFrontier *frontier = target->frontier;
 
-	if (--frontier->unanswered == 0)
-		frontier->known = frontier->published;
+	frontier->unanswered--;
 	if (reply->type == MLC_REPLY_ERROR)
 		return false;
+	if (frontier->unanswered == 0)
+		frontier->known = frontier->published;
 	if (reply->integer == 2)
 		mlc_holds_want(target->server->serverid);
 	else if (reply->integer != 1 && target->state == MLC_TARGET_ARMED)
@@ -137,22 +142,49 @@ read_publication(MlcTarget *target, MlcReply *reply, void *arg)
 	return true;
 }
 
-void
-mlc_frontier_publish(MlcTarget *target, MlcVersion applying)
+/* keys are removed first, unless that is NULL. */
+static void
+publish(MlcTarget *target, const MlcArgs *keys, MlcVersion applied, MlcVersion applying)
 {
 	MlcFrontier *frontier = target->frontier;
 
-	applying = mlc_version_later(applying, mlc_version_later(frontier->applied, frontier->applying));
+	applied = mlc_version_later(applied, frontier->published);
+	applying = mlc_version_later(applying, mlc_version_later(applied, frontier->applying));
 	mlc_incomplete_tell_reloads(target, frontier->nonce);
-	mlc_pipeline_ask(target, mlc_call_publish(target->server->ns, frontier->nonce, frontier->applying,
-											  frontier->applied, applying),
+	mlc_pipeline_ask(target, mlc_call_publish(keys, target->server->ns, frontier->nonce, frontier->applying,
+											  applied, applying),
 					 read_publication, NULL);
 	frontier->applying = applying;
-	frontier->published = frontier->applied;
+	frontier->published = applied;
 	frontier->published_at = GetCurrentTimestamp();
 	frontier->unanswered++;
 	if (mlc_frontier_should_vouch(target))
 		mlc_pipeline_ask(target, vouch(target), read_clock, NULL);
+}
+
+void
+mlc_frontier_publish(MlcTarget *target, MlcVersion applying)
+{
+	publish(target, NULL, target->frontier->applied, applying);
+}
+
+bool
+mlc_frontier_may_publish_ahead(MlcTarget *target, const MlcBatch *batch)
+{
+	/* The call would also cover an earlier command whose error is unread. */
+	if (!mlc_pipeline_is_idle(target))
+		return false;
+
+	/* The next publication must be able to tell that the call has failed. */
+	if (mlc_version_compare(batch->applying, target->frontier->applying) <= 0)
+		return false;
+	return mlc_version_compare(batch->end, target->frontier->applied) > 0;
+}
+
+void
+mlc_frontier_unlink_and_publish(MlcTarget *target, const MlcArgs *keys, const MlcBatch *batch)
+{
+	publish(target, keys, batch->end, batch->applying);
 }
 
 /* Under MlcShared.lock. */

@@ -18,7 +18,8 @@ typedef struct MlcFrontier
 {
 	char		nonce[MLC_NONCE_LEN + 1];
 	MlcVersion	applied;		/* all replies up to here were good */
-	MlcVersion	published;		/* applied, as it was last sent to Redis */
+	MlcVersion	published;		/* as it was last sent to Redis; a small batch
+								 * in flight is ahead of applied */
 	MlcVersion	known;			/* the same, once Redis has answered */
 	MlcVersion	applying;		/* as it was last sent to Redis */
 	TimestampTz published_at;
@@ -49,6 +50,12 @@ extern void mlc_frontier_set(MlcTarget *target, const char *nonce, MlcVersion ap
 
 /* Queues a publication of applied and applying.  It is also the heartbeat. */
 extern void mlc_frontier_publish(MlcTarget *target, MlcVersion applying);
+
+/* May a call publish the end of the batch as applied, before its reply has been read? */
+extern bool mlc_frontier_may_publish_ahead(MlcTarget *target, const MlcBatch *batch);
+
+/* If so: queues one call that removes the keys, which are all of the batch, and publishes that. */
+extern void mlc_frontier_unlink_and_publish(MlcTarget *target, const MlcArgs *keys, const MlcBatch *batch);
 
 /* On a new connection, whose deadline of read sets is unknown.  Waits.  False: it has failed. */
 extern bool mlc_frontier_read_clock(MlcTarget *target);

@@ -49,10 +49,9 @@ print_versions(const MlcParcel *parcel, int n)
 	return text;
 }
 
-static MlcCall *
-lay_out_unlink(const MlcParcel *parcel)
+void
+mlc_layout_add_removed(MlcArgs *args, const MlcParcel *parcel)
 {
-	MlcCall    *call = mlc_call_plain("UNLINK", "i");
 	StringInfoData guards;
 	int			room = 0;
 
@@ -66,12 +65,20 @@ lay_out_unlink(const MlcParcel *parcel)
 		MlcBatchEvent *event = parcel->events[i];
 		int			start = guards.len;
 
-		mlc_command_add(&call->cmd, event->key, event->keylen);
+		mlc_command_add(args, event->key, event->keylen);
 		if (mlc_rulebook_deletes(event->rule))
 			continue;
 		mlc_key_guard(event->key, event->keylen, &guards);
-		mlc_command_add(&call->cmd, guards.data + start, guards.len - start);
+		mlc_command_add(args, guards.data + start, guards.len - start);
 	}
+}
+
+static MlcCall *
+lay_out_unlink(const MlcParcel *parcel)
+{
+	MlcCall    *call = mlc_call_plain("UNLINK", "i");
+
+	mlc_layout_add_removed(&call->cmd, parcel);
 	return call;
 }
 

@@ -28,6 +28,9 @@ typedef struct MlcAddress
 /* The command for one Redis, in the current context.  Not for MLC_PARCEL_BULK. */
 extern MlcCall *mlc_layout_parcel(const MlcAddress *to, const MlcParcel *parcel);
 
+/* Appends the entries and guards that an MLC_PARCEL_UNLINK removes. */
+extern void mlc_layout_add_removed(MlcArgs *args, const MlcParcel *parcel);
+
 /* What tells clients of the read sets that an MLC_PARCEL_UNLINK has removed. */
 extern MlcCall *mlc_layout_unlinked(const MlcAddress *to, const MlcParcel *parcel);
 

@@ -25,6 +25,7 @@
 #include "redis/index.h"
 
 #define INDEX_COST 200			/* for mlc_bulk_admit() */
+#define SMALL_BATCH 8			/* keys; each costs more in Lua than in UNLINK */
 
 typedef struct Single
 {
@@ -54,6 +55,39 @@ stream_must_wait(const MlcTarget *target, const MlcBatch *batch)
 	return target->server->stream > 0 && (batch->nlast > 0 || target->refusing_since != 0);
 }
 
+/* Returns the parcel if all that the target needs for the batch is one short UNLINK, else NULL. */
+static MlcParcel *
+only_removal(MlcTarget *target, const MlcBatch *batch)
+{
+	List	   *parcels;
+	MlcParcel  *parcel;
+
+	if (batch->nevents > SMALL_BATCH || batch->purges != NIL || target->server->stream > 0)
+		return NULL;
+	parcels = mlc_plan_make(mlc_send_select(target, batch), NIL, target->dialect->limits, false).parcels;
+	if (list_length(parcels) != 1)
+		return NULL;
+	parcel = linitial(parcels);
+	return parcel->kind == MLC_PARCEL_UNLINK && !parcel->events[0]->rule->read_sets ? parcel : NULL;
+}
+
+/* Sends a few removals in one call with their "applied", which saves a round trip.  False: it does not qualify. */
+static bool
+send_small_batch(MlcTarget *target, const MlcBatch *batch)
+{
+	MlcParcel  *parcel = mlc_frontier_may_publish_ahead(target, batch) ? only_removal(target, batch) : NULL;
+	MlcArgs    *keys;
+
+	if (parcel == NULL)
+		return false;
+	keys = mlc_call_args(NULL, 0);
+	mlc_layout_add_removed(keys, parcel);
+	mlc_frontier_unlink_and_publish(target, keys, batch);
+	target->stat->invalidated += parcel->nevents;
+	mlc_send_flush(target, true);
+	return true;
+}
+
 /* Unless it has purges, which wait for their replies, a batch is one pipeline. */
 static void
 send_batch(MlcDestination *destination, MlcBatch *batch)
@@ -65,6 +99,8 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 	if (!mlc_target_is_reached(target))
 		return;
 	MLC_FAULT("relay-before-applying");
+	if (send_small_batch(target, batch))
+		return;
 	mlc_frontier_publish(target, batch->applying);
 	if (batch->purges != NIL && !mlc_aside_drain(target))
 		return;

@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3703
+local VERSION = 3704
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -712,7 +712,7 @@ local function mlc_publish(keys, args)
 	if args[3] ~= applying then
 		need_version('expected applying', args[3])
 	end
-	if args[4] ~= applying and args[4] ~= applied then
+	if args[4] ~= applying and args[4] ~= applied and args[4] ~= args[5] then
 		need_version('applied', args[4])
 	end
 	need_version('applying', args[5])
@@ -734,6 +734,20 @@ local function mlc_publish(keys, args)
 		claims[ns].heard = now_ms()
 	end
 	return armed[ns] == nonce and (near.is_wanted(ns) and 2 or 1) or 0
+end
+
+-- n keys, which are entries and their guards; then as mlc_publish.  applied may cover the
+-- removal, since nothing is published if that fails.
+local function mlc_unlink_and_publish(keys, args)
+	need_keys(keys, 1, MAX_KEYS)
+	need_args(args, 5, 5)
+	local removed = redis.pcall('UNLINK', unpack(keys))
+	if type(removed) == 'table' then
+		-- Redis 7.0 does not say which command a function was denied.
+		return redis.acl_check_cmd('UNLINK', unpack(keys)) and removed or
+			redis.error_reply("NOPERM this user has no permissions to run the 'unlink' command")
+	end
+	return mlc_publish({}, args)
 end
 
 -- ---------- delivering ----------
@@ -1504,7 +1518,7 @@ reading.STEADY = {
 	mlc_invalidate = true, mlc_lagging = true, mlc_mget = true, mlc_missed = true, mlc_near_peek = true,
 	mlc_publish = true, mlc_quarantine = true, mlc_quarantine_many = true, mlc_release = true, mlc_release_many = true,
 	mlc_remove = true, mlc_set = true, mlc_since = true, mlc_state = true, mlc_stream_add = true,
-	mlc_unlinked = true, mlc_vouch = true
+	mlc_unlink_and_publish = true, mlc_unlinked = true, mlc_vouch = true
 }
 
 -- allow-cross-slot-keys: a guard shares its entry's slot, but the state of
@@ -1540,6 +1554,7 @@ register('mlc_templates', mlc_templates, 'allow-oom')
 register('mlc_arm', mlc_arm, 'allow-oom')
 register('mlc_adopt', mlc_adopt, 'allow-oom')
 register('mlc_publish', mlc_publish, 'allow-oom')
+register('mlc_unlink_and_publish', mlc_unlink_and_publish, 'allow-oom')
 register('mlc_apply', mlc_apply)
 register('mlc_invalidate', mlc_invalidate, 'allow-oom')
 register('mlc_keep', mlc_keep, 'allow-oom')

@@ -1,7 +1,7 @@
 """Holds chosen removals on their way to Redis: gate.py DIRECTORY SOCKET.
 
-It listens on DIRECTORY/gate.  While the file hold-KEY is there, an UNLINK of that key waits, with
-all that follows it on its connection.  The file seen-KEY says that such an UNLINK has been sent.
+It listens on DIRECTORY/gate.  While the file hold-KEY is there, a removal of that key waits, with
+all that follows it on its connection.  The file seen-KEY says that such a removal has been sent.
 """
 import contextlib
 import re
@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 DIRECTORY = Path(sys.argv[1])
-UNLINK = re.compile(rb"UNLINK\r\n\$\d+\r\n([\w:]+)\r\n")
+UNLINK = re.compile(rb"(?:UNLINK|mlc_unlink_and_publish\r\n\$\d+\r\n\d+)\r\n\$\d+\r\n([\w:]+)\r\n")
 
 
 def passable(data: bytes) -> int:
