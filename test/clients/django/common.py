@@ -103,8 +103,9 @@ class Case(unittest.TestCase):
     def cached(self, read):
         """Returns what read() gives when it asks only Redis, which it must the third time."""
         # After a rollback or a collision, the process waits until Redis says that it is this far.
-        # fill_version() covers the WAL of a rollback only once a commit follows it.
-        self.session("SELECT txid_current()")
+        # fill_version() covers the WAL of a rollback only once that is flushed, and a commit
+        # flushes only if it has written something.
+        self.session("SELECT pg_logical_emit_message(true, 'test', '')")
         version, state = self.session("SELECT ARRAY[mlcache.fill_version(), 'mlc:state:db' || oid] "
                                       "FROM pg_database WHERE datname = current_database()")
         self.session.applied()

@@ -28,7 +28,7 @@ import psycopg_pool
 
 import mlcache
 from mlcache._io import run
-from recorded import OPTIONS, URL, WIRE, Case, entries
+from recorded import OPTIONS, URL, WIRE, Case, entries, past_the_floor
 from mlctest import PATIENCE, main, until
 from rig import REDIS, applied, sql
 
@@ -176,6 +176,7 @@ class Scenarios:
                 async with self.transaction():
                     await self.ask(statement)
                     await read()
+                past_the_floor()
                 await read()
 
     async def test_a_commit_waits_for_redis(self):

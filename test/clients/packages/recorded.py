@@ -5,7 +5,7 @@ import os
 import unittest
 
 import mlcache
-from mlcache._session import floors
+from mlcache._session import floors, sessions
 from mlctest import PATIENCE, until
 from rig import REDIS, Wire, applied, make_shop, sql
 
@@ -45,6 +45,9 @@ def past_the_floor():
     def applied_there():
         return REDIS.fcall("mlc_state", 0, NAMESPACE)[1]
 
+    # A session takes in its floor when it is next used, which would be after this wait.
+    for session in list(sessions.values()):
+        session.known()
     until(lambda: all(floor <= applied_there() for floor in floors.values()))
 
 
