@@ -1,29 +1,39 @@
-"""Near hits, writers and the drain without their peers, short enough for test/bench/versus."""
+"""The drain and near hits without their peers, short enough for test/bench/versus."""
 import drain
 import near
 import write
 from harness import CACHE, PREFIX, REPETITIONS, Table, create_table, driver
 
+ROWS = 50_000
+
 
 def time_drain(db, rows):
     db.pause()
-    version, _ = drain.write_backlog(db, 'brief', rows, write.ROWS)
-    driver(CACHE, 'fill', PREFIX, write.ROWS, write.BYTES, 1)
+    version, _ = drain.write_backlog(db, 'brief', rows, ROWS)
+    driver(CACHE, 'fill', PREFIX, ROWS, write.BYTES, 1)
     seconds = drain.time_mlcache(db, version)
-    drain.check_invalidated(write.ROWS)
+    drain.check_invalidated(ROWS)
     return seconds
+
+
+def drains(db, rates, action, label):
+    db.run(f"SELECT mlcache.attach('brief', '{PREFIX}{{id}}', action => %s)", action)
+    for _ in range(REPETITIONS):
+        for rows in 1, 100:
+            rates.add(f'{label}, {rows}-row transactions', ROWS / time_drain(db, rows))
+    db.run("SELECT mlcache.detach('brief')")
 
 
 def run(db):
     rates = Table('rates', 'a second')
-    create_table(db, 'brief', write.ROWS)
-    db.run(f"SELECT mlcache.attach('brief', key => '{PREFIX}{{id}}', capture => 'wal')")
-    for _ in range(REPETITIONS):
-        for rows in 1, 100:
-            rates.add(f'removals, {rows}-row transactions', write.ROWS / time_drain(db, rows))
-        driver(CACHE, 'fill', PREFIX, write.ROWS, write.BYTES, 1)
-        rates.add('commits of 16 writers, wal capture', write.pgbench(db, 'brief', 16))
+    create_table(db, 'brief', ROWS)
+    drains(db, rates, 'invalidate', 'invalidate')
+    db.run("ALTER SERVER redis OPTIONS (ADD stream '100000')")
+    drains(db, rates, 'invalidate', 'invalidate with the stream')
+    db.run("ALTER SERVER redis OPTIONS (DROP stream)")
     near.attach(db)
     for _ in range(REPETITIONS):
         rates.add('hits of a near cache in Python', near.blocking_rate())
+    # Last, since its repeated deletions go on after a turn.
+    drains(db, rates, 'delete', 'delete')
     rates.print()

@@ -1,15 +1,18 @@
 """How fast a backlog of committed changes reaches Redis.
 
-One backlog is written while mlcache is paused and the peers' slots stand; then
+One backlog is written while the relay is stopped and the peers' slots stand; then
 each contender works off the very same WAL, in random order.  Redis holds every
 key that is about to change, or a tenth of them.  What "alone" means: the same
 commands to the same Redis from a driver that does nothing else.
 """
+import os
+import re
 import time
 
 from harness import (CACHE, GLUE, PAD, PREFIX, QUICK, REPETITIONS, Glue, Profile, Table, boost,
                      create_slot, create_table, driver, drop_slot, in_turn, log, recvlogical, redis_client)
 
+CASES = os.environ.get('BENCH_CASES', '')
 SHAPES = {                      # name: (rows a transaction, changes, entries)
     '1-row transactions': (1, 300_000, 300_000),
     '100-row transactions': (100, 500_000, 500_000),
@@ -40,10 +43,14 @@ def write_backlog(db, table, rows, total):
 
 
 def time_mlcache(db, version):
-    began = time.monotonic()
-    db.run("SELECT mlcache.resume('redis')")
+    purges = "SELECT purges FROM mlcache.stat_servers WHERE server = 'redis'"
+    before, began = db.value(purges), time.monotonic()
+    db.resume()
     db.wait_applied(version)
-    return time.monotonic() - began
+    seconds = time.monotonic() - began
+    if db.value(purges) != before:
+        raise RuntimeError('the backlog was purged, not delivered')
+    return seconds
 
 
 def time_glue(what, endpos):
@@ -87,7 +94,8 @@ def measure(db, shape, action):
     db.wait_applied()
     figures = Table(f'{action}, {shape}', 'changes/s')
     peers = redis_client(GLUE)
-    change = 'del' if action == 'invalidate' else 'set'
+    removes = action != 'update'
+    change = 'del' if removes else 'set'
     glue = 'glue, ' + change.upper()
     own = 'mlcache'
     profile = Profile(f'drain-{action}-{rows}')
@@ -100,7 +108,7 @@ def measure(db, shape, action):
         log('writing')
         version, endpos = write_backlog(db, table, rows, total)
         contenders = [own, glue, 'test_decoding to /dev/null']
-        if action == 'invalidate':
+        if removes:
             contenders += ['UNLINK alone, 256 entries and guards a command']
         else:
             contenders += ['mlc_apply alone, 64 entries a call']
@@ -113,7 +121,7 @@ def measure(db, shape, action):
                 profile.start(db)
                 seconds = time_mlcache(db, version)
                 profile.stop()
-                if action == 'invalidate':
+                if removes:
                     check_invalidated(cached)
                 else:
                     check_updated(db, before, total)
@@ -121,7 +129,7 @@ def measure(db, shape, action):
                 peers.flushall()
                 driver(GLUE, 'fill', PREFIX, cached, bytes_, 0)
                 seconds = time_glue(change, endpos)
-                if action == 'invalidate' and peers.dbsize() != 0:
+                if removes and peers.dbsize() != 0:
                     raise RuntimeError('the glue left keys behind')
             elif contender.startswith('test_decoding'):
                 seconds = time_decoder(endpos)
@@ -145,7 +153,9 @@ def namespace(db):
 def run(db):
     for shape, (_, total, cached) in SHAPES.items():
         # an update of what is not cached does nothing
-        for action in ('invalidate', 'update') if cached == total else ('invalidate',):
+        for action in ('invalidate', 'update', 'delete') if cached == total else ('invalidate',):
+            if not re.search(CASES, f'{action}, {shape}'):
+                continue
             figures, glue = measure(db, shape, action)
             figures.print([glue, 'test_decoding to /dev/null'] +
                           [c for c in figures.figures if c.endswith(('command', 'call'))])

@@ -4,7 +4,9 @@ Environment: PGHOST and its like; MLC_PG_BINDIR; MLC_CACHE_SOCKET, a Redis that
 mlcache serves, and MLC_GLUE_SOCKET, one for the peers; MLC_BENCH_BIN, where the
 drivers were built; MLC_WORK.
 """
+import atexit
 import glob
+import json
 import os
 import random
 import re
@@ -23,10 +25,12 @@ CACHE = os.environ['MLC_CACHE_SOCKET']
 GLUE = os.environ['MLC_GLUE_SOCKET']
 BIN = os.environ['MLC_BENCH_BIN']
 WORK = os.environ['MLC_WORK']
-REPETITIONS = int(os.environ.get('BENCH_REPETITIONS', '5'))
+VERSUS = os.environ.get('BENCH_VERSUS')     # a socket's descriptor
+REPETITIONS = int(os.environ.get('BENCH_TURNS' if VERSUS else 'BENCH_REPETITIONS', '5'))
 QUICK = os.environ.get('BENCH_QUICK', '') == '1'
 NICE = int(os.environ.get('BENCH_NICE', '0'))
 PROFILES = os.environ.get('BENCH_PERF')
+ORDER = random.Random(os.environ.get('BENCH_SEED'))
 PREFIX = 'item:'
 PAD = 100                       # bytes of a row beside its numbers
 
@@ -84,12 +88,25 @@ class Database:
         return self.value("SELECT state FROM mlcache.stat_servers WHERE server = 'redis'")
 
     def pause(self):
-        """Nothing is delivered, or decoded, from now on."""
+        """Stops the relay by a signal, while it waits and so holds no lock.
+
+        After mlcache.pause() it would read older WAL again, which the peers' new slots do not.
+        """
         self.wait_applied()
-        # what was applied is published once more in a quiet second
-        time.sleep(1.5)
-        self.run("SELECT mlcache.pause('redis')")
-        wait_for(lambda: self.state() == 'paused')
+        self.paused = self.relay_pid()
+        atexit.register(self.resume)
+        while True:
+            os.kill(self.paused, signal.SIGSTOP)
+            wait_for(lambda: process_state(self.paused) == 'T')
+            if self.value("SELECT wait_event_type IN ('Activity', 'Extension') "
+                          "FROM pg_stat_get_activity(%s)", self.paused):
+                return
+            os.kill(self.paused, signal.SIGCONT)
+            time.sleep(0.005)
+
+    def resume(self):
+        atexit.unregister(self.resume)
+        os.kill(self.paused, signal.SIGCONT)
 
     def commit_version(self):
         self.run("SET synchronous_commit = on")
@@ -125,6 +142,24 @@ def wait_for(condition, timeout=60):
         if time.monotonic() > end:
             raise TimeoutError
         time.sleep(0.005)
+
+
+def process_state(pid):
+    with open(f'/proc/{pid}/stat', encoding='ascii') as stat:
+        return stat.read().rsplit(')', 1)[1].split()[0]
+
+
+def cpu(*pids):
+    """Microseconds that these processes have run."""
+    total = 0
+    for pid in pids:
+        with open(f'/proc/{pid}/schedstat', encoding='ascii') as stat:
+            total += int(stat.read().split()[0])
+    return total / 1000
+
+
+def redis_pid():
+    return redis_client(CACHE).info('server')['process_id']
 
 
 def redis_client(socket):
@@ -262,6 +297,13 @@ class Profile:
                                stdout=out, stderr=subprocess.DEVNULL, check=True)
 
 
+def give_way(name, figure):
+    """Tells test/bench/versus a figure, and waits until the other builds have had their turn."""
+    os.write(int(VERSUS), json.dumps([name, float(figure)]).encode() + b'\n')
+    if not os.read(int(VERSUS), 1):
+        sys.exit('test/bench/versus has ended')
+
+
 class Table:
     """Figures of several contenders, measured in turn."""
 
@@ -273,6 +315,8 @@ class Table:
     def add(self, contender, figure):
         self.figures.setdefault(contender, []).append(figure)
         log(f'{self.title}: {contender} {figure:,.4g} {self.unit}')
+        if VERSUS:
+            give_way(f'{self.title}: {contender}', figure)
 
     def ratio(self, contender, peer):
         """Median of the ratios of each turn."""
@@ -295,7 +339,7 @@ class Table:
 def in_turn(contenders):
     """The contenders in another order every time."""
     order = list(contenders)
-    random.shuffle(order)
+    ORDER.shuffle(order)
     return order
 
 

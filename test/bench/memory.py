@@ -84,7 +84,7 @@ def one_large(db, data):
         watch = Watch(db.relay_pid(), data)
         watch.start()
         began = time.monotonic()
-        db.run("SELECT mlcache.resume('redis')")
+        db.resume()
         db.wait_applied(version)
         seconds = time.monotonic() - began
         watch.stop()

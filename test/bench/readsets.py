@@ -9,8 +9,8 @@ import resource
 import time
 from typing import Callable
 
-from harness import (BIN, CACHE, REPETITIONS, Database, Table, boost, create_table, in_turn,
-                     pgbench, redis_client)
+from harness import (BIN, REPETITIONS, Database, Table, boost, cpu, create_table, in_turn,
+                     pgbench, redis_pid)
 
 ROWS = 20_000
 CALLS = 1000                    # of one contender in one turn
@@ -28,19 +28,6 @@ PARTS = f"""
     CREATE TABLE part (id int PRIMARY KEY, grp int, v int);
     INSERT INTO part SELECT g, 1 + g / 10, 1 + g * 7 % {ROWS} FROM generate_series(1, {ROWS}) g;
     CREATE INDEX ON part (grp)"""
-
-
-def cpu(*pids: int) -> float:
-    """Microseconds that these processes have run."""
-    total = 0
-    for pid in pids:
-        with open(f'/proc/{pid}/schedstat', encoding='ascii') as stat:
-            total += int(stat.read().split()[0])
-    return total / 1000
-
-
-def redis_pid() -> int:
-    return int(redis_client(CACHE).info('server')['process_id'])
 
 
 def cost(db: Database, script: Callable[[int], list[str]], calls: int) -> float:
@@ -239,7 +226,7 @@ def backlog(db: Database) -> None:
                 pids = db.relay_pid(), redis_pid()
                 boost(pids[0])
                 began, ran = time.monotonic(), cpu(*pids)
-                db.run("SELECT mlcache.resume('redis')")
+                db.resume()
                 db.wait_applied(version)
                 rates.add(table, ROWS / (time.monotonic() - began))
                 costs.add(table, (cpu(*pids) - ran) / ROWS)

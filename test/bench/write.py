@@ -19,8 +19,8 @@ def pgbench(db, table, clients):
         out.write(f'\\set id random(1, {ROWS})\n'
                   f'UPDATE {table} SET v = v + 1 WHERE id = :id;\n')
     process = subprocess.Popen(
-        [f'{BINDIR}/pgbench', '-n', '-M', 'prepared', '-T', str(SECONDS), '-c', str(clients),
-         '-j', str(min(clients, 2)), '-f', script],
+        [f'{BINDIR}/pgbench', '-h', db.conn.info.host, '-n', '-M', 'prepared', '-T', str(SECONDS),
+         '-c', str(clients), '-j', str(min(clients, 2)), '-f', script],
         stdout=subprocess.PIPE, text=True, preexec_fn=renice)
     wait_for(lambda: process.poll() is not None or db.value(
         "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") == clients)
