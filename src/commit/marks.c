@@ -22,6 +22,7 @@
 #include "commit/marks.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
+#include "redis/calls_across.h"
 #include "redis/calls_strong.h"
 
 #define KEYS_A_CALL 500
@@ -252,11 +253,17 @@ has_payloads(MlcStrongServer *server, int from, int n)
 	return false;
 }
 
-/* In a cluster a call is for one slot. */
-static int
-keys_a_call(MlcStrongServer *server)
+bool
+mlc_marks_go_across(const MlcStrongServer *server)
 {
-	return mlc_link_is_cluster(server->link) ? 1 : KEYS_A_CALL;
+	return mlc_link_is_cluster(server->link) && !server->by_guard && server->nkeys > 1;
+}
+
+/* Only a call that declares its key is redirected, so each guard that is followed has its own. */
+int
+mlc_marks_keys_a_call(const MlcStrongServer *server)
+{
+	return server->by_guard ? 1 : KEYS_A_CALL;
 }
 
 static MlcArgs *
@@ -282,12 +289,42 @@ lay_out_close(MlcStrongCommit *commit, MlcStrongServer *server)
 	server->reopen = mlc_call_reopen(ns, "", list_make1(commit->owner))->cmd;
 }
 
+/* The quarantine and the release of n keys. */
+static void
+lay_out_keys(MlcStrongCommit *commit, MlcStrongServer *server, int from, int n)
+{
+	const char *ns = server->link->ns;
+	MlcArgs    *names = mlc_call_args(NULL, 0);
+	MlcArgs    *rows = has_payloads(server, from, n) ? rows_of(server, from, n) : NULL;
+	MlcCall    *quarantine;
+	MlcCall    *release;
+
+	for (int i = from; i < from + n; i++)
+		mlc_command_add(names, server->keys[i].key, server->keys[i].len);
+	if (server->by_guard)
+	{
+		/* A removal does not need the entry and the guard on one node. */
+		quarantine = mlc_call_quarantine(true, guard_of(&server->keys[from]), ns, commit->owner, rows != NULL);
+		release = mlc_call_remove(names, ns, commit->owner);
+	}
+	else if (mlc_marks_go_across(server))
+	{
+		quarantine = mlc_call_quarantine_across(names, ns, commit->owner, rows != NULL);
+		release = mlc_call_release_across(names, ns, commit->owner, commit->version, server->tell, rows);
+	}
+	else
+	{
+		quarantine = mlc_call_quarantine(false, names, ns, commit->owner, rows != NULL);
+		release = mlc_call_release(names, ns, commit->owner, commit->version, server->tell, rows);
+	}
+	server->quarantines[server->ncalls++] = quarantine->cmd;
+	server->releases[server->nreleases++] = release->cmd;
+}
+
 void
 mlc_marks_lay_out(MlcStrongCommit *commit, MlcStrongServer *server)
 {
-	int			keys = keys_a_call(server);
-	const char *ns = server->link->ns;
-	MlcArgs    *names = mlc_call_args(NULL, 0);
+	int			keys = mlc_marks_keys_a_call(server);
 	int			calls;
 
 	sort_keys(server);
@@ -297,24 +334,7 @@ mlc_marks_lay_out(MlcStrongCommit *commit, MlcStrongServer *server)
 	server->releases = palloc_extended(sizeof(MlcCommand) * Max(calls, 1),
 									   MCXT_ALLOC_HUGE);
 	for (int from = 0; from < server->nkeys; from += keys)
-	{
-		int			n = Min(keys, server->nkeys - from);
-		bool		payloads = has_payloads(server, from, n);
-
-		mlc_command_reset(names);
-		for (int i = from; i < from + n; i++)
-			mlc_command_add(names, server->keys[i].key, server->keys[i].len);
-		server->quarantines[server->ncalls++] =
-			mlc_call_quarantine(server->by_guard,
-								server->by_guard ? guard_of(&server->keys[from]) : names,
-								ns, commit->owner, payloads)->cmd;
-
-/* A removal does not need the entry and the guard on one node. */
-		server->releases[server->nreleases++] =
-			server->by_guard ? mlc_call_remove(names, ns, commit->owner)->cmd :
-			mlc_call_release(names, ns, commit->owner, commit->version, server->tell,
-							 payloads ? rows_of(server, from, n) : NULL)->cmd;
-	}
+		lay_out_keys(commit, server, from, Min(keys, server->nkeys - from));
 	if (server->close || server->prefixes != NIL)
 		lay_out_close(commit, server);
 }
@@ -323,10 +343,10 @@ MlcCommand *
 mlc_marks_release(MlcStrongServer *server, int i, bool committed)
 {
 	MlcCommand *cmd = &server->releases[i];
-	int			keys = keys_a_call(server);
+	int			keys = mlc_marks_keys_a_call(server);
 	int			n = Min(keys, server->nkeys - i * keys);
 
 	if (!committed && !server->by_guard)
-		mlc_call_release_aborted(cmd, n);
+		mlc_call_release_aborted(cmd, mlc_marks_go_across(server) ? n + 1 : n);
 	return cmd;
 }

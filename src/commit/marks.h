@@ -114,6 +114,12 @@ extern void mlc_marks_add_rule(MlcStrongCommit *commit, MlcLink *link,
 /* Makes all commands, in the order in which they go out. */
 extern void mlc_marks_lay_out(MlcStrongCommit *commit, MlcStrongServer *server);
 
+/* Of a server that is laid out: quarantine i has the keys from i times this on. */
+extern int	mlc_marks_keys_a_call(const MlcStrongServer *server);
+
+/* Are its calls those of redis/calls_across.h? */
+extern bool mlc_marks_go_across(const MlcStrongServer *server);
+
 /*
  * Release i as it is to be sent, the version being known by now if it has
  * committed.  Allocates nothing.

@@ -39,8 +39,8 @@
 #include "commit/strong.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
+#include "redis/calls_across.h"
 #include "redis/calls_strong.h"
-#include "redis/cluster.h"
 #include "redis/script.h"
 #include "rule/disabled.h"
 #include "session/refusal.h"
@@ -136,12 +136,53 @@ ask(MlcStrongServer *server)
 
 /* A key that is elsewhere, or on its way: see redirect_keys(). */
 static void
-remember_redirect(MlcStrongServer *server, int call, const MlcReply *answer)
+remember_redirect(MlcStrongServer *server, int k, const MlcReply *answer)
 {
 	if (server->redirected == NULL)
 		server->redirected = palloc0(sizeof(MlcReply *) * server->nkeys);
-	server->redirected[call] = answer;
+	server->redirected[k] = answer;
 	server->nredirected++;
+}
+
+/* Does the reply say that the keys of a whole call are to be marked at another node? */
+static bool
+is_redirect(const MlcStrongServer *server, const MlcReply *reply)
+{
+	if (mlc_marks_go_across(server))
+		return mlc_call_across_is_misdirected(reply);
+	return mlc_cluster_is_redirect(reply) || (mlc_cluster_has_moved(reply) && !server->by_guard);
+}
+
+/*
+ * Remembers which keys a master has not marked with this call.  Returns its answer
+ * for the others, or NULL if it has refused them all.
+ */
+static MlcReply *
+take_redirects(MlcStrongServer *server, int call, MlcReply *reply)
+{
+	static const MlcReply elsewhere = {.type = MLC_REPLY_ERROR,.error = MLC_REDIS_SCRIPT_NOT_LOCAL,.str = ""};
+	int			from = call * mlc_marks_keys_a_call(server);
+	int			n = Min(mlc_marks_keys_a_call(server), server->nkeys - from);
+
+	if (n <= 0)
+		return reply;			/* it is to the close */
+	if (is_redirect(server, reply))
+	{
+		for (int k = from; k < from + n; k++)
+			remember_redirect(server, k, reply);
+		return NULL;
+	}
+	if (reply->type != MLC_REPLY_ARRAY || reply->nelements == 0)
+		return reply;
+	for (size_t i = 1; i < reply->nelements && !MLC_FAULT_SKIP("strong-elsewhere"); i++)
+	{
+		int64		number = reply->elements[i]->integer;
+
+		if (number < 1 || number > n)
+			return reply;
+		remember_redirect(server, from + (int) number - 1, &elsewhere);
+	}
+	return reply->elements[0];
 }
 
 /* NULL, or what is wrong. */
@@ -164,13 +205,8 @@ take_answers(MlcStrongServer *server, MlcRedisError *kind)
 			reply = mlc_conn_reply(link->conn);
 		if (reply == NULL)
 			return mlc_conn_error(link->conn);
-		if (mlc_link_is_cluster(link) && i < server->nkeys &&
-			(mlc_cluster_is_redirect(reply) ||
-			 (mlc_cluster_has_moved(reply) && !server->by_guard)))
-		{
-			remember_redirect(server, i, reply);
+		if (mlc_link_is_cluster(link) && (reply = take_redirects(server, i, reply)) == NULL)
 			continue;
-		}
 		mlc_recall_note(&server->recall, reply);
 		server->serves &= reply->type == MLC_REPLY_INTEGER && reply->integer == 1;
 		if (is_good(reply) || wrong)

@@ -11,6 +11,9 @@
  * two must agree).  What only the memory of the process knows is asked with
  * FCALL mlc_armed, which a replica refuses.
  *
+ * In a cluster, MULTI and MGET are for one hash slot.  There a look is one MGET for each key,
+ * between two calls of mlc_look, which say whether the condition has held all the time.
+ *
  * Whatever is not a hit then goes through mlc_get or mlc_mget, which also decide
  * who loads.  A single key goes there at once, which saves a miss a round trip.
  *
@@ -26,11 +29,11 @@
 #include "miscadmin.h"
 #include "read/ask.h"
 #include "read/lease.h"
-#include "redis/calls.h"
-#include "redis/cluster.h"
+#include "redis/calls_across.h"
 #include "session/standing.h"
 
 #define KEYS_A_CALL 100			/* of mlc_mget, or a look */
+#define FEWEST_TO_LOOK 3		/* keys of a master; for fewer, Lua costs less */
 
 /* A guard of an entry: lo, '|', hi, and this; or of a row that is not there. */
 #define HI_AT (MLC_VERSION_LEN + 1)
@@ -77,16 +80,14 @@ with_pttl(MlcRead *read)
 
 /*
  * The next reads that ask this server, from *at on: as many as one call takes.
- * Calls are made up by their states, which must not change in between.  In a
- * cluster a call is for one slot, so it has one key.
+ * Calls are made up by their states, which must not change in between.
  */
 static int
 next_call(MlcLink *link, MlcRead *reads, int n, int *at, MlcRead **call)
 {
-	int			max = mlc_link_is_cluster(link) ? 1 : KEYS_A_CALL;
 	int			count = 0;
 
-	for (; *at < n && count < max; (*at)++)
+	for (; *at < n && count < KEYS_A_CALL; (*at)++)
 		if (reads[*at].state == MLC_READ_ASK && reads[*at].link == link)
 			call[count++] = &reads[*at];
 	return count;
@@ -139,8 +140,12 @@ append_call(MlcLink *link, MlcRead **call, int count, const char *token,
 		call[i]->token = token;
 		stale |= takes_stale(call[i], bound);
 	}
-	mlc_call_append(link->conn, has_own_question(call[0]) ? call[0]->question(call[0], token) :
-					mlc_call_get(&cmd, token, lease, link->ns, stale));
+	if (has_own_question(call[0]))
+		mlc_call_append(link->conn, call[0]->question(call[0], token));
+	else if (count > 1 && mlc_link_is_cluster(link))
+		mlc_call_append(link->conn, mlc_call_mget_across(&cmd, token, lease, link->ns, stale));
+	else
+		mlc_call_append(link->conn, mlc_call_get(&cmd, token, lease, link->ns, stale));
 	for (int i = 0; i < count; i++)
 		if (with_pttl(call[i]))
 		{
@@ -185,7 +190,7 @@ take_answer(MlcRead *read, MlcReply *reply, const MlcBound *bound)
 	MlcKeyAnswer answer = mlc_call_read_key(reply);
 
 	read->state = MLC_READ_ROW;
-	read->moved = mlc_cluster_has_moved(reply);
+	read->moved = mlc_link_is_cluster(read->link) && mlc_call_across_is_misdirected(reply);
 	if (answer.kind == MLC_ANSWER_ABSENT ||
 		(answer.kind == MLC_ANSWER_HIT && take_value(read, answer.payload)))
 		finish_hit(read, answer.lo, bound);
@@ -413,6 +418,86 @@ take_look(MlcLink *link, MlcRead **call, int count, const MlcBound *bound)
 	return true;
 }
 
+/* ---- a look at a master of a cluster ---- */
+
+static void
+append_master_look(MlcLink *link, MlcRead **call, int count)
+{
+	StringInfoData guard;
+	MlcCommand	cmd;
+
+	initStringInfo(&guard);
+	mlc_command_init(&cmd);
+	mlc_call_append(link->conn, mlc_call_look(link->ns));
+	if (MLC_FAULT_SKIP("get-one-packet"))
+		(void) mlc_conn_push(link->conn);
+	MLC_FAULT("get-in-look");
+	for (int i = 0; i < count; i++)
+	{
+		resetStringInfo(&guard);
+		mlc_key_guard(call[i]->key, call[i]->keylen, &guard);
+		mlc_command_reset(&cmd);
+		mlc_command_add(&cmd, "MGET", 4);
+		mlc_command_add(&cmd, call[i]->key, call[i]->keylen);
+		mlc_command_add(&cmd, guard.data, guard.len);
+		mlc_command_append(&cmd, link->conn);
+		if (with_pttl(call[i]))
+			append_pttl(&cmd, link, guard.data, guard.len);
+	}
+	mlc_call_append(link->conn, mlc_call_look(link->ns));
+}
+
+/*
+ * Has the master served from one answer of mlc_look to the other, and what had it applied?
+ * The prefixes that follow are for programs: mlc_get would give us those keys too.
+ */
+static bool
+has_served(MlcReply *first, MlcReply *last, MlcVersion *applied)
+{
+	if (!mlc_call_fits(first, "[ss") ||
+		!mlc_version_parse(first->elements[1]->str, first->elements[1]->len, applied))
+		return false;
+	return MLC_FAULT_SKIP("get-epoch") ||
+		(mlc_call_fits(last, "[s") && strcmp(first->elements[0]->str, last->elements[0]->str) == 0);
+}
+
+/* Reads the answers to append_master_look(); false: the connection is lost. */
+static bool
+take_master_look(MlcLink *link, MlcRead **call, int count, const MlcBound *bound)
+{
+	MlcReply   *first = mlc_conn_reply(link->conn);
+	MlcReply   *pairs[KEYS_A_CALL];
+	MlcReply   *last;
+	MlcVersion	applied;
+	bool		served;
+
+	if (first == NULL)
+		return false;
+	for (int i = 0; i < count; i++)
+	{
+		MlcReply   *pttl;
+
+		if ((pairs[i] = mlc_conn_reply(link->conn)) == NULL)
+			return false;
+		if (!with_pttl(call[i]))
+			continue;
+		if ((pttl = mlc_conn_reply(link->conn)) == NULL)
+			return false;
+		call[i]->pttl = pttl_of(pttl);
+	}
+	if ((last = mlc_conn_reply(link->conn)) == NULL)
+		return false;
+	link->no_look = first->error == MLC_REDIS_NOPERM;
+	served = has_served(first, last, &applied);
+	for (int i = 0; i < count && served; i++)
+		if (pairs[i]->type == MLC_REPLY_ARRAY && pairs[i]->nelements == 2)
+			take_pair(call[i], pairs[i]->elements[0], pairs[i]->elements[1],
+					  applied, first->elements[1]->str, bound);
+	return true;
+}
+
+/* ---- servers ---- */
+
 /* All looks of one server; false: the connection is lost. */
 static bool
 look_calls(MlcLink *link, MlcRead *reads, int n, const char *token,
@@ -422,19 +507,18 @@ look_calls(MlcLink *link, MlcRead *reads, int n, const char *token,
 	int			count;
 	int			at = 0;
 	int			unread = mlc_conn_pending(link->conn);
+	bool		is_master = mlc_link_is_cluster(link);
 
 	while ((count = next_call(link, reads, n, &at, call)) > 0)
-		append_look(link, call, count);
+		(is_master ? append_master_look : append_look) (link, call, count);
 	if (!mlc_conn_skip_many(link->conn, unread))
 		return false;
 	at = 0;
 	while ((count = next_call(link, reads, n, &at, call)) > 0)
-		if (!take_look(link, call, count, bound))
+		if (!(is_master ? take_master_look : take_look) (link, call, count, bound))
 			return false;
 	return true;
 }
-
-/* ---- servers ---- */
 
 typedef bool (*Exchange) (MlcLink *link, MlcRead *reads, int n,
 						  const char *token, const MlcBound *bound);
@@ -497,12 +581,15 @@ look_once(MlcRead *reads, int n, const char *token, const MlcBound *bound)
 	for (int i = 0; i < n; i++)
 	{
 		MlcLink    *link = reads[i].link;
+		MlcRead    *call[KEYS_A_CALL];
+		int			at = i;
 
 		if (reads[i].state != MLC_READ_ASK || link->look_round == round ||
-			link->no_look || has_own_question(&reads[i]) || mlc_link_is_cluster(link))
-			continue;			/* in a cluster, MULTI is for one slot */
+			link->no_look || has_own_question(&reads[i]))
+			continue;
 		link->look_round = round;
-		talk(link, reads, n, token, bound, look_calls);
+		if (!mlc_link_is_cluster(link) || next_call(link, reads, n, &at, call) >= FEWEST_TO_LOOK)
+			talk(link, reads, n, token, bound, look_calls);
 	}
 }
 

@@ -18,13 +18,14 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "base/fault.h"
+#include "base/list.h"
 #include "mb/pg_wchar.h"
 #include "writeback/merge/ledger.h"
 #include "writeback/merge/overlay.h"
 #include "read/pending.h"
 #include "recording/depend/recording.h"
+#include "redis/calls_across.h"
 #include "redis/calls_buffer.h"
-#include "redis/cluster.h"
 #include "rule/disabled.h"
 #include "rule/match.h"
 #include "session/standing.h"
@@ -48,13 +49,15 @@ table_of(const char *key, uint32 keylen)
 static MlcReply *
 call(MlcLink *link, MlcArgs *keys)
 {
+	bool		across = mlc_link_is_cluster(link) && keys->argc > 1;
+
 	for (int tries = mlc_link_is_used(link) ? 2 : 1; tries > 0; tries--)
 	{
 		MlcReply   *reply;
 
 		if (!mlc_standing_open(link))
 			return NULL;
-		reply = mlc_call_ask(link->conn, mlc_call_pending(keys, link->ns));
+		reply = mlc_call_ask(link->conn, (across ? mlc_call_pending_across : mlc_call_pending) (keys, link->ns));
 		if (reply)
 			return reply;
 	}
@@ -62,42 +65,73 @@ call(MlcLink *link, MlcArgs *keys)
 	return NULL;
 }
 
+/* Asks one Redis for these of MlcPending.  Returns its reply, or NULL. */
 static MlcReply *
-call_server(MlcLink *server, MlcArgs *keys)
+ask_link(MlcLink *link, List *share)
 {
-	MlcReply   *reply = NULL;
+	MlcArgs    *keys = mlc_call_args(NULL, 0);
+	MlcReply   *reply;
 
-	for (int tries = 0; tries < 2; tries++)
+	foreach_ptr(MlcPending, pending, share)
+		mlc_command_add(keys, pending->key, pending->keylen);
+	reply = link ? call(link, keys) : NULL;
+	foreach_ptr(MlcPendingOperand, operand, reply ? mlc_call_read_pending(reply) : NIL)
 	{
-		MlcLink    *link = mlc_link_node(server, keys->argv[0], keys->argvlen[0]);
+		MlcPending *pending;
 
-		reply = link ? call(link, keys) : NULL;
-		if (reply == NULL || !mlc_cluster_has_moved(reply))
-			break;
-		mlc_link_moved(link);
+		if (operand->key < 0 || operand->key >= list_length(share))
+			continue;
+		pending = list_nth(share, (int) operand->key);
+		pending->any = true;
+		if (operand->batch > 0 && pg_verifymbstr(operand->value->str, operand->value->len, true))
+			pending->operands = lappend(pending->operands, operand);
 	}
 	return reply;
 }
 
+/* A call for one key is redirected, so it finds a key of a cluster that has moved. */
+static void
+ask_alone(MlcLink *server, MlcPending *pending)
+{
+	for (int tries = 0; tries < 2; tries++)
+	{
+		MlcLink    *link = mlc_link_node(server, pending->key, pending->keylen);
+		MlcReply   *reply = ask_link(link, list_make1(pending));
+
+		if (reply == NULL || !mlc_cluster_has_moved(reply))
+			break;
+		mlc_link_moved(link);
+	}
+}
+
+/* Asks each master of a cluster once, and any other server once, for at most KEYS_A_CALL keys. */
 static void
 ask_server(MlcLink *server, MlcPending *pending, int n)
 {
-	MlcArgs    *keys = mlc_call_args(NULL, 0);
-	MlcReply   *reply;
-	ListCell   *lc;
+	MlcLink    *links[KEYS_A_CALL];
 
 	for (int i = 0; i < n; i++)
-		mlc_command_add(keys, pending[i].key, pending[i].keylen);
-	reply = call_server(server, keys);
-	foreach(lc, reply ? mlc_call_read_pending(reply) : NIL)
+		links[i] = mlc_link_node(server, pending[i].key, pending[i].keylen);
+	for (int first = 0; first < n; first++)
 	{
-		MlcPendingOperand *operand = lfirst(lc);
+		MlcLink    *link = links[first];
+		List	   *share = NIL;
+		MlcReply   *reply;
 
-		if (operand->key < 0 || operand->key >= n)
+		for (int i = first; i < n && link; i++)
+		{
+			if (links[i] != link)
+				continue;
+			share = lappend(share, &pending[i]);
+			links[i] = NULL;
+		}
+		if (share == NIL)
 			continue;
-		pending[operand->key].any = true;
-		if (operand->batch > 0 && pg_verifymbstr(operand->value->str, operand->value->len, true))
-			pending[operand->key].operands = lappend(pending[operand->key].operands, operand);
+		reply = ask_link(link, share);
+		if (!mlc_link_is_cluster(link) || (reply && reply->type != MLC_REPLY_ERROR))
+			continue;
+		foreach_ptr(MlcPending, one, share)
+			ask_alone(server, one);
 	}
 }
 
@@ -112,11 +146,8 @@ ask_servers(MlcPending *pending, int n)
 		return;
 	foreach(lc, mlc_link_all(rule->nservers, rule->servers))
 	{
-		MlcLink    *server = lfirst(lc);
-		int			most = mlc_link_is_cluster(server) ? 1 : KEYS_A_CALL;
-
-		for (int i = 0; i < n; i += most)
-			ask_server(server, &pending[i], Min(most, n - i));
+		for (int i = 0; i < n; i += KEYS_A_CALL)
+			ask_server(lfirst(lc), &pending[i], Min(KEYS_A_CALL, n - i));
 	}
 }
 

@@ -139,6 +139,7 @@ merging.serve = (function()
 		return list
 	end
 
+	keyspace.pending = mlc_pending		-- for across.lua
 	register('mlc_pending', mlc_pending, 'no-writes')
 
 	-- Gives a buffer the functions that the rest of the library calls.

@@ -1388,14 +1388,14 @@ end
 -- redis.pcall for the first command in a slot.  Where that slot is on its way,
 -- Redis 8 looks for the key in the slot of the command before, unless that had none.
 -- A cluster that is down refuses the keys that are here too, so that fails the call.
-local function try_in_slot(command, name)
-	local reply = redis.pcall(command, name)
+local function try_in_slot(...)
+	local reply = redis.pcall(...)
 	if type(reply) == 'table' and reply.err then
 		if find(reply.err, 'cluster is down', 1, true) then
 			error(reply)
 		end
 		redis.call('TIME')
-		return redis.pcall(command, name)
+		return redis.pcall(...)
 	end
 	return reply
 end
