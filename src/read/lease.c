@@ -17,6 +17,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/own_locks.h"
 #include "base/process.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
@@ -24,7 +25,6 @@
 #include "read/lease.h"
 #include "redis/calls.h"
 #include "storage/ipc.h"
-#include "storage/lock.h"
 #include "storage/proc.h"
 #include "utils/guc_tables.h"
 
@@ -224,28 +224,12 @@ has_waiters(const PROCLOCK *own)
 
 /*
  * Does anybody wait for a lock of ours?  That may be the loader, or a migration that the loader
- * is queued behind, and PostgreSQL would not see the cycle.  Whoever waits for a lock that we
- * took by the fast path has moved it into these lists.
+ * is queued behind, and PostgreSQL would not see the cycle.
  */
 static bool
 holds_others_up(void)
 {
-	bool		found = false;
-
-	for (int i = 0; i < NUM_LOCK_PARTITIONS && !found; i++)
-	{
-		/* PostgreSQL 15 lays its queues out like these lists. */
-		dlist_head *locks = (dlist_head *) &MyProc->myProcLocks[i];
-		dlist_iter	each;
-
-		if (dlist_is_empty(locks))
-			continue;
-		LWLockAcquire(LockHashPartitionLockByIndex(i), LW_SHARED);
-		dlist_foreach(each, locks)
-			found |= has_waiters((PROCLOCK *) ((char *) each.cur - offsetof(PROCLOCK, procLink)));
-		LWLockRelease(LockHashPartitionLockByIndex(i));
-	}
-	return found && !MLC_FAULT_SKIP("lease-deadlock");
+	return mlc_own_locks_any(has_waiters) && !MLC_FAULT_SKIP("lease-deadlock");
 }
 
 /* Until when a read that has waited since then goes on waiting for its key. */

@@ -12,16 +12,14 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/own_locks.h"
 #include "commit/synchronous.h"
-#include "lib/ilist.h"
 #include "lock/held.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "report/state.h"
 #include "report/view.h"
 #include "rule/temporary.h"
-#include "storage/lock.h"
-#include "storage/proc.h"
 
 bool		mlc_view_listens = false;
 
@@ -123,37 +121,16 @@ mlc_view_settle(char status)
 
 /* Weak locks on tables may take the fast path instead, and are known from their statements. */
 static bool
-holds_locks(void)
+is_more_than_reading(const PROCLOCK *lock)
 {
-	bool		found = mlc_held_any();
-
-	for (int i = 0; i < NUM_LOCK_PARTITIONS && !found; i++)
-	{
-		/*
-		 * The queues of PostgreSQL 15 are laid out like the lists of later
-		 * versions.
-		 */
-		dlist_head *locks = (dlist_head *) &MyProc->myProcLocks[i];
-		dlist_iter	each;
-
-		if (dlist_is_empty(locks))
-			continue;
-		LWLockAcquire(LockHashPartitionLockByIndex(i), LW_SHARED);
-		dlist_foreach(each, locks)
-		{
-			const PROCLOCK *lock = (PROCLOCK *) ((char *) each.cur - offsetof(PROCLOCK, procLink));
-
-			found |= (lock->holdMask & ~LOCKBIT_ON(AccessShareLock)) != 0 &&
-				lock->tag.myLock->tag.locktag_type != LOCKTAG_VIRTUALTRANSACTION;
-		}
-		LWLockRelease(LockHashPartitionLockByIndex(i));
-	}
-	return found;
+	return (lock->holdMask & ~LOCKBIT_ON(AccessShareLock)) != 0 &&
+		lock->tag.myLock->tag.locktag_type != LOCKTAG_VIRTUALTRANSACTION;
 }
 
 bool
 mlc_view_is_own(char status)
 {
 	return status == 'E' || writes || has_temporary || TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
-		(status == 'I' ? DefaultXactIsoLevel : XactIsoLevel) >= XACT_REPEATABLE_READ || holds_locks();
+		(status == 'I' ? DefaultXactIsoLevel : XactIsoLevel) >= XACT_REPEATABLE_READ ||
+		mlc_held_any() || mlc_own_locks_any(is_more_than_reading);
 }
