@@ -123,6 +123,13 @@ stop_postgres()
 	mlc_as "$MLC_PG_BINDIR/pg_ctl" -D "$dir/data" -m "${2:-fast}" -w -s stop
 }
 
+# A worker that failed and was started again loses nothing, but none should.
+no_process_has_failed()			# DIR
+{
+	! grep -nE 'PANIC:|TRAP:|was terminated by signal|"mlcache [a-z]+" .*exited with|leaked' "$(mlc_server_dir "$1")/log" ||
+		mlc_die "a server process failed"
+}
+
 # PING's answer: an error reply that asks for a password comes from a live
 # server, too; LOADING does not count.
 mlc_redis_answers()
