@@ -13,6 +13,8 @@
 #include "delivery/decode/batch.h"
 #include "delivery/deliver/target.h"
 
+#define MLC_PUBLISH_PAUSE 20	/* ms between publications of mere progress */
+
 /* Valid while the target is live. */
 typedef struct MlcFrontier
 {

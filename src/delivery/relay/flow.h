@@ -13,8 +13,6 @@
 #include "delivery/decode/batch.h"
 #include "delivery/deliver/destination.h"
 
-#define MLC_PUBLISH_PAUSE 20	/* ms between publications of mere progress */
-
 /*
  * Waits for the batch before unless the two may overlap, then sends this one and leaves it
  * empty.  When it has been answered, all up to end is applied.
