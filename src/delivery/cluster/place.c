@@ -23,6 +23,9 @@
 #include "redis/calls_state.h"
 #include "redis/open.h"
 
+#define STRIDE 1009				/* between tries, since neighbors move
+								 * together */
+
 static void
 set_tag(MlcTarget *target, int hash_slot)
 {
@@ -37,7 +40,7 @@ pick_hash_slot(MlcTarget *target)
 {
 	MlcMaster  *master = mlc_master(target);
 	MlcClusterMap *map = master->group->map;
-	int			skip = master->place_tries % map->nodes[master->node].nslots;
+	int			skip = (int) ((int64) master->place_tries * STRIDE % map->nodes[master->node].nslots);
 
 	for (int hash_slot = MLC_SLOTS - 1; hash_slot >= 0; hash_slot--)
 		if (mlc_map_owns(target, hash_slot) && skip-- == 0)

@@ -29,7 +29,7 @@ local function mlc_placed(keys, args)
 end
 
 -- 0 keys; ns, nonce, new nonce, tag, sysid, applied: the slot of the state has
--- left this node, or is to.  1 when this very process serves under nonce: then
+-- left this node, or is to.  1 when this very process was delivered to under nonce: then
 -- it has missed nothing, and the history goes on under tag, not armed.	 Else 0.
 local function mlc_replace(keys, args)
 	need_keys(keys, 0, 0)
@@ -42,13 +42,15 @@ local function mlc_replace(keys, args)
 	end
 	need_name('system identifier', args[5])
 	need_version('applied', args[6])
-	if armed[ns] ~= args[2] then
+	local claim = claims[ns]
+	if armed[ns] ~= args[2] and not (claim and not claim.heir and claim.nonce == args[2]) then
 		return 0
 	end
 	redis.call('HSET', 'mlc:state:{' .. args[4] .. '}' .. ns, 'nonce', args[3], 'sysid', args[5],
 		'applied', args[6], 'applying', args[6])
 	tags[ns] = args[4]
 	armed[ns] = nil
+	note_nonce(ns, args[3])
 	voids.store(ns)
 	return 1
 end

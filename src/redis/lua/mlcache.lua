@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3704
+local VERSION = 3710
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -476,9 +476,20 @@ end
 local function get_state(ns)
 	local state = redis.pcall('HMGET', state_key(ns), 'nonce', 'applied', 'applying')
 	if state.err then
+		redis.call('TIME')		-- see try_in_slot()
+		state = redis.pcall('HMGET', state_key(ns), 'nonce', 'applied', 'applying')
+	end
+	if state.err then
 		return false, false, false
 	end
 	return state[1], state[2], state[3]
+end
+
+-- Notes under which nonce this process is delivered to, armed or not, for mlc_replace.
+local function note_nonce(ns, nonce)
+	if claims[ns] then
+		claims[ns].nonce = nonce
+	end
 end
 
 -- A clock that was set back must not make a term longer.
@@ -569,6 +580,7 @@ local function mlc_disarm(keys, args)
 	local key = state_key(args[1])
 	need_name('nonce', args[2])
 	need_name('system identifier', args[3])
+	note_nonce(args[1], nil)
 	armed[args[1]] = nil
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3])
 	redis.call('HDEL', key, 'applied', 'applying', 'stream')
@@ -588,6 +600,7 @@ local function mlc_begin(keys, args)
 	need_version('applied', args[4])
 	terms[args[1]], read_sets.terms[args[1]] = nil, nil
 	announced[args[1]] = nil
+	note_nonce(args[1], args[2])
 	barriers.versions[args[1]] = nil		-- it is armed only once it has all commits so far
 	armed[args[1]] = nil
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3], 'applied', args[4],
@@ -694,6 +707,7 @@ local function mlc_adopt(keys, args)
 	end
 	redis.call('HSET', state_key(args[1]), 'nonce', args[3])
 	armed[args[1]] = args[3]
+	note_nonce(args[1], args[3])
 	return 1
 end
 

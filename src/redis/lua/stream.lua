@@ -182,6 +182,7 @@ do
 			redis.pcall('XADD', STREAM, 'NOMKSTREAM', 'MAXLEN', 1, '*',
 				'op', 'invalidate_pattern', 'pattern', '*', 'version', version, 'rule', 0)
 		end
+		redis.call('TIME')		-- as in try_in_slot()
 		if cap == 0 or was == 0 then
 			forget_record(state_key(ns))
 		end

@@ -129,6 +129,8 @@ do
 		if forget or old and old.holder ~= claim.holder then
 			armed[ns] = nil
 			break_history(ns, forget)
+		elseif old and not old.heir then
+			claim.nonce = old.nonce
 		end
 		redis.call('HSET', state_key(ns), 'holder', claim.holder, 'label', claim.label,
 			'timeline', claim.timeline, 'visit', claim.visit)
