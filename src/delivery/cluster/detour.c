@@ -1,9 +1,9 @@
 /*-------------------------------------------------------------------------
  *
  * delivery/cluster/detour.c
- *	  Keys of a Redis Cluster that were not where the map says.
+ *	  Keys of a Redis Cluster that are on their way to another master.
  *
- * While a hash slot is on its way, each of its keys is on either side, and so is
+ * While a hash slot moves key by key, each of its keys is on either side, and so is
  * each guard; commands about what is not there are refused.  Such keys are
  * removed from every master, whatever each has of them, which needs no
  * knowledge of the move and does no harm; and what is replicated or set is set
@@ -20,7 +20,13 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/utf8.h"
+#include "delivery/cluster/added.h"
+#include "delivery/cluster/asking.h"
 #include "delivery/cluster/detour.h"
+#include "delivery/cluster/notes.h"
+#include "delivery/cluster/owed.h"
+#include "delivery/cluster/slots.h"
+#include "delivery/cluster/tags.h"
 #include "delivery/deliver/aside.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/pipeline.h"
@@ -33,124 +39,24 @@
 #define REMOVE_KEYS 256			/* a call */
 #define TRIES 5					/* until the map stays what it was */
 
-typedef struct LostIndex
-{
-	MlcBulk		bulk;
-	char	   *tag;			/* the hash tag in its name */
-} LostIndex;
-
-typedef struct MlcDetours
-{
-	MemoryContext context;
-	List	   *events;			/* of the batch, whose keys are removed first */
-	List	   *touches;		/* of the batch, whose keys stay */
-	List	   *keys;			/* strings that a tag or pattern has led to */
-	List	   *indexes;		/* of LostIndex */
-	List	   *bulks;			/* the tags and patterns of the batch */
-	List	   *streamed;		/* parcels for a stream that has left, */
-	MlcTarget  *streamer;		/* and the master that it has left */
-} MlcDetours;
-
-/* ---- taking notes ---- */
-
-/* Returns the notes of a master's group, and switches to their context. */
-static MlcDetours *
-open_notes(MlcTarget *target, MemoryContext *old)
-{
-	MlcGroup   *group = mlc_master(target)->group;
-
-	if (group->detours == NULL)
-	{
-		MemoryContext context = AllocSetContextCreate(group->destination.context, "mlcache detours",
-													  ALLOCSET_DEFAULT_SIZES);
-
-		group->detours = MemoryContextAllocZero(context, sizeof(MlcDetours));
-		group->detours->context = context;
-	}
-	*old = MemoryContextSwitchTo(group->detours->context);
-	return group->detours;
-}
-
-void
-mlc_detour_add_event(MlcTarget *target, MlcBatchEvent *event)
-{
-	MemoryContext old;
-	MlcDetours *detours = open_notes(target, &old);
-
-	if (event->op == MLC_OP_TOUCH)
-		detours->touches = lappend(detours->touches, event);
-	else
-		detours->events = lappend(detours->events, event);
-	MemoryContextSwitchTo(old);
-}
-
-void
-mlc_detour_add_keys(MlcTarget *target, const MlcReply *keys)
-{
-	for (size_t i = 0; i < keys->nelements; i++)
-	{
-		MemoryContext old;
-		MlcDetours *detours = open_notes(target, &old);
-
-		detours->keys = lappend(detours->keys, pstrdup(keys->elements[i]->str));
-		MemoryContextSwitchTo(old);
-	}
-}
-
-void
-mlc_detour_add_indexes(MlcTarget *target, const MlcBulk *bulk, const MlcReply *tags)
-{
-	for (size_t i = 0; i < tags->nelements; i++)
-	{
-		MemoryContext old;
-		MlcDetours *detours = open_notes(target, &old);
-		LostIndex  *index = palloc(sizeof(LostIndex));
-
-		index->bulk = *bulk;
-		index->bulk.name = pstrdup(bulk->name);
-		index->tag = pstrdup(tags->elements[i]->str);
-		detours->indexes = lappend(detours->indexes, index);
-		MemoryContextSwitchTo(old);
-	}
-}
-
 /* ---- removing ---- */
 
+/* Waits for all masters that are reached.  False: one of them went down. */
 static bool
-send_asking(MlcTarget *target)
+drain_all(MlcGroup *group)
 {
-	return mlc_target_call(target, mlc_call_plain("ASKING", "+")) != NULL;
-}
-
-void
-mlc_detour_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg)
-{
-	mlc_pipeline_ask(target, mlc_call_plain("ASKING", "+"), NULL, NULL);
-	mlc_pipeline_ask(target, call, reader, arg);
-}
-
-MlcReply *
-mlc_detour_call(MlcTarget *target, MlcCall *call)
-{
-	return send_asking(target) ? mlc_target_call(target, call) : NULL;
-}
-
-bool
-mlc_detour_untag(MlcTarget *target, const MlcBulk *bulk, const char *tag)
-{
-	MlcScan		scan = {0};
+	List	   *asked = NIL;
 	bool		good = true;
 
-	while (mlc_cursor_loop(&scan, good))
+	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
-		MlcCall    *call = mlc_call_untag_slots(target->server->ns, bulk->name, bulk->version,
-												MLC_BULK_UNTAG, 0, &scan.cursor, tag);
-		MlcStepAnswer step;
-
-		good = mlc_call_read_step(mlc_detour_call(target, call), &scan.cursor, &step);
-		if (good)
-			mlc_detour_add_keys(target, step.keys);
+		if (!mlc_target_is_reached(target))
+			continue;
+		(void) mlc_pipeline_push(target);
+		asked = lappend(asked, target);
 	}
+	foreach_ptr(MlcTarget, target, asked)
+		good &= mlc_pipeline_drain(target);
 	return good;
 }
 
@@ -159,13 +65,10 @@ untag_everywhere(MlcGroup *group)
 {
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
-		foreach_ptr(LostIndex, index, group->detours->indexes)
-		{
-			if (mlc_target_is_reached(target) && !mlc_detour_untag(target, &index->bulk, index->tag))
-				return false;
-		}
+		foreach_ptr(MlcLostIndexes, lost, mlc_target_is_reached(target) ? group->detours->indexes : NIL)
+			mlc_tags_queue_slots(target, &lost->bulk, lost->numbers, true);
 	}
-	return true;
+	return drain_all(group);
 }
 
 static List *
@@ -183,8 +86,6 @@ static bool
 remove_everywhere(MlcGroup *group)
 {
 	List	   *keys = keys_to_remove(group->detours);
-	List	   *asked = NIL;
-	bool		good = true;
 
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
@@ -196,14 +97,10 @@ remove_everywhere(MlcGroup *group)
 
 			for (int i = from; i < Min(from + REMOVE_KEYS, list_length(keys)); i++)
 				mlc_command_add_cstr(some, list_nth(keys, i));
-			mlc_detour_ask(target, mlc_call_remove(some, target->server->ns, ""), NULL, NULL);
+			mlc_asking_ask(target, mlc_call_remove(some, target->server->ns, ""), NULL, NULL);
 		}
-		(void) mlc_pipeline_push(target);
-		asked = lappend(asked, target);
 	}
-	foreach_ptr(MlcTarget, target, asked)
-		good &= mlc_pipeline_drain(target);
-	return good;
+	return drain_all(group);
 }
 
 /* ---- setting ---- */
@@ -216,11 +113,11 @@ master_at(MlcGroup *group, int hash_slot, const char *address)
 	{
 		MlcNode    *node = &mlc_master(target)->address;
 
-		if (mlc_target_is_live(target) &&
-			(address ? strcmp(psprintf("%s:%d", node->host, node->port), address) == 0 :
-			 mlc_map_owns(target, hash_slot)))
-			return target;
+		if (address ? strcmp(psprintf("%s:%d", node->host, node->port), address) == 0 :
+			mlc_map_owns(target, hash_slot))
+			return mlc_target_is_live(target) ? target : NULL;
 	}
+	group->detours->met_stranger = address != NULL && !MLC_FAULT_SKIP("relay-stranger");
 	return NULL;
 }
 
@@ -266,7 +163,7 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 
 		if (target == NULL)
 			return false;
-		if (asking && !send_asking(target))
+		if (asking && !mlc_asking_send(target))
 			return false;
 		reply = mlc_call_ask(target->conn,
 							 mlc_call_apply(true, mlc_call_args(event->key, event->keylen),
@@ -333,7 +230,7 @@ find(MlcGroup *group, int hash_slot, const char *key)
 		MlcReply   *reply;
 
 		if (target == NULL ||
-			(asking && !send_asking(target)))
+			(asking && !mlc_asking_send(target)))
 			return NULL;
 		reply = mlc_command_simple(target->conn, "EXISTS", key, NULL);
 		if (reply == NULL)
@@ -342,7 +239,7 @@ find(MlcGroup *group, int hash_slot, const char *key)
 			return NULL;
 		}
 		if (!mlc_cluster_is_redirect(reply))
-			return asking && !send_asking(target) ? NULL : target;
+			return asking && !mlc_asking_send(target) ? NULL : target;
 		address = redirected_to(target, reply, &asking);
 	}
 	return NULL;
@@ -446,29 +343,48 @@ set_values(MlcGroup *group)
 			detours->bulks = lappend(detours->bulks, &group->batch->events[i]);
 	foreach_ptr(MlcBatchEvent, event, list_concat_copy(detours->events, detours->touches))
 	{
-		if ((event->op == MLC_OP_REPLICATE &&
-			 !set_value(group, event, event->rule->ttl, event->payload, event->payloadlen)) ||
+		bool		failed;
+
+		detours->met_stranger = false;
+		failed = (event->op == MLC_OP_REPLICATE &&
+				  !set_value(group, event, event->rule->ttl, event->payload, event->payloadlen)) ||
 			(event->op == MLC_OP_SET && !set_free_key(group, event)) ||
-			(event->op == MLC_OP_TOUCH && !touch(group, event)))
+			(event->op == MLC_OP_TOUCH && !touch(group, event));
+
+		/*
+		 * A new master takes no value before it owns a hash slot, and this
+		 * one will be purged there.
+		 */
+		if (failed && !detours->met_stranger)
 			return false;
 	}
 	return true;
 }
 
-/* Does all that was noted belong to the same masters on both maps? */
-static bool
-same_owners(MlcDetours *detours, MlcClusterMap *a, MlcClusterMap *b)
+/* The hash slots of all that was noted. */
+static Bitmapset *
+noted_slots(MlcDetours *detours)
 {
-	List	   *names = keys_to_remove(detours);
+	Bitmapset  *slots = NULL;
+	ListCell   *lc;
 
+	foreach_ptr(char, key, keys_to_remove(detours))
+		slots = bms_add_member(slots, mlc_cluster_slot(key, strlen(key)));
 	foreach_ptr(MlcBatchEvent, event, detours->touches)
-		names = lappend(names, event->key);
-	foreach_ptr(LostIndex, index, detours->indexes)
-		names = lappend(names, index->tag);
-	foreach_ptr(char, name, names)
+		slots = bms_add_member(slots, mlc_map_hash_slot(event));
+	foreach_ptr(MlcLostIndexes, lost, detours->indexes)
 	{
-		int			hash_slot = mlc_cluster_slot(name, strlen(name));
+		foreach(lc, lost->numbers)
+			slots = bms_add_member(slots, mlc_slots_hash_slot(lfirst_int(lc)));
+	}
+	return slots;
+}
 
+static bool
+same_owners(const Bitmapset *slots, MlcClusterMap *a, MlcClusterMap *b)
+{
+	for (int hash_slot = -1; (hash_slot = bms_next_member(slots, hash_slot)) >= 0;)
+	{
 		if (a->owner[hash_slot] == MLC_NO_NODE || b->owner[hash_slot] == MLC_NO_NODE ||
 			!mlc_cluster_same_node(&a->nodes[a->owner[hash_slot]], &b->nodes[b->owner[hash_slot]]))
 			return false;
@@ -476,16 +392,35 @@ same_owners(MlcDetours *detours, MlcClusterMap *a, MlcClusterMap *b)
 	return true;
 }
 
+/* They may be on their way to a master that no map has yet.  If one has, the batch comes again for it. */
+static void
+note_unserved(MlcGroup *group, const Bitmapset *slots)
+{
+	bool		comes_again = mlc_added_is_awaited(group);
+
+	for (int hash_slot = -1; (hash_slot = bms_next_member(slots, hash_slot)) >= 0;)
+	{
+		mlc_owed_add(group, hash_slot);
+		if (!comes_again)
+			mlc_added_miss(group, hash_slot);
+	}
+}
+
 static bool
 deliver(MlcGroup *group)
 {
-	/*
-	 * If a master is set aside, the whole batch will come again.  Keys that a
-	 * pattern has led to must keep their guards until then, or they would not
-	 * be found again.
-	 */
-	bool		comes_again = mlc_aside_any(group->destination.targets);
+	Bitmapset  *slots = noted_slots(group->detours);
 
+	/*
+	 * If a master is set aside or has just been added, the whole batch will
+	 * come again.  Keys that a pattern has led to must keep their guards
+	 * until then, or they would not be found again.
+	 */
+	bool		comes_again = mlc_aside_any(group->destination.targets) || mlc_added_is_awaited(group);
+
+	if (bms_is_empty(slots))
+		return true;
+	note_unserved(group, slots);
 	if (comes_again)
 		group->detours->keys = NIL;
 	for (int attempt = 0; attempt < TRIES; attempt++)
@@ -507,8 +442,10 @@ deliver(MlcGroup *group)
 				return true;
 		if ((map = mlc_map_ask(group, &error)) == NULL)
 			return false;
-		same = same_owners(group->detours, group->map, map);
+		same = same_owners(slots, group->map, map);
 		(void) mlc_map_take(group, map);
+		if (mlc_added_is_awaited(group))
+			return true;
 		if (group->destination.unsure)
 			return false;
 		if (same)
@@ -590,7 +527,7 @@ mlc_detour_add_streamed(MlcTarget *target, MlcParcel *parcel, const MlcReply *re
 
 	if (mlc_detour_follow(target, redirection) == NULL)
 		return false;
-	detours = open_notes(target, &old);
+	detours = mlc_notes_open(target, &old);
 	detours->streamed = lappend(detours->streamed, parcel);
 	detours->streamer = target;
 	MemoryContextSwitchTo(old);

@@ -18,10 +18,15 @@
 
 #include "base/fault.h"
 #include "base/list.h"
+#include "delivery/cluster/added.h"
 #include "delivery/cluster/detour.h"
 #include "delivery/cluster/group.h"
+#include "delivery/cluster/listing.h"
 #include "delivery/cluster/master.h"
+#include "delivery/cluster/owed.h"
 #include "delivery/cluster/place.h"
+#include "delivery/cluster/resend.h"
+#include "delivery/cluster/settled.h"
 #include "delivery/deliver/arming.h"
 #include "delivery/deliver/aside.h"
 #include "delivery/deliver/bulk.h"
@@ -120,7 +125,7 @@ queue_share(MlcTarget *target, MlcBatch *batch)
 	foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, batch))
 	{
 		if (event->op == MLC_OP_TRUNCATE || mlc_event_is_bulk(event->op) ||
-			mlc_map_owns(target, mlc_map_hash_slot(event)))
+			(mlc_map_owns(target, mlc_map_hash_slot(event)) && !mlc_owed_is_delivered(mlc_master(target)->group, event)))
 			share = lappend(share, event);
 	}
 	mlc_map_check_coverage(target);
@@ -139,7 +144,9 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 	bool		told = batch->purges != NIL;
 
 	group->batch = batch;
+	group->batch_listing = mlc_listing_token(group);
 	group->rounds = 0;
+	mlc_owed_begin_batch(group);
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
 		if (!mlc_target_is_reached(target))
@@ -192,9 +199,20 @@ may_have_passed(MlcGroup *group)
 		return true;
 	map = mlc_map_ask(group, &error);
 	moved = map && mlc_map_take(group, map);
-	if (map == NULL || group->destination.unsure)
+	if (map == NULL || (group->destination.unsure && !mlc_added_is_awaited(group)))
 		mlc_map_fail_batch(group);
 	return moved && !group->failed && group->rounds < MOST_ROUNDS;
+}
+
+static bool
+has_pattern(const MlcBatch *batch)
+{
+	for (int i = 0; batch->nlast > 0 && i < batch->nevents; i++)
+	{
+		if (batch->events[i].op == MLC_OP_PATTERN)
+			return true;
+	}
+	return false;
 }
 
 /* Sends the patterns of the batch once more, if that is needed. */
@@ -202,12 +220,9 @@ static bool
 scan_again(MlcGroup *group)
 {
 	MlcBatch   *batch = group->batch;
-	bool		any = false;
 	bool		sent = false;
 
-	for (int i = 0; batch->nlast > 0 && i < batch->nevents; i++)
-		any |= batch->events[i].op == MLC_OP_PATTERN;
-	if (!any || !may_have_passed(group))
+	if (!has_pattern(batch) || !may_have_passed(group))
 		return false;
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
@@ -278,10 +293,15 @@ poll_batch(MlcDestination *destination)
 		mlc_detour_stream(group);
 		return true;
 	}
-	if (scan_again(group))
+	mlc_owed_note(group);
+	if (scan_again(group) || mlc_resend(group))
 		return false;
 	if (!mlc_detour_deliver(group))
 		mlc_map_fail_batch(group);
+	if (batch->purges != NIL || has_pattern(batch) || destination->voids)
+		mlc_added_miss_any(group);
+	group->awaits_added |= group->map && mlc_added_is_awaited(group);
+	mlc_owed_end_batch(group);
 	group->batch = NULL;
 	return destination->server->stream == 0 || !send_stream(group, batch);
 }
@@ -295,18 +315,21 @@ is_complete(MlcDestination *destination)
 static bool
 is_applied(MlcDestination *destination)
 {
-	return (!((MlcGroup *) destination)->failed && is_complete(destination)) ||
+	MlcGroup   *group = (MlcGroup *) destination;
+
+	return (!group->failed && !group->awaits_added && !destination->needs_rewind && is_complete(destination)) ||
 		MLC_FAULT_SKIP("relay-together");
 }
 
 /* ---- delivering again ---- */
 
-/* Has it been sent more than it calls applied? */
+/* Has it been sent more than it calls applied, and could get some of those keys again? */
 static bool
 is_ahead(MlcTarget *target)
 {
 	return mlc_target_is_live(target) &&
-		mlc_version_compare(target->frontier->applied, target->frontier->applying) < 0;
+		mlc_version_compare(target->frontier->applied, target->frontier->applying) < 0 &&
+		!mlc_owed_is_nothing(target);
 }
 
 /* Could such masters show older rows while they are sent the same again? */
@@ -330,8 +353,11 @@ static void
 rewound(MlcDestination *destination)
 {
 	MlcGroup   *group = (MlcGroup *) destination;
-	bool		shows = group->failed && redelivery_shows(destination->targets);
+	bool		shows;
 
+	if (group->failed)
+		mlc_owed_forget(group);
+	shows = group->failed && redelivery_shows(destination->targets);
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
 		if (shows && is_ahead(target))
@@ -392,21 +418,65 @@ align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 		group->moved = false;
 }
 
+/* The added master is live or given up, or has left the map again. */
+static void
+end_wait_for_added(MlcGroup *group)
+{
+	if (!group->awaits_added || group->batch != NULL || group->destination.unsure || mlc_added_is_awaited(group))
+		return;
+	group->awaits_added = false;
+	group->destination.needs_rewind = true;
+}
+
+static bool
+make_live(MlcTarget *target, bool replaced, MlcPurgeKind *purged)
+{
+	MlcMaster  *master = mlc_master(target);
+
+	if (replaced)
+		return mlc_arming_continue(target);
+	if (mlc_added_may_join(target))
+		return mlc_added_join(target);
+
+	/* It may have lost changes, and have given away keys that lack them. */
+	if (!master->is_added)
+	{
+		mlc_owed_forget(master->group);
+		mlc_added_miss_any(master->group);
+	}
+	return mlc_arming_connect(target, master->is_added, purged);
+}
+
 static bool
 connect_master(MlcDestination *destination, MlcTarget *target)
 {
+	MlcGroup   *group = (MlcGroup *) destination;
 	MlcMaster  *master = mlc_master(target);
 	bool		replaced;
 	MlcPurgeKind purged = MLC_NOT_PURGED;
 
-	if (!mlc_place_state(target, &replaced) ||
-		!(replaced ? mlc_arming_continue(target) : mlc_arming_connect(target, master->is_added, &purged)))
+	/* Its answers to a survey may have been lost. */
+	group->is_settled = false;
+	if (!mlc_place_state(target, &replaced) || !mlc_listing_connect(target) || !make_live(target, replaced, &purged))
 		return false;
 	if (!replaced)
 		master->fresh = purged != MLC_NOT_PURGED;
-	align_masters((MlcGroup *) destination, target->frontier->applied, master->is_added ? MLC_NOT_PURGED : purged);
+	align_masters(group, target->frontier->applied, master->is_added ? MLC_NOT_PURGED : purged);
 	master->is_added = false;
+	end_wait_for_added(group);
 	return mlc_target_is_live(target);
+}
+
+static void
+step(MlcDestination *destination)
+{
+	MlcGroup   *group = (MlcGroup *) destination;
+
+	if (!mlc_settled_all_answered(group))
+		return;
+	mlc_added_review(group);
+	if (!mlc_listing_step(group))
+		mlc_added_step(group);
 }
 
 static bool
@@ -415,6 +485,7 @@ watch(MlcDestination *destination, bool tick)
 	MlcGroup   *group = (MlcGroup *) destination;
 	bool		is_due = mlc_map_watch(destination, tick);
 
+	end_wait_for_added(group);
 	if (tick && group->detours == NULL)
 		mlc_detour_hang_up(group);
 	foreach_ptr(MlcTarget, target, tick ? destination->targets : NIL)
@@ -435,6 +506,7 @@ const MlcDestinationKind mlc_group_kind = {
 	.applied = is_applied,
 	.rewound = rewound,
 	.watch = watch,
+	.step = step,
 	.discover = mlc_map_discover,
 	.recall_state = mlc_place_recall
 };

@@ -10,6 +10,8 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "delivery/cluster/map.h"
 #include "delivery/deliver/joining.h"
@@ -25,12 +27,21 @@ mlc_map_holds(MlcTarget *target, const char *key, uint32 keylen)
 MlcTarget *
 mlc_map_idle_master(MlcGroup *group)
 {
+	MlcTarget  *idle = NULL;
+
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
-		if (mlc_pipeline_is_idle(target))
-			return target;
+		if (mlc_pipeline_is_idle(target) && (idle == NULL || target->number == group->informant))
+			idle = target;
 	}
-	return NULL;
+	return idle;
+}
+
+void
+mlc_map_renew_listings(MlcGroup *group)
+{
+	group->listing.step = 0;
+	group->listing.due = mlc_clock_ms() + MLC_CALM;
 }
 
 /* Makes a map from the reply that came over conn, or else by asking. */
@@ -73,7 +84,7 @@ mlc_map_ask(MlcGroup *group, char **error)
 }
 
 static int
-find_node(MlcClusterMap *map, const MlcNode *node)
+find_node(const MlcClusterMap *map, const MlcNode *node)
 {
 	for (int i = 0; map && i < map->nnodes; i++)
 		if (mlc_cluster_same_node(&map->nodes[i], node))
@@ -98,12 +109,37 @@ has_moved(MlcClusterMap *old, MlcClusterMap *new)
 	return false;
 }
 
+/* A hash slot that had no master may come back with indexes that no scan could list. */
+static void
+review_listings(MlcGroup *group, const MlcClusterMap *new)
+{
+	const MlcClusterMap *old = group->map;
+	int			now_at[MLC_NO_NODE + 1];
+	bool		differs = false;
+
+	for (int node = 0; node < old->nnodes; node++)
+		now_at[node] = find_node(new, &old->nodes[node]);
+	now_at[MLC_NO_NODE] = MLC_NO_NODE;
+	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
+	{
+		if (now_at[old->owner[hash_slot]] == new->owner[hash_slot])
+			continue;
+		differs = true;
+		if (old->owner[hash_slot] == MLC_NO_NODE)
+			group->listing.token[0] = '\0';
+	}
+	if (differs)
+		mlc_map_renew_listings(group);
+}
+
 bool
 mlc_map_take(MlcGroup *group, MlcClusterMap *map)
 {
 	MlcDestination *destination = &group->destination;
 	bool		moved = group->map == NULL || has_moved(group->map, map);
 
+	if (group->map)
+		review_listings(group, map);
 	group->moved |= moved;
 	destination->moves += moved;
 	if (moved)					/* A mark may have passed the sweep by. */
@@ -282,6 +318,14 @@ mlc_map_discover(MlcDestination *destination)
 		/* What it has missed may concern keys that are with the others now. */
 		if (group->moved && !mlc_target_is_reached(&master->target))
 			group->failed = destination->needs_rewind = true;
+
+		/*
+		 * It may have been the only one to list an index that is with the
+		 * others now.
+		 */
+		if (!MLC_FAULT_SKIP("listing-dropped"))
+			group->listing.token[0] = '\0';
+		mlc_map_renew_listings(group);
 		mlc_destination_drop_target(destination, &master->target);
 	}
 	destination->unsure = destination->targets == NIL;

@@ -16,6 +16,25 @@
 /* No key is passed by in so many rounds over all masters, unless its hash slot moves on. */
 #define MLC_ROUNDS 2
 
+#define MLC_CALM 2000			/* ms without a move before new listings */
+
+typedef struct MlcListing
+{
+	char		token[MLC_NONCE_LEN + 1];	/* of complete ones; "": none */
+	char		next_token[MLC_NONCE_LEN + 1];
+	int			step;			/* the next one of making those */
+	int64		due;			/* by mlc_clock_ms() */
+} MlcListing;
+
+typedef struct MlcOwedKeys
+{
+	MlcVersion	sent;			/* no batch has had a later event */
+	bool		is_known;		/* what follows tells all that is not applied */
+	MlcVersion	delivered;		/* all keys up to here are, */
+	bool		slots[MLC_SLOTS];	/* except in these hash slots */
+	bool		has_slots;
+} MlcOwedKeys;
+
 typedef struct MlcGroup
 {
 	MlcDestination destination; /* its targets are MlcMaster */
@@ -25,6 +44,21 @@ typedef struct MlcGroup
 	MlcClusterMap *news;		/* one that waits for the end of a batch */
 	bool		moved;			/* hash slots have, since all masters were
 								 * last here */
+	int			informant;		/* number of the target to ask first */
+
+	/* settled.c */
+	bool		is_settled;		/* by the answers to the last survey */
+
+	/* added.c; times are those of mlc_clock_ms() */
+	bool		knows_missed;	/* false: any hash slot may be */
+	bool		missed[MLC_SLOTS];
+	uint64		misses;
+	uint64		misses_at_survey;
+	int64		scanned_at;
+	int64		survey_due;
+
+	MlcListing	listing;		/* of listing.c */
+	MlcOwedKeys owed;			/* of owed.c */
 
 	/* detour.c */
 	struct MlcDetours *detours; /* NULL: none */
@@ -32,6 +66,8 @@ typedef struct MlcGroup
 
 	/* group.c */
 	MlcBatch   *batch;			/* in flight, or NULL */
+	const char *batch_listing;	/* the token that it goes by, or NULL */
+	bool		awaits_added;	/* batches are to come again for a new master */
 	int			rounds;			/* of scans for its patterns */
 	bool		failed;			/* a key could not be delivered */
 	bool		stream_waits;	/* the last batch was kept from the stream */
@@ -54,6 +90,10 @@ typedef struct MlcMaster
 	int			place_tries;
 	bool		tidied[MLC_SLOTS];	/* it owns the hash slot, and no state
 									 * lies there */
+
+	uint64		answers_due;	/* of settled.c */
+	MlcCursor	listing_cursor; /* of listing.c */
+	bool		is_joining;		/* of added.c: it is being purged in part */
 
 	/* group.c */
 	bool		fresh;			/* purged, and nothing sent since */
@@ -91,6 +131,9 @@ mlc_map_fail_batch(MlcGroup *group)
  * queues a question that fails the batch if the target has taken one of them since.
  */
 extern void mlc_map_check_coverage(MlcTarget *target);
+
+/* New listings are to be made, once the cluster has been calm for a while (listing.c). */
+extern void mlc_map_renew_listings(MlcGroup *group);
 
 extern bool mlc_map_holds(MlcTarget *target, const char *key, uint32 keylen);
 

@@ -4,8 +4,7 @@
  *	  The dialect of a master of a Redis Cluster.
  *
  * A command may declare keys of one hash slot only, so many keys go as plain arguments
- * of a function, which says which of them are elsewhere.  An index lies in one hash slot
- * with all its members, so a tag has an index in each.  Whatever a master turns out not
+ * of a function, which says which of them are elsewhere.  Whatever a master turns out not
  * to have is handed to detour.c.  Gathering keys by hash slot would pay only from about
  * 65,536 keys a batch on.
  *
@@ -15,71 +14,24 @@
 
 #include "base/fault.h"
 #include "base/list.h"
+#include "delivery/cluster/added.h"
+#include "delivery/cluster/asking.h"
 #include "delivery/cluster/detour.h"
 #include "delivery/cluster/master.h"
+#include "delivery/cluster/notes.h"
+#include "delivery/cluster/tags.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/send.h"
 #include "delivery/deliver/stream.h"
-#include "redis/index.h"
-#include "utils/builtins.h"
-
-#define HASH_SLOTS_A_CALL 1000
-#define FEW_MEMBERS 50
-#define INDEXES_COST 3000		/* for mlc_bulk_admit(), of all hash slots */
-
-/* A removal by tag goes through a master's hash slots, a stretch of them at a time. */
-typedef struct MasterBulk
-{
-	MlcBulk		bulk;
-	int			first;			/* hash slot of this stretch */
-	int			next;			/* and of the next one */
-	int			length;			/* how many of them are this master's */
-	int			done;			/* and have been gone through */
-} MasterBulk;
 
 static bool read_step(MlcTarget *target, MlcReply *reply, void *arg);
 
 /* ---- tags and patterns ---- */
 
-/* Lists the hash tags of a stretch that begins at *hash_slot, and moves that.  Returns how many. */
-static int
-list_stretch(MlcTarget *target, int *hash_slot, StringInfo tags)
-{
-	int			n = 0;
-
-	initStringInfo(tags);
-	for (; *hash_slot < MLC_SLOTS && n < HASH_SLOTS_A_CALL; (*hash_slot)++)
-	{
-		char		tag[16];
-
-		if (!mlc_map_owns(target, *hash_slot))
-			continue;
-		if (n++ > 0)
-			appendStringInfoChar(tags, ' ');
-		appendBinaryStringInfo(tags, tag, pg_ultoa_n(mlc_cluster_tag(*hash_slot), tag));
-	}
-	return n;
-}
-
-/* There is no ASKING here, since only a refusal tells us that an index is on its way. */
-static void
-queue_untag(MlcTarget *target, MasterBulk *walk)
-{
-	StringInfoData tags;
-
-	walk->next = walk->first;
-	walk->length = list_stretch(target, &walk->next, &tags);
-	if (walk->length > 0)
-		mlc_pipeline_ask(target,
-						 mlc_call_untag_slots(target->server->ns, walk->bulk.name, walk->bulk.version,
-											  MLC_BULK_UNTAG, walk->done, &walk->bulk.cursor, tags.data),
-						 read_step, walk);
-}
-
 static void
 queue_scan(MlcTarget *target, MlcBulk *bulk)
 {
-	mlc_detour_ask(target, mlc_call_purge(target->server->ns, &bulk->cursor, MLC_BULK_SCAN, bulk->name, bulk->version),
+	mlc_asking_ask(target, mlc_call_purge(target->server->ns, &bulk->cursor, MLC_BULK_SCAN, bulk->name, bulk->version),
 				   read_step, bulk);
 }
 
@@ -92,26 +44,8 @@ read_step(MlcTarget *target, MlcReply *reply, void *arg)
 	if (!mlc_bulk_read(target, bulk, reply, &step))
 		return false;
 	if (!target->aside)
-	{
-		mlc_detour_add_keys(target, step.keys);
-		mlc_detour_add_indexes(target, bulk, step.slots_missing);
-	}
-	if (bulk->by_index)
-	{
-		MasterBulk *walk = arg;
-
-		/* A step that finds few members was paid for at the start. */
-		if ((step.removed >= FEW_MEMBERS || !bulk->cursor.done) && !mlc_bulk_go_on(target, bulk))
-			return true;
-		walk->done = step.slots_done;
-		if (walk->done >= walk->length)
-		{
-			walk->first = walk->next;
-			walk->done = 0;
-		}
-		queue_untag(target, walk);
-	}
-	else if (bulk->cursor.done)
+		mlc_notes_add_keys(target, step.keys);
+	if (bulk->cursor.done)
 		MLC_FAULT("relay-swept");
 	else if (mlc_bulk_go_on(target, bulk))
 		queue_scan(target, bulk);
@@ -123,61 +57,22 @@ read_step(MlcTarget *target, MlcReply *reply, void *arg)
 static void
 queue_bulk(MlcTarget *target, MlcBatchEvent *event)
 {
-	if (!mlc_bulk_admit(target, event, event->op == MLC_OP_PATTERN ? 2 * MLC_BULK_SCAN_COST : INDEXES_COST))
-		return;
-	if (event->op == MLC_OP_PATTERN)
+	if (event->op != MLC_OP_PATTERN)
+		mlc_tags_queue(target, event);
+	else if (mlc_bulk_admit(target, event, 2 * MLC_BULK_SCAN_COST))
 	{
 		foreach_ptr(char, glob, mlc_bulk_globs(event))
 			queue_scan(target, mlc_bulk_create(target, event, glob, sizeof(MlcBulk)));
 	}
-	else if (!MLC_FAULT_SKIP("relay-untag"))
-	{
-		StringInfo	name = makeStringInfo();
-
-		mlc_index_text(name, mlc_bulk_index_kind(event), event->key, event->keylen);
-		queue_untag(target, mlc_bulk_create(target, event, name->data, sizeof(MasterBulk)));
-	}
-}
-
-/* The name of an index is mlc:state:{TAG}tag:NAMESPACE:WHAT. */
-static bool
-empty_index(MlcTarget *target, const char *index)
-{
-	const char *open = strchr(index, '{');
-	const char *close = strchr(index, '}');
-	size_t		to_what = strlen("}tag:") + strlen(target->server->ns) + 1;
-	MlcBulk		bulk = {.by_index = true,.version = MLC_BULK_ANY_VERSION};
-
-	if (open == NULL || close == NULL || strlen(close) < to_what)
-		return true;
-	bulk.name = pstrdup(close + to_what);
-	return mlc_detour_untag(target, &bulk, pnstrdup(open + 1, close - open - 1));
 }
 
 static bool
 purge_tags(MlcTarget *target, const char *glob)
 {
-	bool		good = mlc_bulk_purge(target, "mlc:state:{*}tag:", glob, empty_index);
+	bool		good = mlc_bulk_purge(target, "mlc:state:{*}tag:", glob, mlc_tags_empty_index);
 
 	mlc_detour_remove(mlc_master(target)->group);
 	return good;
-}
-
-static bool
-has_free_keys(MlcTarget *target)
-{
-	StringInfoData tags;
-	int			hash_slot = 0;
-
-	while (list_stretch(target, &hash_slot, &tags) > 0)
-	{
-		MlcReply   *reply = mlc_call_ask(target->conn,
-										 mlc_call_indexes(target->server->ns, "f", tags.data));
-
-		if (reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer > 0)
-			return true;
-	}
-	return false;
 }
 
 /* ---- keys ---- */
@@ -191,13 +86,13 @@ is_redirected(MlcTarget *target, MlcReply *reply, MlcParcel *parcel)
 	if (target->aside)
 		return refused;			/* The parcel may have gone with its batch. */
 	for (int i = 0; refused && i < parcel->nevents; i++)
-		mlc_detour_add_event(target, parcel->events[i]);
+		mlc_notes_add_event(target, parcel->events[i]);
 	for (size_t i = 3; reply->type == MLC_REPLY_ARRAY && i < reply->nelements; i++)
 	{
 		int64		number = reply->elements[i]->integer;	/* see MLC_CALL_COUNTS */
 
 		if (number >= 1 && number <= parcel->nevents)
-			mlc_detour_add_event(target, parcel->events[number - 1]);
+			mlc_notes_add_event(target, parcel->events[number - 1]);
 	}
 	return refused;
 }
@@ -262,16 +157,17 @@ queue_parcel(MlcTarget *target, MlcParcel *parcel)
 static bool
 remove_keys(MlcTarget *target, const MlcArgs *keys, const char *owner)
 {
-	return mlc_detour_call(target, mlc_call_remove(keys, target->server->ns, owner)) != NULL;
+	return mlc_asking_call(target, mlc_call_remove(keys, target->server->ns, owner)) != NULL;
 }
 
 const MlcDialect mlc_master_dialect = {
 	.limits = {[MLC_PARCEL_STRONG] = 64,[MLC_PARCEL_APPLY] = 64,[MLC_PARCEL_UNSET] = 64},
 	.queue = queue_parcel,
 	.holds = mlc_map_holds,
-	.ask = mlc_detour_ask,
-	.call = mlc_detour_call,
+	.ask = mlc_asking_ask,
+	.call = mlc_asking_call,
 	.remove = remove_keys,
 	.purge_tags = purge_tags,
-	.has_free_keys = has_free_keys
+	.has_free_keys = mlc_tags_has_free_keys,
+	.spares = mlc_added_spares
 };

@@ -52,6 +52,9 @@ typedef struct MlcDestinationKind
 	 */
 	bool		(*watch) (MlcDestination *destination, bool tick);
 
+	/* Queues a step of its own work, once in a cycle.  Never waits. */
+	void		(*step) (MlcDestination *destination);
+
 	/*
 	 * Finds them, with no batch in flight.  Returns NULL, or why it could
 	 * not.

@@ -142,6 +142,21 @@ remove_keys(MlcTarget *target, List *keys)
 	return true;
 }
 
+static List *
+without_spared(MlcTarget *target, List *names)
+{
+	List	   *rest = NIL;
+
+	if (target->dialect->spares == NULL)
+		return names;
+	foreach_ptr(char, name, names)
+	{
+		if (!target->dialect->spares(target, name, strlen(name)))
+			rest = lappend(rest, name);
+	}
+	return rest;
+}
+
 /* Removes those of the names that belong to the rules. */
 static bool
 remove_names(MlcTarget *target, MlcReply *names, List *rules)
@@ -157,6 +172,8 @@ remove_names(MlcTarget *target, MlcReply *names, List *rules)
 		marks_stay |= rule->consistency == MLC_STRONG && !target->tenure->leaving;
 	}
 	found = mlc_purge_find(names, templates);
+	found.keys = without_spared(target, found.keys);
+	found.kept = without_spared(target, found.kept);
 	if (marks_stay || unlinks_singly(target))
 		return remove_keys(target, found.keys) && unlink_names(target, found.kept);
 

@@ -109,6 +109,8 @@ send_in_background(MlcDestination *destination, bool behind)
 	}
 	if (tick && destination->kind->watch)
 		(void) destination->kind->watch(destination, true);
+	if (destination->kind->step)
+		destination->kind->step(destination);
 	mlc_void_run(destination, behind);
 }
 

@@ -15,7 +15,7 @@
 -- the slot of its members: "mlc:state:{<number>}tag:<ns>:<what>", where the
 -- number is the lowest whose digits are a hash tag for the slot.  A slot that is
 -- on its way may have members on one side and their index on the other: what is
--- not here is no sign then that it is not there.
+-- not here is no sign then that it is not there.  listing.lua knows which slots have one.
 --
 -- A key enters its indexes with its lease, not with its entry: then nothing
 -- can be filled that an invalidation of the tag has not met.  Indexes never
@@ -124,6 +124,7 @@ local function enter_indexes(keys, now, life)
 	local gone = life == 0 and FOREVER or format('%.0f', now + life)
 	for i = 2, #keys do
 		redis.call('ZADD', keys[i], 'GT', gone, keys[1])
+		listing.add(keys[i])
 	end
 	for i = 2, #keys do
 		trim(keys[i], now, TRIM, keys[1])
@@ -325,37 +326,26 @@ local function mlc_tidy(keys, args)
 	local now, went = now_ms(), 0
 	held.sweep(tags[ns] and '{' .. ns .. '}' or ns, now)
 	for _, index in ipairs(indexes) do
-		went = went + trim(index, now, 10 * TRIM)
+		local some = trim(index, now, 10 * TRIM)
+		if some > 0 then
+			listing.drop_if_empty(index)
+		end
+		went = went + some
 	end
 	return {cursor, went}
 end
 
 -- ---------- tags: an index for each slot ----------
 
--- The lists of slots that callers have sent; they send the same ones over and
--- over.
-local MAX_LISTS = 64
-local lists, nlists = {}, 0
-
 local function slots_of(text)
-	local list = lists[text]
-	if list then
-		return list
-	end
 	if not find(text, '^[%d ]+$') then
 		arg_error('slots must be numbers')
 	end
-	list = {numbers = {}, heads = {}}
+	local numbers = {}
 	for number in gmatch(text, '%d+') do
-		list.numbers[#list.numbers + 1] = number
-		list.heads[#list.heads + 1] = 'mlc:state:{' .. number .. '}tag:'
+		numbers[#numbers + 1] = number
 	end
-	if nlists == MAX_LISTS then
-		lists, nlists = {}, 0
-	end
-	lists[text] = list
-	nlists = nlists + 1
-	return list
+	return numbers
 end
 
 -- Removes a member's entry or lease, unless it is no older than version, or has
@@ -383,26 +373,17 @@ local function untag(ns, key, number, version, now)
 	return whole, not whole
 end
 
--- 0 keys; ns, what, version, count, skip, cursor, slots: mlc_untag for the indexes
--- of that name in these slots of this node, which are given by the numbers in
--- the indexes' names, with blanks between.	 A step ends when so many members have
--- been looked at; the next one is to skip so many slots, and begins with cursor.
--- -> {next cursor, members that went, {key...}, slots to skip, {number...}}: the keys
--- are those of which some may be on another node, the numbers those of slots
--- that are not here, or are on their way and have no index here.
-local function mlc_untag_slots(keys, args)
-	need_keys(keys, 0, 0)
-	need_args(args, 7, 7)
+-- One step through the indexes of these slots, from the one at this place.  args begin with ns,
+-- what, version and count.  -> as mlc_untag_slots.
+local function untag_slots(args, numbers, at, cursor, is_listed)
 	local tail = need_name('namespace', args[1]) .. ':' .. args[2]
 	local version = need_version('version', args[3])
-	local count, cursor = need_cursor(args[6], args[4]), args[6]
-	local list, at = slots_of(args[7]), need_ms('slots to skip', args[5], 0) + 1
-	local numbers, heads, call, now = list.numbers, list.heads, redis.pcall, now_ms()
+	local count, call, now = need_cursor(cursor, args[4]), redis.pcall, now_ms()
 	local tag = tag_of('mlc:tag:' .. tail, args[1])
 	local looked, went, elsewhere, missing = 0, 0, {}, {}
 	while at <= #numbers and looked < count do
-		local index = heads[at] .. tail
-		local n = call('EXISTS', index)
+		local index = 'mlc:state:{' .. numbers[at] .. '}tag:' .. tail
+		local n = try_in_slot('EXISTS', index)
 		local page = n ~= 0 and type(n) ~= 'table' and
 			call('ZSCAN', index, cursor, 'COUNT', count)
 		local err = type(n) == 'table' and n.err or page and page.err
@@ -429,6 +410,9 @@ local function mlc_untag_slots(keys, args)
 			end
 			looked = looked + #members / 2
 			cursor = page[1]
+			listing.drop_if_empty(index)
+		elseif is_listed then
+			listing.drop(index)
 		end
 		if cursor == '0' then
 			at = at + 1
@@ -437,6 +421,36 @@ local function mlc_untag_slots(keys, args)
 	return {cursor, went, elsewhere, at - 1, missing}
 end
 
+-- 0 keys; ns, what, version, count, skip, cursor, slots: mlc_untag for the indexes
+-- of that name in these slots of this node, which are given by the numbers in
+-- the indexes' names, with blanks between.	 A step ends when so many members have
+-- been looked at; the next one is to skip so many slots, and begins with cursor.
+-- -> {next cursor, members that went, {key...}, slots to skip, {number...}}: the keys
+-- are those of which some may be on another node, the numbers those of slots
+-- that are not here, or are on their way and have no index here.
+register('mlc_untag_slots', function(keys, args)
+	need_keys(keys, 0, 0)
+	need_args(args, 7, 7)
+	return untag_slots(args, slots_of(args[7]), need_ms('slots to skip', args[5], 0) + 1, args[6])
+end, 'allow-oom')
+
+-- 0 keys; ns, what, version, count, token: the first step of mlc_untag_slots for the slots
+-- that this listing has.  Never after ASKING, which would make an index that has yet to
+-- arrive look gone.  -> that answer, and then the slots that are left.  MLCNONCE without the listing.
+register('mlc_untag_listed', function(keys, args)
+	need_keys(keys, 0, 0)
+	need_args(args, 5, 5)
+	local numbers = listing.numbers(args[1], args[5], args[2])
+	if not numbers then
+		return redis.error_reply('MLCNONCE no such listing of indexes in namespace ' .. args[1])
+	elseif #numbers == 0 then
+		return {'0', 0, {}, 0, {}, ''}
+	end
+	local answer = untag_slots(args, numbers, 1, '0', true)
+	answer[6] = not answer.err and concat(numbers, ' ', answer[4] + 1) or nil
+	return answer
+end, 'allow-oom')
+
 -- 0 keys; ns, what, slots -> how many of these slots have an index of that name, or
 -- may have.
 local function mlc_indexes(keys, args)
@@ -444,8 +458,8 @@ local function mlc_indexes(keys, args)
 	need_args(args, 3, 3)
 	local tail = need_name('namespace', args[1]) .. ':' .. args[2]
 	local found = 0
-	for _, head in ipairs(slots_of(args[3]).heads) do
-		if redis.pcall('EXISTS', head .. tail) ~= 0 then
+	for _, number in ipairs(slots_of(args[3])) do
+		if redis.pcall('EXISTS', 'mlc:state:{' .. number .. '}tag:' .. tail) ~= 0 then
 			found = found + 1
 		end
 	end
@@ -459,6 +473,7 @@ local function mlc_enter(keys, args)
 	need_args(args, 2, 2)
 	local ttl = need_ms('time to live', args[2], 0)
 	guard_name(args[1])
+	listing.add(keys[1])
 	return redis.call('ZADD', keys[1], 'GT', ttl == 0 and 'inf' or format('%.0f', now_ms() + ttl), args[1])
 end
 
@@ -475,6 +490,5 @@ function near.peek(keys, args)
 	end
 	return buffer and answer[1] ~= 'unarmed' and buffer.peek(keys[1], answer) or answer
 end
-register('mlc_untag_slots', mlc_untag_slots, 'allow-oom')
 register('mlc_indexes', mlc_indexes, 'no-writes')
 register('mlc_enter', mlc_enter, 'allow-oom')

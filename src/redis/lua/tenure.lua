@@ -43,6 +43,7 @@ do
 	local function forget_unclaimed(ns)
 		if not claims[ns] then
 			keyspace.forget(ns)
+			listing.open[ns] = nil
 			read_sets.purged(ns, '')
 		end
 	end

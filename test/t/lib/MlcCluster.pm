@@ -354,6 +354,51 @@ sub move_slot
 		sub { !grep { !has_slot($_, $slot, $to) } $self->running });
 }
 
+# Moves a range of slots that one master has.  That is atomic on Redis 8.4 and Valkey 9.
+sub move_range
+{
+	my ($self, $first, $last, $to) = @_;
+	my $from = $self->owner($first);
+
+	return if $from == $to;
+	if (ref $to->try('CLUSTER', 'MIGRATION', 'IMPORT', $first, $last)
+		&& ref $from->try('CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', $first, $last, 'NODE', $to->{id}))
+	{
+		die 'an atomic migration was refused' if $self->migrates_atomically;
+		for my $slot ($first .. $last)
+		{
+			$to->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', $from->{id});
+			$from->command('CLUSTER', 'SETSLOT', $slot, 'MIGRATING', $to->{id});
+			while (my @keys = @{ $from->command('CLUSTER', 'GETKEYSINSLOT', $slot, 100) })
+			{
+				$from->command('MIGRATE', '127.0.0.1', $to->{port}, '', 0, 60_000, 'KEYS', @keys);
+			}
+			$_->try('CLUSTER', 'SETSLOT', $slot, 'NODE', $to->{id}) for $to, $from;
+		}
+	}
+	$self->wait_for('everybody to know the owner',
+		sub { !grep { !has_slot($_, $first, $to) || !has_slot($_, $last, $to) } $self->running });
+	return;
+}
+
+sub migrates_atomically
+{
+	my ($self) = @_;
+
+	return scalar grep { /^MIGRAT(?:ION|ESLOTS) / } @{ ($self->running)[0]->command('CLUSTER', 'HELP') };
+}
+
+# How often all nodes have run a command, or any.
+sub calls
+{
+	my ($self, $command) = @_;
+	my $name = $command // '[^:]+';
+	my $sum = 0;
+
+	$sum += $_ for map { $_->command('INFO', 'commandstats') =~ /^cmdstat_$name:calls=(\d+)/mg } $self->running;
+	return $sum;
+}
+
 # What the masters have of a key, even those it does not belong to.
 sub copies
 {

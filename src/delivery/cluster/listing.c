@@ -1,0 +1,162 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/cluster/listing.c
+ *	  Whether the masters' listings name all indexes of a Redis Cluster.
+ *
+ * A master lists an index in the call that writes it, and drops it only when it has seen it
+ * go (lua/listing.lua).  An index that moves thus stays listed at the master that it has
+ * left, whose refusal leads to the new one (resend.c).  So only all listings together are
+ * complete, and a batch goes by all or by none.  They stay complete while hash slots move and
+ * masters are added, but not when a master is replaced, removed or restarted.
+ *
+ * New listings are opened on all masters, and two scans add the indexes that were there before,
+ * such as those of an older release.  The cluster must be settled before, between and after the
+ * scans.  To pass both by, an index would have to leave and return during each of them.
+ *
+ * That is also done after hash slots have moved, to be rid of what has left.  Batches go by the
+ * old listings meanwhile.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "delivery/cluster/listing.h"
+#include "delivery/cluster/settled.h"
+#include "delivery/deliver/bulk.h"
+#include "delivery/deliver/frontier.h"
+#include "delivery/deliver/pipeline.h"
+#include "miscadmin.h"
+#include "redis/calls_listing.h"
+#include "storage/latch.h"
+
+typedef enum ListingStep
+{
+	LISTING_SURVEY, LISTING_OPEN, LISTING_SCAN, LISTING_SWITCH, LISTING_CLOSE_OLD
+} ListingStep;
+
+/* Each ends on all masters before the next begins. */
+static const ListingStep steps[] = {
+	LISTING_SURVEY, LISTING_OPEN, LISTING_SCAN, LISTING_SURVEY, LISTING_SCAN, LISTING_SURVEY,
+	LISTING_SWITCH, LISTING_CLOSE_OLD
+};
+
+/* The listing of a master that is down may be the only one to name an index of another. */
+char *
+mlc_listing_token(MlcGroup *group)
+{
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		if (!mlc_target_is_live(target))
+			return NULL;
+	}
+	return group->listing.token[0] != '\0' ? pstrdup(group->listing.token) : NULL;
+}
+
+/* An added master has written no index yet, and those that it has received are listed elsewhere. */
+bool
+mlc_listing_connect(MlcTarget *target)
+{
+	MlcListing *listing = &mlc_master(target)->group->listing;
+	MlcReply   *reply = mlc_target_call(target, mlc_call_listing_open(target->server->ns, listing->token, ""));
+
+	if (reply == NULL)
+		return false;
+	if (reply->integer != 1 && !mlc_master(target)->is_added && !MLC_FAULT_SKIP("listing-lost"))
+		listing->token[0] = '\0';
+	if (listing->token[0] == '\0' || listing->step < (int) lengthof(steps))
+		listing->step = 0;
+	return true;
+}
+
+static void
+open_all(MlcGroup *group, const char *next_token)
+{
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		mlc_pipeline_ask(target, mlc_call_listing_open(target->server->ns, group->listing.token, next_token), NULL, NULL);
+		mlc_settled_push(target);
+	}
+}
+
+static bool
+read_scan(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	MlcStepAnswer step;
+
+	if (!mlc_call_read_step(reply, &mlc_master(target)->listing_cursor, &step))
+		mlc_map_renew_listings(mlc_master(target)->group);
+	return true;
+}
+
+/* False: all masters are through. */
+static bool
+scan_on(MlcGroup *group)
+{
+	bool		is_first = steps[group->listing.step - 1] == LISTING_OPEN;
+	bool		any = false;
+
+	MLC_FAULT("listing-scanning");
+	if (MLC_FAULT_SKIP("listing-scans") || (!is_first && MLC_FAULT_SKIP("listing-second-scan")))
+		return false;
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		const MlcCursor *cursor = &mlc_master(target)->listing_cursor;
+
+		if (cursor->done)
+			continue;
+		mlc_pipeline_ask(target, mlc_call_listing_scan(target->server->ns, cursor, MLC_BULK_SCAN), read_scan, NULL);
+		mlc_settled_push(target);
+		any = true;
+	}
+	return any;
+}
+
+static void
+survey(MlcGroup *group)
+{
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+		memset(&master->listing_cursor, 0, sizeof(MlcCursor));
+	mlc_settled_ask(group);
+}
+
+bool
+mlc_listing_step(MlcGroup *group)
+{
+	MlcListing *listing = &group->listing;
+
+	if (listing->step > 0 && listing->step < (int) lengthof(steps) && !group->is_settled)
+		mlc_map_renew_listings(group);
+	if (listing->step == (int) lengthof(steps) || mlc_clock_ms() < listing->due || MLC_FAULT_SKIP("listing"))
+		return false;
+	if (steps[listing->step] == LISTING_SCAN && scan_on(group))
+		return true;
+	switch (steps[listing->step++])
+	{
+		case LISTING_SURVEY:
+			survey(group);
+			break;
+		case LISTING_OPEN:
+			strlcpy(listing->next_token, mlc_frontier_new_nonce(), sizeof(listing->next_token));
+			open_all(group, listing->next_token);
+			break;
+		case LISTING_SCAN:
+			MLC_FAULT("listing-scanned");
+			SetLatch(MyLatch);
+			break;
+		case LISTING_SWITCH:
+			strlcpy(listing->token, listing->next_token, sizeof(listing->token));
+			break;
+		case LISTING_CLOSE_OLD:
+
+			/*
+			 * A batch that went by the old ones has ended since the last
+			 * step.
+			 */
+			open_all(group, "");
+			break;
+	}
+	return true;
+}
