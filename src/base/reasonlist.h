@@ -375,9 +375,10 @@ MLC_REASON(MLC_WHY_DELTA_ORDER, CIRCUMSTANCE,
 		   "Add an ORDER BY to the outermost query, and to each LIMIT, window and aggregate that "
 		   "depends on the order.")
 MLC_REASON(MLC_WHY_DELTA_OTHER_ROWS, CIRCUMSTANCE,
-		   NOT_MAINTAINED("it reads a written table other than by an inner join"),
-		   "Use an inner join for the table that changes, in place of an outer join or a "
-		   "subquery.")
+		   NOT_MAINTAINED("it reads a written table other than by an inner join, or by a LEFT JOIN "
+						  "of that table alone below an aggregate"),
+		   "Give the table that changes a JOIN or LEFT JOIN of its own, in place of a FULL JOIN, "
+		   "a nested join or a subquery.")
 MLC_REASON(MLC_WHY_DELTA_PARTITIONS, CIRCUMSTANCE,
 		   NOT_MAINTAINED("that would read partitions which a run leaves out"),
 		   "Put the condition on the partition key into the query that has the GROUP BY.")

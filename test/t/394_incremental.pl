@@ -135,14 +135,93 @@ a!
 b: UPDATE t SET v = 0
 a! SELECT sum(6 / (t.v - u.v + 1)) FROM t JOIN u USING (id) -- fails
 
-# only the kept side of an outer join takes deltas [delta-outer-join]
-a* SELECT count(*), count(u.v) FROM t LEFT JOIN u USING (id)
-b: INSERT INTO t VALUES (3, 0, 0)
+# a row of NULLs leaves with the first partner, and returns after the last [delta-null-row]
+a* SELECT t.id, count(*), count(u.id), sum(u.v), sum(coalesce(u.v, 100)) FROM t LEFT JOIN u USING (id) GROUP BY 1 ORDER BY 1
+b: INSERT INTO u VALUES (2, 5), (2, 5), (1, 0), (NULL, 1)
 a=
-b: INSERT INTO u VALUES (3, 0)
-a!
+b: UPDATE u SET v = v + 1
+a=
+b: DELETE FROM u WHERE ctid = (SELECT min(ctid) FROM u WHERE id = 2)
+a=
+b: UPDATE u SET id = 1 WHERE id = 2
+a=
+b: INSERT INTO t VALUES (3, 0, 0), (4, 0, 0); UPDATE u SET id = 3; DELETE FROM t WHERE id = 2
+a=
+c: BEGIN ISOLATION LEVEL REPEATABLE READ; VALUES (1)
+b: DELETE FROM u
+a=
+c=
 
-# unless a condition above rejects its NULLs, also through a view or a later join
+# a kept row that no written row matches is not in the delta [delta-pairs]
+a* SELECT count(*), count(u.v) FROM u RIGHT JOIN t USING (id)
+b: INSERT INTO u VALUES (1, 0)
+a=
+
+# ON may read both sides and match NULL, and all of a row's partners may be replaced [delta-null-row]
+b: INSERT INTO t VALUES (3, NULL, 5); INSERT INTO u VALUES (7, NULL)
+a* SELECT t.id, count(*), count(u.id) FROM t LEFT JOIN u ON u.v IS NOT DISTINCT FROM t.v AND u.id > (SELECT t.id + t.w)
+	GROUP BY 1 ORDER BY 1
+b: UPDATE u SET id = id + 1
+a=
+b: UPDATE u SET id = id + 1
+a=
+b: UPDATE u SET v = 9
+a=
+
+# or only the kept side, and its keys may be spelled in several ways
+a* SELECT count(*), count(u.id) FROM t LEFT JOIN u ON u.id / 1.0 = t.id AND t.w = 0
+b: INSERT INTO u VALUES (2, 0), (2, 1); INSERT INTO t VALUES (3, 0, 1); UPDATE u SET id = 3 WHERE id = 1
+a=
+
+# outer joins may follow each other, in a view too
+b: CREATE VIEW chain AS SELECT t.id, a.id AS a, b.one FROM t LEFT JOIN u a USING (id)
+	LEFT JOIN (SELECT id, 1 AS one FROM u WHERE v >= 0) b ON b.id = a.v
+a* SELECT id, count(*), count(a), sum(one) FROM chain GROUP BY 1 ORDER BY 1
+b: INSERT INTO u VALUES (2, 3), (3, 0); INSERT INTO t VALUES (3, 0, 0)
+a=
+b: UPDATE u SET v = -1 WHERE id = 3; DELETE FROM u WHERE id = 1
+a=
+
+# a row that a policy hides is no partner [delta-partner-policies]
+b: ALTER TABLE u ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON u USING (v = 0); INSERT INTO u VALUES (2, 1)
+a: SET ROLE one
+a* SELECT t.id, count(*), count(u.id) FROM t LEFT JOIN u USING (id) GROUP BY 1 ORDER BY 1
+b: INSERT INTO u VALUES (2, 0), (1, 1)
+a=
+b: UPDATE u SET v = 1
+a=
+
+# nor does a function in ON see such a row, or the statement would have to run
+b: ALTER TABLE u ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON u USING (v::text::int = 0); INSERT INTO u VALUES (2, 1);
+	CREATE FUNCTION f(x int) RETURNS bool STABLE COST 0.001 LANGUAGE plpgsql AS $$ BEGIN ASSERT x = 0; RETURN true; END $$
+a: SET ROLE one
+a* SELECT count(*), count(u.id) FROM t LEFT JOIN u ON u.id = t.id AND f(u.v)
+b: INSERT INTO u VALUES (2, 0), (1, 1)
+a=
+
+# the counts of a joined subquery, as Prisma writes them
+a* SELECT t.id, coalesce(s.n, 0) FROM t LEFT JOIN (SELECT id, count(*) AS n FROM u WHERE 1 = 1 GROUP BY id) s ON s.id = t.id ORDER BY 1
+b: INSERT INTO u VALUES (2, 0)
+a=
+
+# these optional sides take no deltas
+b: CREATE VIEW barred WITH (security_barrier) AS SELECT u.v FROM u RIGHT JOIN t USING (id)
+a! SELECT count(*) FROM t FULL JOIN u USING (id)
+a=
+a* SELECT count(*) FROM t LEFT JOIN (u JOIN t s USING (id)) USING (id)
+a* SELECT count(*) FROM t LEFT JOIN (SELECT id FROM t JOIN u USING (id)) s USING (id)
+a* SELECT count(*) FROM t LEFT JOIN LATERAL (SELECT FROM u WHERE u.id = t.id) s ON true
+a* SELECT count(v) FROM barred
+a* SELECT t.id, u.v FROM t LEFT JOIN u USING (id) ORDER BY 1
+b: INSERT INTO u VALUES (2, 0)
+a!
+a! SELECT count(*) FROM t FULL JOIN u USING (id)
+a! SELECT count(*) FROM t LEFT JOIN (u JOIN t s USING (id)) USING (id)
+a! SELECT count(*) FROM t LEFT JOIN (SELECT id FROM t JOIN u USING (id)) s USING (id)
+a! SELECT count(*) FROM t LEFT JOIN LATERAL (SELECT FROM u WHERE u.id = t.id) s ON true
+a! SELECT count(v) FROM barred
+
+# an outer join is an inner one if a condition above rejects its NULLs, also through a view or a later join
 b: CREATE VIEW tu AS SELECT t.id, u.v FROM t FULL JOIN u USING (id)
 a* SELECT count(*) FROM t LEFT JOIN u USING (id) WHERE u.v >= 0
 c* SELECT count(*) FROM tu JOIN t ON t.v = tu.v
@@ -159,13 +238,13 @@ a=
 a* SELECT count(*) FROM t LEFT JOIN u USING (id) LEFT JOIN t s ON s.id = u.id
 	WHERE (u.v = 0 OR t.v = 0) AND coalesce(u.v, 0) = 0 AND u.v <> ALL ('{}') AND u.v NOT IN (SELECT 1 WHERE false)
 b: INSERT INTO u VALUES (2, 0)
-a!
+a=
 
 # nor does NOT ANY, since the array may be empty
 a: PREPARE all_but (int[]) AS SELECT count(*) FROM t LEFT JOIN u USING (id) WHERE NOT (u.v = ANY ($1))
 a* EXECUTE all_but ('{}')
 b: INSERT INTO u VALUES (2, 0)
-a!
+a=
 a* SELECT count(*) FROM t LEFT JOIN u USING (id) WHERE NOT (u.v IN (7, 8))
 b: DELETE FROM u WHERE id = 2
 a=

@@ -60,7 +60,7 @@ my %hopeless = (
 	'another kind' => [ "SELECT sum(id::float8) FROM sale WHERE $slow", $sell ],
 	'running clock' => [ "$count AND at > now() - interval '1 day'", $sell ],
 	'grouping sets' => [ "$count GROUP BY ROLLUP (shop)", $sell ],
-	'other than by an inner join' => [ "SELECT count(id) FROM shop LEFT JOIN sale ON sale.shop = shop.shop AND $slow", $sell ],
+	'other than by an inner join' => [ "SELECT count(id) FROM shop FULL JOIN sale ON sale.shop = shop.shop AND $slow", $sell ],
 	'not logged' => [ $count, $copy ]);
 
 for my $reason (sort keys %hopeless)
@@ -79,6 +79,7 @@ SQL
 my $totals = "(SELECT id, count(*) AS n FROM sale WHERE $slow GROUP BY id) s";
 my %advised = (
 	"SELECT n FROM $totals JOIN shop ON shop = id" => 1,
+	"SELECT count(id) FROM shop LEFT JOIN sale ON sale.shop = shop.shop AND $slow" => 1,
 	"SELECT sum(cents(id)) FROM sale WHERE $slow" => 1,
 	"SELECT n FROM $totals LIMIT 1500" => 0,
 	"SELECT n FROM " . $totals =~ s/1000/100000/r . ' WHERE id BETWEEN 5 AND 9' => 0,

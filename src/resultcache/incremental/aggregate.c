@@ -112,6 +112,12 @@ make_aggregate(Oid function, Expr *argument, Expr *filter)
 	return (Expr *) call;
 }
 
+Expr *
+mlc_aggregate_count_rows(void)
+{
+	return make_aggregate(F_COUNT_, NULL, NULL);
+}
+
 /* CASE WHEN filter THEN value END, or just the value if there is no filter. */
 static Expr *
 make_filtered(Expr *value, Expr *filter)

@@ -15,6 +15,9 @@
 /* Does the level group its rows, by aggregates, GROUP BY or a plain DISTINCT? */
 extern bool mlc_aggregate_groups(const Query *level);
 
+/* Returns a new call of count(*). */
+extern Expr *mlc_aggregate_count_rows(void);
+
 /* The operator of an aggregate such as min(), max() or bool_and(); else InvalidOid. */
 extern Oid	mlc_aggregate_sort_operator(Oid aggregate);
 

@@ -12,7 +12,7 @@
 
 #include "resultcache/incremental/changes.h"
 
-/* So many written tables take up to 15 plans and 80 runs. */
+/* So many written tables take up to 15 plans and 80 runs, or 53 and 374 under outer joins. */
 #define MLC_DELTA_MAX_WRITTEN 4
 
 /*

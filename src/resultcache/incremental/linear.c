@@ -3,9 +3,10 @@
  * resultcache/incremental/linear.c
  *	  Finds the tables of a join for which written rows can stand.
  *
- * The optional side of an outer join is not linear, since a new partner also removes a row
- * of NULLs.  But if a condition above rejects such rows, the join is an inner one for any
- * contents of its tables.  So the walk takes the conditions from above along.
+ * On the optional side of an outer join, a new partner also removes a row of NULLs.
+ * resultcache/incremental/outer_join.c follows that for one table of such a side.  But if a
+ * condition above rejects such rows, the join is an inner one for any contents of its
+ * tables.  So the walk takes the conditions from above along.
  *
  *-------------------------------------------------------------------------
  */
@@ -49,6 +50,18 @@ in_inner_terms(Node *node, void *arg)
 	return (Node *) makeNullConst(exprType(node), -1, InvalidOid);
 }
 
+/* Returns a list of the first table that adds no row of NULLs, or NIL. */
+static List *
+first_without_nulls(List *tables)
+{
+	foreach_ptr(MlcLinearTable, table, tables)
+	{
+		if (table->outer_join == NULL)
+			return list_make1(table);
+	}
+	return NIL;
+}
+
 static List *
 tables_of_item(Query *level, int rtindex, List *quals)
 {
@@ -56,16 +69,22 @@ tables_of_item(Query *level, int rtindex, List *quals)
 	InnerColumns inner = {.rtindex = rtindex};
 
 	if (rte->rtekind == RTE_RELATION)
-		return list_make1(rte);
+	{
+		MlcLinearTable *table = palloc0(sizeof(MlcLinearTable));
+
+		table->rte = rte;
+		return list_make1(table);
+	}
 	if (!mlc_tree_is_merged(level, rte))
 		return NIL;
 
 	/*
-	 * The delta of two tables joins rows that never existed together.  A
-	 * barrier must not show such a pair to the quals above it.
+	 * The delta of two tables joins rows that never existed together, and
+	 * that of an optional side has rows of NULLs that never existed.  A
+	 * barrier must not show such rows to the quals above it.
 	 */
 	if (rte->security_barrier)
-		return list_truncate(mlc_linear_tables(rte->subquery), 1);
+		return first_without_nulls(mlc_linear_tables(rte->subquery));
 	inner.targets = rte->subquery->targetList;
 	return tables_of_tree(rte->subquery, (Node *) rte->subquery->jointree,
 						  (List *) in_inner_terms((Node *) quals, &inner));
@@ -95,27 +114,54 @@ passes_without(Node *side, List *quals)
 	return !bms_overlap(mlc_tree_from_items(side), mlc_strict_tables((Node *) quals));
 }
 
+/*
+ * Returns at most one table, since a count of partners is linear in only one at a time.  The
+ * side must be a table, or a subquery that can be copied to another level.
+ */
 static List *
-tables_of_join(Query *level, const JoinExpr * join, List *quals)
+tables_of_optional_side(Query *level, JoinExpr * join, Node **kept, Node *side)
+{
+	MlcOuterJoin outer = {.level = level,.join = join,.kept = kept};
+	RangeTblEntry *rte;
+	List	   *tables;
+
+	if (!IsA(side, RangeTblRef))
+		return NIL;
+	outer.optional = ((RangeTblRef *) side)->rtindex;
+	rte = rt_fetch(outer.optional, level->rtable);
+	if (rte->rtekind == RTE_SUBQUERY && !mlc_tree_is_self_contained(rte->subquery))
+		return NIL;
+	tables = first_without_nulls(tables_of_item(level, outer.optional, NIL));
+	foreach_ptr(MlcLinearTable, table, tables)
+	{
+		table->outer_join = palloc(sizeof(MlcOuterJoin));
+		*table->outer_join = outer;
+	}
+	return tables;
+}
+
+static List *
+tables_of_join(Query *level, JoinExpr * join, List *quals)
 {
 	bool		keeps_left = join->jointype == JOIN_LEFT || join->jointype == JOIN_FULL;
 	bool		keeps_right = join->jointype == JOIN_RIGHT || join->jointype == JOIN_FULL;
-	List	   *tables = NIL;
 
 	keeps_left = keeps_left && passes_without(join->rarg, quals);
 	keeps_right = keeps_right && passes_without(join->larg, quals);
 
-	/*
-	 * The condition of an outer join removes no row of the side that it
-	 * keeps.
-	 */
-	if (!keeps_left && !keeps_right)
-		quals = with_conditions(quals, join->quals);
-	if (!keeps_right)
-		tables = tables_of_tree(level, join->larg, quals);
-	if (!keeps_left)
-		tables = list_concat(tables, tables_of_tree(level, join->rarg, quals));
-	return tables;
+	if (keeps_left && keeps_right)
+		return NIL;
+	if (keeps_left)
+		return list_concat(tables_of_tree(level, join->larg, quals),
+						   tables_of_optional_side(level, join, &join->larg, join->rarg));
+	if (keeps_right)
+		return list_concat(tables_of_tree(level, join->rarg, quals),
+						   tables_of_optional_side(level, join, &join->rarg, join->larg));
+
+	/* Only the condition of an inner join removes rows of both sides. */
+	quals = with_conditions(quals, join->quals);
+	return list_concat(tables_of_tree(level, join->larg, quals),
+					   tables_of_tree(level, join->rarg, quals));
 }
 
 /* "quals" must hold for a row of this tree to reach the result. */

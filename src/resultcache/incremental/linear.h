@@ -10,9 +10,16 @@
 
 #include "postgres.h"
 
-#include "nodes/parsenodes.h"
+#include "resultcache/incremental/part.h"
 
-/* The RangeTblEntries of which each row contributes whatever the table's other rows are. */
+/* A table of which each row contributes whatever its other rows are, apart from a row of NULLs. */
+typedef struct MlcLinearTable
+{
+	RangeTblEntry *rte;
+	MlcOuterJoin *outer_join;	/* which may add that row; else NULL */
+} MlcLinearTable;
+
+/* Returns the MlcLinearTables of a level, and of the subqueries that are merged with it. */
 extern List *mlc_linear_tables(Query *level);
 
 #endif							/* MLC_INCREMENTAL_LINEAR_H */

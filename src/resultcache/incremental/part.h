@@ -14,11 +14,21 @@
 #include "nodes/parsenodes.h"
 #include "recording/recheck/ring.h"
 
+/* A join that keeps the rows of one side, and has a table or a subquery on the other. */
+typedef struct MlcOuterJoin
+{
+	Query	   *level;			/* whose FROM has the join */
+	JoinExpr   *join;
+	Node	  **kept;			/* the join's field for the kept side */
+	int			optional;		/* the other side's index in the range table */
+} MlcOuterJoin;
+
 /* One mention of a table in a part.  A self-join has two. */
 typedef struct MlcSource
 {
 	RangeTblEntry *rte;			/* lies in the part's query */
 	bool		is_linear;		/* logged rows can take the table's place */
+	MlcOuterJoin *outer_join;	/* if they do so on the optional side */
 	bool		hides_rows;		/* by a policy or a security barrier */
 	Bitmapset  *read;			/* the columns whose changes matter; 0: all */
 	Bitmapset  *tested;			/* those whose values a delta needs */

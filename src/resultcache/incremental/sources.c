@@ -213,13 +213,13 @@ mask_of(Relation table, const Bitmapset *columns)
 }
 
 static void
-describe_source(MlcSource *source, bool is_linear)
+describe_source(MlcSource *source)
 {
 	Relation	table = table_open(source->rte->relid, NoLock);
 	uint64		tested = mask_of(table, source->tested);
 
 	/* A tuplestore has neither the table's row type nor its virtual columns. */
-	source->is_linear = is_linear && tested != MLC_COLUMNS_ALL;
+	source->is_linear &= tested != MLC_COLUMNS_ALL;
 	source->masks.read = mask_of(table, source->read) | MLC_COLUMNS_ROWS;
 	if (source->is_linear)
 		source->masks.tested = tested;
@@ -234,7 +234,6 @@ static void
 add_part(FoundParts *found, MlcPart *part, Query *level)
 {
 	SourceWalk	walk = {found, part, list_make1(level), true, false};
-	List	   *linear = mlc_linear_tables(level);
 
 	(void) visit((Node *) part->rows->jointree, &walk);
 	foreach_ptr(MlcSource, source, part->sources)
@@ -243,8 +242,16 @@ add_part(FoundParts *found, MlcPart *part, Query *level)
 	walk.is_tested = false;
 	if (level != part->rows)
 		(void) query_tree_walker(level, visit, &walk, QTW_IGNORE_RANGE_TABLE);
+	foreach_ptr(MlcLinearTable, table, mlc_linear_tables(level))
+	{
+		MlcSource  *source = source_of(part, table->rte);
+
+		/* Counting partners takes exact weights, which a list's changes lack. */
+		source->is_linear = table->outer_join == NULL || part->partials != NIL;
+		source->outer_join = table->outer_join;
+	}
 	foreach_ptr(MlcSource, source, part->sources)
-		describe_source(source, list_member_ptr(linear, source->rte));
+		describe_source(source);
 	found->parts = lappend(found->parts, part);
 	found->levels = lappend(found->levels, level);
 }
