@@ -128,7 +128,7 @@ mlc_tier_third-long-days()
 }
 
 mlc_tier_third-long-reads() { echo long:tap:{277,410,345}; }
-mlc_tier_third-long-results() { echo long:tap:{362,395,398,322}; }
+mlc_tier_third-long-results() { echo long:tap:{362,395,398,399,322}; }
 
 # 15.1 is the oldest release that conda-forge can install.
 mlc_tier_third-pg-15-16() { echo conda:{15.1,16}; }

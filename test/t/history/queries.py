@@ -158,3 +158,44 @@ class Aggregate(Query):
             f"SELECT avg(n)::text, max(v0), (SELECT count(*) {self.rows()[1]}) FROM ({groups}) g",
             f"WITH g AS ({groups}) SELECT * FROM g WHERE n >= (SELECT avg(n) FROM g) ORDER BY 1",
             f"SELECT g.*, b.id FROM ({groups}) g JOIN b ON b.x = n ORDER BY 1, b.id"])
+
+
+class OuterJoin(Aggregate):
+    """Aggregates over outer joins, whose rows often gain a first partner or lose their last."""
+
+    def match(self, seen: str, alias: str) -> str:
+        kept, optional = self.column(seen), self.column(alias)
+        equal = f"{kept} = {optional}"
+        return self.choice([
+            equal, equal, f"{equal} AND {self.condition(alias, 1)}",
+            f"{equal} AND {self.condition(self.choice(seen), 1)}",
+            f"{equal} AND {self.column(seen)} < {self.column(alias)}",
+            f"({equal} OR {self.column(seen)} = {self.column(alias)})",
+            f"{kept} BETWEEN {optional} AND {optional} + 1",
+            f"nullif({kept} / 2, 3) = nullif({optional} / 2, 5)",
+            f"nullif({kept}, 3) IS NOT DISTINCT FROM nullif({optional}, 5)",
+            f"{optional} = (SELECT {kept} + {self.column(alias)} % 2)",
+            f"{optional} = {self.randrange(40)}"])
+
+    def side(self) -> str:
+        table = self.choice(TABLES)
+        if self.random() < 0.75:
+            return table
+        return (f"(SELECT t.x, coalesce(t.y, 1) y, 7 z, t.body, t.ends, t.kind, t.price"
+                f" FROM {table} t {self.choice(['', 'JOIN quiet u USING (z)'])}"
+                f" WHERE {self.condition('t', 0)})")
+
+    def rows(self) -> tuple[str, str]:
+        seen, rows = "p", f"{self.choice(['quiet', self.side()])} p"
+        for alias in "qrv"[:self.choice([1, 1, 1, 2, 2, 3])]:
+            other, match = f"{self.side()} {alias}", self.match(seen, alias)
+            equal = f"{self.column(seen)} = {self.column(alias)}"
+            rows = self.choice([
+                *[f"{rows} LEFT JOIN {other} ON {match}"] * 6,
+                *[f"{other} RIGHT JOIN {rows if seen == 'p' else f'({rows})'} ON {match}"] * 2,
+                f"{rows} JOIN {other} ON {equal}", f"{rows} FULL JOIN {other} ON {equal}"])
+            seen += alias
+        where = self.choice(["true", "true", self.condition(self.choice(seen), 1),
+                             f"{self.column(seen[1:])} IS NULL",
+                             f"coalesce({self.column(seen[1:])}, 0) < 20"])
+        return seen, f"FROM {rows} WHERE {where}"

@@ -1,7 +1,8 @@
 """rechecks.py SEED READS CONNINFO [SAFEGUARD...]: random slow reads beside writers.
 
 The tables are those of rechecks.sql.  Where the safeguard delta-account is left out, so that
-all that can be maintained is, most reads are aggregates.
+all that can be maintained is, most reads are aggregates.  With MLC_QUERIES=OuterJoin they
+are over outer joins.  MLC_NEEDED is a regular expression that each query must match.
 
 Under REPEATABLE READ a cached read must equal the plain one.  Under READ COMMITTED it must equal
 the plain read before or after it, unless the version shows that two commits lay between those.
@@ -28,7 +29,7 @@ from typing import Any, Callable
 import psycopg2
 from psycopg2 import errors
 
-from queries import LATE, TABLES, Aggregate, Query
+from queries import LATE, TABLES, Aggregate, OuterJoin, Query
 
 CONFLICTS = (errors.DeadlockDetected, errors.SerializationFailure)
 AT_ONCE = 4  # queries
@@ -64,6 +65,9 @@ RARE = [
 NEEDS = {**{f"standby-{rule}": r"^SELECT \S+ k, count.*FROM [ab] p WHERE [^(]* GROUP BY 1 ORDER"
             for rule in ("whole", "savepoint", "catch-up", "subxip", "own-ring", "position",
                          "magic")},
+         **{f"delta-{rule}": rf"k, count.*FROM quiet p LEFT JOIN {table} q ON \S+ = \S+ WHERE true"
+            for rule, table in (("null-row", "[ab]"), ("pairs", "[ab]"),
+                                ("partner-policies", "guarded"))},
          "execstate-computed": rf"kind = .*\n.*seqscan.*indexscan.*{LATE}",
          "delta-column-map": r"^(?!.*p\.[^xy]).*p\.[xy].*FROM part p WHERE",
          "delta-extreme": r"min\(p.*FROM [ab] p WHERE",
@@ -96,8 +100,10 @@ reads = 0
 @functools.cache
 def query_named(name: str) -> Query:
     kind = Aggregate if "delta-account" in without else Query
+    if os.environ.get("MLC_QUERIES") == "OuterJoin":
+        kind = OuterJoin
     queries = (kind(f"{name}.{attempt}", FAULTS) for attempt in itertools.count())
-    needed = NEEDS.get("".join(without[:1]), "")
+    needed = NEEDS.get("".join(without[:1]), os.environ.get("MLC_NEEDED", ""))
     return next(each for each in queries if re.search(needed, f"{each.text}\n{each.settings}"))
 
 

@@ -26,6 +26,7 @@ INSERT INTO a SELECT FROM generate_series(1, 50);
 INSERT INTO b SELECT FROM generate_series(1, 50);
 INSERT INTO guarded SELECT FROM generate_series(1, 50);
 INSERT INTO part SELECT FROM generate_series(1, 50);
+CREATE TABLE quiet AS SELECT * FROM a LIMIT 25;
 ANALYZE;
 
 CREATE FUNCTION me() RETURNS int STABLE PARALLEL SAFE RETURN current_setting('app.me')::int;

@@ -51,7 +51,7 @@ sub play
 }
 
 # $counter is the column of mlcache.stat_results that must count a tenth of the reads.
-sub right_and_verified
+sub right_and_counted
 {
 	my ($reads, $counter, @without) = @_;
 	my $kept;
@@ -65,7 +65,15 @@ sub right_and_verified
 	}
 	cmp_ok($kept, '>', $reads / 10, "many were $counter");
 	note "$kept were $counter";
+	return;
+}
 
+# The same, and then a dry run.
+sub right_and_verified
+{
+	my ($reads, $counter, @without) = @_;
+
+	right_and_counted($reads, $counter, @without);
 	sql('ALTER DATABASE postgres SET mlcache.result_verify = 1');
 	like(play($reads / 2, @without), qr/\A\d+ reads were right$/, 'every read of a dry run is right');
 	note of_reader('TABLE mlcache.stat_result_verify');
