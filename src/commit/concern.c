@@ -25,16 +25,20 @@
 #include "miscadmin.h"
 #include "rule/rule.h"
 #include "shm/delivery.h"
-#include "storage/lmgr.h"
 #include "utils/memutils.h"
 #include "utils/pgstat_internal.h"
 #include "utils/rel.h"
+
+/* To read the rules for the first time costs a session as much as so many wake-ups of the relay. */
+#define FIRST_COMMITS 5
 
 static MlcConcern concern = MLC_CONCERN_NONE;
 static List *marked_rules = NIL;	/* their ids, in TopTransactionContext */
 static bool marked = false;
 static Oid	only_server = MLC_ALL_SERVERS;	/* of the rules so far */
 static bool any_server = false; /* it may concern others too */
+static bool tables_noted = false;
+static int	unexamined_commits = 0; /* of this session */
 
 void
 mlc_concern_note(MlcConcern part)
@@ -81,7 +85,7 @@ concerns_everything(void)
 	return concern == MLC_CONCERN_RELAY && any_server;
 }
 
-/* The usual commit is flushed and wakes the relay, whatever it has written. */
+/* The first commits of a session, if they are flushed, wake the relay whatever they have written. */
 static bool
 tables_matter(void)
 {
@@ -89,14 +93,54 @@ tables_matter(void)
 		return false;
 	if (concern == MLC_CONCERN_KEYS || commit_waits())
 		return true;
-	return synchronous_commit == SYNCHRONOUS_COMMIT_OFF && mlc_segment_my_relay() != NULL;
+	return mlc_segment_my_relay() != NULL &&
+		(unexamined_commits == FIRST_COMMITS || synchronous_commit == SYNCHRONOUS_COMMIT_OFF);
+}
+
+static void
+note_unknown_tables(void)
+{
+	if (mlc_segment_my_relay() != NULL)
+		mlc_concern_note(MLC_CONCERN_RELAY);
+}
+
+static void
+note_rules(const MlcRelationRules *rules)
+{
+	for (int i = 0; rules && i < rules->nbindings; i++)
+	{
+		MlcRule    *rule = rules->bindings[i].rule;
+
+		/* Even a strong rule needs the relay if its trigger has not fired. */
+		if (!list_member_int(marked_rules, rule->id))
+			mlc_concern_note_rule(rule->id, MLC_CONCERN_RELAY);
+	}
+}
+
+/* A commit that does not wait for the caches must not wait for an update of the extension. */
+static void
+read_rules(Oid relid)
+{
+	Relation	relation;
+
+	if (!commit_waits() && !mlc_rule_try_lock())
+	{
+		note_unknown_tables();
+		return;
+	}
+
+	/* The transaction holds a lock on it, unless it is a TOAST table. */
+	relation = try_relation_open(relid, AccessShareLock);
+	if (relation == NULL)
+		return;
+	note_rules(mlc_rule_lookup(relation));
+	relation_close(relation, AccessShareLock);
 }
 
 static void
 note_table(Oid relid)
 {
-	Relation	relation;
-	MlcRelationRules *rules = NULL;
+	MlcRelationRules *cached;
 
 	if (relid < FirstNormalObjectId)
 		return;
@@ -106,28 +150,15 @@ note_table(Oid relid)
 		return;
 	}
 
-	/* The transaction holds a lock on it, unless it is a TOAST table. */
-	relation = try_relation_open(relid, AccessShareLock);
-	if (relation == NULL)
-		return;
-	if (relation->rd_rel->relkind == RELKIND_RELATION)
-		rules = mlc_rule_lookup(relation);
-	for (int i = 0; rules && i < rules->nbindings; i++)
-	{
-		MlcRule    *rule = rules->bindings[i].rule;
-
-		/* Even a strong rule needs the relay if its trigger has not fired. */
-		if (!list_member_int(marked_rules, rule->id))
-			mlc_concern_note_rule(rule->id, MLC_CONCERN_RELAY);
-	}
-	relation_close(relation, AccessShareLock);
-}
-
-static void
-note_unknown_tables(void)
-{
-	if (mlc_segment_my_relay() != NULL)
-		mlc_concern_note(MLC_CONCERN_RELAY);
+	/*
+	 * Only a new lock reads the latest invalidations, and only a wait needs
+	 * them.
+	 */
+	cached = commit_waits() ? NULL : mlc_rule_cached(relid);
+	if (cached)
+		note_rules(cached);
+	else
+		read_rules(relid);
 }
 
 static PgStat_TableXactStatus *
@@ -148,21 +179,19 @@ mlc_concern_rows_written(void)
 		note_unknown_tables();
 }
 
-/* A commit that does not wait for the caches must not wait for an update of the extension. */
-static bool
-can_read_rules(void)
-{
-	return commit_waits() || ConditionalLockRelationOid(mlc_rule_relid(), AccessShareLock);
-}
-
 void
 mlc_concern_before_commit(void)
 {
-	if (!tables_matter() || !TransactionIdIsValid(GetTopTransactionIdIfAny()))
+	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		return;
+	if (!tables_matter())
+	{
+		unexamined_commits = Min(unexamined_commits + 1, FIRST_COMMITS);
+		return;
+	}
 	if (!OidIsValid(MyDatabaseId) || !OidIsValid(mlc_rule_relid()))
 		return;
-	if (!pgstat_track_counts || !can_read_rules())
+	if (!pgstat_track_counts)
 	{
 		note_unknown_tables();
 		return;
@@ -170,6 +199,7 @@ mlc_concern_before_commit(void)
 	for (PgStat_TableXactStatus *table = first_written_table();
 		 table != NULL && !concerns_everything(); table = table->next)
 		note_table(MLC_STATS_RELID(table->parent));
+	tables_noted = true;
 }
 
 void
@@ -182,6 +212,21 @@ bool
 mlc_concern_any(void)
 {
 	return concern != MLC_CONCERN_NONE;
+}
+
+bool
+mlc_concern_is_none(void)
+{
+	if (concern != MLC_CONCERN_NONE)
+		return false;
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		return tables_noted;
+
+	/*
+	 * An apply worker commits a prepared transaction without an xid or a
+	 * statement.
+	 */
+	return MyBackendType != B_BG_WORKER;
 }
 
 bool
@@ -201,6 +246,6 @@ mlc_concern_end(void)
 {
 	concern = MLC_CONCERN_NONE;
 	marked_rules = NIL;
-	marked = any_server = false;
+	marked = any_server = tables_noted = false;
 	only_server = MLC_ALL_SERVERS;
 }

@@ -33,10 +33,13 @@ extern void mlc_concern_before_commit(void);
 /* Its marks stood until the commit was visible, and are released; or it needs none. */
 extern void mlc_concern_marked(void);
 
-/* Is the transaction known to concern a cache?  For waiting and asynchronous commits. */
+/* Is the transaction known to concern a cache? */
 extern bool mlc_concern_any(void);
 
-/* Do all guarded reads show this commit without the relay?  For those, and for strong ones. */
+/* Is it known to concern none?  Callable at commit. */
+extern bool mlc_concern_is_none(void);
+
+/* Do all guarded reads show this commit without the relay? */
 extern bool mlc_concern_is_settled(void);
 
 /* The only server that a waiting commit concerns, or else MLC_ALL_SERVERS. */

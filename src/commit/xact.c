@@ -37,6 +37,9 @@
 /* A message is cut where it grows past this. */
 #define MESSAGE_SIZE (256 * 1024)
 
+/* The relay's doze ends at each multiple of this in WAL, since a change waits for all that is unread. */
+#define DOZE_WAL (128 * 1024)
+
 static MlcDirtySet *dirty = NULL;
 static List *closing = NIL;		/* ids of rules whose servers are to be closed */
 static List *purged = NIL;		/* ids of rules and documents that lose all
@@ -359,13 +362,14 @@ release_commit(void)
 
 /*
  * Tells the relay how far WAL has to be read, and wakes it; what is in no
- * hurry does not shorten its nap.  A transaction without an xid of its own may
+ * hurry does not shorten its nap, nor what concerns no cache its doze.  A transaction without an xid of its own may
  * have written a commit, too: COMMIT PREPARED.
  */
 static void
 notice_commit(bool hurry)
 {
 	MlcRelayShared *relay;
+	XLogRecPtr	previous;
 
 	if (XactLastCommitEnd == last_commit)
 		return;
@@ -373,11 +377,17 @@ notice_commit(bool hurry)
 	relay = mlc_segment_my_relay();
 	if (relay == NULL)
 		return;
+	previous = pg_atomic_read_u64(&relay->want_lsn);
 	mlc_atomic_raise(&relay->want_lsn, last_commit);
 
 	/* The relay would have to flush this commit, only to find nothing in it. */
 	if (!mlc_concern_any() && !wake_wanted && last_commit > GetFlushRecPtr(NULL))
 		return;
+	if (mlc_concern_is_none() && !wake_wanted)
+	{
+		mlc_segment_wake_from(relay, last_commit / DOZE_WAL > previous / DOZE_WAL ? MLC_SLEEP_DOZE : MLC_SLEEP_IDLE);
+		return;
+	}
 	mlc_atomic_raise(&relay->due_lsn, last_commit);
 	if (hurry)
 	{
@@ -385,7 +395,7 @@ notice_commit(bool hurry)
 		mlc_segment_wake(relay);
 	}
 	else
-		mlc_segment_wake_idle(relay);
+		mlc_segment_wake_from(relay, MLC_SLEEP_DOZE);
 }
 
 void
@@ -456,6 +466,7 @@ mlc_xact_probe(const MlcRule *rule, const char *key)
 	mlc_event_message_section(&message, &section);
 	mlc_event_message_key(&message, MLC_OP_DELETE, key, strlen(key));
 	mlc_message_write(MLC_PROBE_PREFIX, message.data, message.len);
+	mlc_concern_note(MLC_CONCERN_RELAY);
 	pfree(message.data);
 }
 

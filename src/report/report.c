@@ -127,6 +127,7 @@ raise_floor(bool gave_up)
 	{
 		mlc_atomic_raise(&relay->want_lsn, end.lsn);
 		mlc_atomic_raise(&relay->due_lsn, end.lsn);
+		mlc_atomic_raise(&relay->hurry_lsn, end.lsn);
 		mlc_segment_wake(relay);
 	}
 	return true;

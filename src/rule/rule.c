@@ -331,10 +331,16 @@ mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
  * The owner of the database may read mlcache.rule, for pg_dump.  So secrets are
  * stored XOR a mask, in a table that is not dumped.  It is 0 in version 1.0.
  */
+static Oid
+mask_relid(void)
+{
+	return get_relname_relid("secret_mask", get_namespace_oid("mlcache", true));
+}
+
 static int64
 secret_mask(void)
 {
-	Oid			relid = get_relname_relid("secret_mask", get_namespace_oid("mlcache", true));
+	Oid			relid = mask_relid();
 	Relation	relation = OidIsValid(relid) ? try_table_open(relid, AccessShareLock) : NULL;
 	SysScanDesc scan;
 	HeapTuple	tuple;
@@ -453,6 +459,20 @@ scan(Oid catalog, int attnum, Datum value)
 		UnlockRelationOid(index, AccessShareLock);
 	table_close(relation, AccessShareLock);
 	return rules;
+}
+
+bool
+mlc_rule_try_lock(void)
+{
+	Oid			catalog = mlc_rule_relid();
+	Oid			relids[] = {catalog, rule_relation_index, mask_relid()};
+
+	for (int i = 0; i < (int) lengthof(relids); i++)
+	{
+		if (OidIsValid(relids[i]) && !ConditionalLockRelationOid(relids[i], AccessShareLock))
+			return false;
+	}
+	return true;
 }
 
 MlcRule *
@@ -681,6 +701,14 @@ mlc_rule_lookup(Relation relation)
 		PG_END_TRY();
 	}
 	return entry->nbindings > 0 ? entry : NULL;
+}
+
+MlcRelationRules *
+mlc_rule_cached(Oid relid)
+{
+	MlcRelationRules *entry = by_relation ? hash_search(by_relation, &relid, HASH_FIND, NULL) : NULL;
+
+	return entry && entry->valid ? entry : NULL;
 }
 
 MlcRule *

@@ -70,6 +70,12 @@ extern void mlc_rule_invalidated(Oid relid);
  */
 extern MlcRelationRules *mlc_rule_lookup(Relation relation);
 
+/* The same from the cache alone, perhaps without bindings.  NULL if the cache does not know. */
+extern MlcRelationRules *mlc_rule_cached(Oid relid);
+
+/* Locks what mlc_rule_lookup() reads, until the transaction ends.  False if that would wait. */
+extern bool mlc_rule_try_lock(void);
+
 /* A rule by its id, NULL if it is not there (any more). */
 extern MlcRule *mlc_rule_by_id(int32 id);
 

@@ -159,15 +159,15 @@ mlc_segment_my_relay(void)
 	return mine;
 }
 
-static void
-wake_from(MlcRelayShared *relay, uint32 least_deep)
+void
+mlc_segment_wake_from(MlcRelayShared *relay, MlcSleep deepest)
 {
 	uint32		sleep;
 
 	/* pairs with the barrier of the relay's atomic exchange before it sleeps */
 	pg_memory_barrier();
 	sleep = pg_atomic_read_u32(&relay->sleeping);
-	if (sleep != MLC_SLEEP_NONE && sleep <= least_deep &&
+	if (sleep != MLC_SLEEP_NONE && sleep <= (uint32) deepest &&
 		pg_atomic_exchange_u32(&relay->sleeping, MLC_SLEEP_NONE) != MLC_SLEEP_NONE)
 	{
 		Latch	   *latch = relay->latch;
@@ -180,13 +180,7 @@ wake_from(MlcRelayShared *relay, uint32 least_deep)
 void
 mlc_segment_wake(MlcRelayShared *relay)
 {
-	wake_from(relay, MLC_SLEEP_NAP);
-}
-
-void
-mlc_segment_wake_idle(MlcRelayShared *relay)
-{
-	wake_from(relay, MLC_SLEEP_IDLE);
+	mlc_segment_wake_from(relay, MLC_SLEEP_NAP);
 }
 
 void

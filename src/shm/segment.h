@@ -89,7 +89,8 @@ typedef enum MlcSleep
 {
 	MLC_SLEEP_NONE,
 	MLC_SLEEP_IDLE,				/* until there is something to do */
-	MLC_SLEEP_NAP				/* collects what is in no hurry */
+	MLC_SLEEP_DOZE,				/* collects commits that concern no cache */
+	MLC_SLEEP_NAP				/* collects all that is in no hurry */
 } MlcSleep;
 
 /* Why no relay delivers, in the order of gravity; see launch/disarmer.c. */
@@ -128,8 +129,8 @@ typedef struct MlcRelayShared
 	pg_atomic_uint32 sleeping;	/* relay sets to an MlcSleep, whoever wakes it
 								 * clears */
 	pg_atomic_uint64 want_lsn;	/* highest commit end of any backend */
-	pg_atomic_uint64 due_lsn;	/* the same, but for unflushed commits that
-								 * concern no cache and that nobody awaits */
+	pg_atomic_uint64 due_lsn;	/* the same, but for commits that concern no
+								 * cache and that nobody awaits */
 	pg_atomic_uint64 hurry_lsn; /* the same, but for commits that have done
 								 * themselves what the relay is to do */
 	pg_atomic_uint64 decoded_lsn;	/* relay: visible-waited position */
@@ -284,8 +285,8 @@ extern MlcRelayShared *mlc_segment_my_relay(void);
 /* Wakes the relay if it sleeps.  Never throws; callable at commit. */
 extern void mlc_segment_wake(MlcRelayShared *relay);
 
-/* The same, but lets it nap. */
-extern void mlc_segment_wake_idle(MlcRelayShared *relay);
+/* The same, unless its sleep is deeper than this. */
+extern void mlc_segment_wake_from(MlcRelayShared *relay, MlcSleep deepest);
 
 /*
  * Has this database's relay started, or made to read the catalogs again.

@@ -6,12 +6,17 @@
  * It sleeps on the sockets of its targets and on its latch.  A committing backend sets
  * the latch only if shared memory says that the relay sleeps.
  *
+ * A commit that concerns no cache wakes an idle relay, which then dozes.  Further such
+ * commits wait for the end of the doze, and everything else ends it.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/compat.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/arming.h"
@@ -30,6 +35,8 @@
 #define LEISURE 10				/* ms between batches of such commits alone */
 #define UNWATCHED_LEISURE 25	/* ms for both, where nobody follows the relay */
 #define LEISURE_WAL 32768		/* bytes of WAL since the last other one */
+#define DOZE 25					/* ms between turns for commits that concern
+								 * no cache */
 
 /* Asks for the flush of commits that did not wait for one. */
 static bool
@@ -160,12 +167,31 @@ rest(void)
 	return rested;
 }
 
+/* The ms that are left of a doze.  One begins if the last commit is newly read, and was not due. */
+static long
+doze_left(void)
+{
+	static XLogRecPtr seen = InvalidXLogRecPtr;
+	static int64 until = 0;
+	XLogRecPtr	last = pg_atomic_read_u64(&mlc_relay->want_lsn);
+	int64		now = mlc_clock_ms();
+
+	if (MLC_FAULT_SKIP("relay-sleep-clock"))
+		return LONG_MAX;
+	if (now >= until && last > Max(seen, pg_atomic_read_u64(&mlc_relay->due_lsn)) && last <= mlc_slot_read_up_to())
+		until = now + DOZE;
+	seen = Min(last, mlc_slot_read_up_to());
+	return (long) Max(until - now, 0);
+}
+
 /* Sleeps until something happens, or until the next timer. */
 static void
 wait_at_most(long timeout)
 {
 	WaitEvent	event;
 
+	if (MLC_FAULT_SKIP("relay-sleep-clock"))
+		timeout = -1;
 	if (WaitEventSetWait(wait_event_set(), timeout, &event, 1, PG_WAIT_EXTENSION) > 0 &&
 		(event.events & WL_SOCKET_READABLE) != 0 && event.user_data)
 		mlc_pipeline_check_closed(event.user_data);
@@ -175,17 +201,21 @@ void
 mlc_sleep_for_wal(void)
 {
 	long		timeout;
+	long		doze;
 	bool		idle;
 
 	if (flush_async_commits() || mlc_agenda_timeout() == 0 || rest())
 		return;
+	doze = doze_left();
 
 	/*
 	 * From here on a commit sets our latch, so look once more before
 	 * sleeping.
 	 */
-	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_IDLE);
+	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, doze > 0 ? MLC_SLEEP_DOZE : MLC_SLEEP_IDLE);
 	timeout = mlc_agenda_timeout();
+	if (doze > 0)
+		timeout = Min(timeout, doze);
 	idle = timeout > 0 && !mlc_slot_has_more() && !mlc_feed_may_overlap();
 	if (idle)
 		wait_at_most(timeout);
