@@ -47,10 +47,9 @@ do
 		return (last == stamped or last == '||||') and (tags == '' or byte(tags) == LETTER_G) and tags or nil
 	end
 
-	local HASH = 35				-- '#'
 	local FLAGS = {['0'] = true, ['1'] = true}
 	local good_token, good_lease	-- the last that were checked
-	local lease_ms					-- as text: Redis is slow to make it of a number
+	local lease_ms
 
 	-- Answers are used again, and keep their last payload from being collected.
 	local hit, hit_with_tags = {'hit', '', '', '', ''}, {'hit', '', '', '', '', ''}
@@ -68,7 +67,7 @@ do
 			good_token = need_token(token)
 		end
 		if lease ~= good_lease then
-			good_lease, lease_ms = lease, format('%.0f', need_ms('lease', lease, 1))
+			good_lease, lease_ms = lease, need_ms('lease', lease, 1)
 		end
 		local found = try('MGET', key, name)
 		local payload, text = found[1], found[2]
@@ -148,6 +147,7 @@ do
 	end
 
 	register_bare('mlc_get', get, 'allow-oom')
+	register_bare('mlc_fill', function(keys, args) return generally(mlc_fill, keys, args) end)
 	register_bare('mlc_peek', peek, 'no-writes')
 	register_bare('mlc_look', mlc_look, 'no-writes')
 end

@@ -44,13 +44,16 @@ do
 	end
 
 	-- "like" matches any spelling of a value, and "own" tells the one that
-	-- PostgreSQL prints.  Where there is no "own", only the row can tell.
+	-- PostgreSQL prints.  Where there is no "own", only the row can tell.  "usual"
+	-- matches most values that are "own", and only such as need no escaping.
+	local HEX4 = '[0-9a-f][0-9a-f][0-9a-f][0-9a-f]'
+	local USUAL_UUID = HEX4 .. HEX4 .. '%-' .. HEX4 .. '%-' .. HEX4 .. '%-' .. HEX4 .. '%-' .. HEX4 .. HEX4 .. HEX4
 	local NUMBER = '^%s*[+-]?[%d.][%x_.xXoO+-]*%s*$'
 	local KINDS = {
 		row = {},
 		number = {like = NUMBER},
-		text = {own = function() return true end},
-		integer = {like = NUMBER, own = is_integer},
+		text = {usual = '[0-9a-zA-Z_.~@+=,-]+', own = function() return true end},
+		integer = {like = NUMBER, usual = '[1-9]%d*', own = is_integer},
 		decimal = {like = NUMBER, own = function(text, scale)
 			local whole, fraction = match(text, '^%-?(%d+)%.(%d+)$')
 			return whole and is_integer(whole) and #fraction == scale and not find(text, '^%-[0.]*$')
@@ -59,7 +62,7 @@ do
 			return #string.gsub(text, '[\128-\191]', '') == length
 		end},
 		boolean = {own = function(text) return text == 't' or text == 'f' end},
-		uuid = {like = '^{?[%x-]+}?$', own = function(text)
+		uuid = {like = '^{?[%x-]+}?$', usual = USUAL_UUID, own = function(text)
 			return string.gsub(text, '[0-9a-f]', '0') == '00000000-0000-0000-0000-000000000000'
 		end},
 		bytea = {own = function(text) return find(text, '^\\x[0-9a-f]*$') end},
@@ -149,10 +152,12 @@ do
 		return (#shape > 0 or at > #key) and texts or nil, escaped
 	end
 
+	local NO_SHAPES = {}
+
 	-- Calls visit(shape, texts, escaped) for each shape that fits, until one returns true.
 	local function any_fit(shapes, key, visit)
 		for length in pairs(shapes.lengths) do
-			for _, shape in pairs(shapes.by_head[sub(key, 1, length)] or {}) do
+			for _, shape in pairs(shapes.by_head[sub(key, 1, length)] or NO_SHAPES) do
 				local texts, escaped = split(shape, key)
 				if texts and visit(shape, texts, escaped) then
 					return true
@@ -199,6 +204,23 @@ do
 		return payload and field(payload, column.name) == unescape(text)
 	end
 
+	-- For a key that begins as the shape does: is it surely spelled right, without taking it apart?
+	local function is_usual(shape, key)
+		return shape.usual and find(key, shape.usual, #shape.head + 1)
+	end
+
+	-- 'own' or 'wrong' if the texts stand for a row, by how they are spelled.  nil if they need not.
+	local function spelling(shape, texts, payload, tagged)
+		local own = true
+		for i, column in ipairs(shape) do
+			if not names_value(shape, column, texts[i], payload, tagged) then
+				return nil
+			end
+			own = own and is_own(column, texts[i], payload)
+		end
+		return own and 'own' or 'wrong'
+	end
+
 	-- ---------- what the other files ask ----------
 
 	keyspace.unescape = unescape
@@ -208,9 +230,8 @@ do
 		local shape = known[ns] and known[ns].by_rule[rule]
 		if not shape or sub(key, 1, #shape.head) ~= shape.head then
 			return false
-		elseif #shape == 1 and shape[1].kind == KINDS.integer and shape[1].after == '' and
-			find(key, '^[1-9]%d*$', #shape.head + 1) then
-			return true, true		-- the usual key, without taking it apart
+		elseif is_usual(shape, key) then
+			return true, true
 		end
 		local texts, escaped = split(shape, key)
 		for i, column in ipairs(escaped and shape or {}) do
@@ -224,20 +245,27 @@ do
 	keyspace.is_utf8 = is_utf8
 
 	-- Would the fill cache a row under a key that its changes do not reach?
-	-- payload is false where the fill says that there is no row.
-	function keyspace.is_misspelled(ns, key, payload, tagged)
-		local wrong = false
-		return known[ns] and not any_fit(known[ns], key, function(shape, texts)
-			local own = true
-			for i, column in ipairs(shape) do
-				if not names_value(shape, column, texts[i], payload, tagged) then
+	-- payload is false where the fill says that there is no row.  Also returns
+	-- what keyspace.stamp() would, since each fill needs both.
+	function keyspace.check_spelling(ns, key, payload, tagged)
+		local shapes, wrong, given = known[ns], false, false
+		if not shapes then
+			return false
+		end
+		for length in next, shapes.lengths do
+			for _, shape in next, shapes.by_head[sub(key, 1, length)] or NO_SHAPES do
+				if is_usual(shape, key) then
 					return false
 				end
-				own = own and is_own(column, texts[i], payload)
+				local texts, escaped = split(shape, key)
+				local spelled = texts and spelling(shape, texts, payload, tagged)
+				if spelled == 'own' then
+					return false
+				end
+				wrong, given = wrong or spelled == 'wrong', given or texts and escaped
 			end
-			wrong = not own
-			return own
-		end) and wrong
+		end
+		return wrong, not given and '@' .. ns or nil
 	end
 
 	-- The shape of a strong rule that gives the key, and whether any shapes are known.
@@ -249,9 +277,12 @@ do
 		end) and found, known[ns] ~= nil
 	end
 
+	local LETTER_R = 114
+
 	-- PostgreSQL's own loaders fill keys of rules only, and have checked them.
 	function keyspace.is_loader(token)
-		return find(token, '^mlcache%-') or find(token, '^relay%-')
+		local first = byte(token)
+		return first == LETTER_M and find(token, '^mlcache%-') or first == LETTER_R and find(token, '^relay%-')
 	end
 
 	-- A document that is found by its read set can be loaded by PostgreSQL only.
@@ -425,6 +456,9 @@ do
 		local shapes = shapes_of(ns)
 		forget(shapes, rule)
 		if shape then
+			if #shape == 1 and shape[1].kind.usual then
+				shape.usual = '^' .. shape[1].kind.usual .. string.gsub(shape[1].after, '%p', '%%%0') .. '$'
+			end
 			add(shapes, shape)
 			shapes.any_recorded = shapes.any_recorded or shape.recorded
 			shapes.any_delete = shapes.any_delete or shape.delete

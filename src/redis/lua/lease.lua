@@ -1,6 +1,6 @@
 
 -- ======================================================================
--- Lasting leases, and giving a lease back.
+-- Leases: giving one, finding it again at the fill, and giving it back.
 --
 -- A token that ends in "-lasting" asks for a lease that may still fill after its deadline.  The
 -- deadline only says when the next reader may load too.  If that reader's lease is lasting as well,
@@ -9,14 +9,20 @@
 --
 -- So a slow loader needs no renewal, and a dead one holds nobody up beyond its deadline.  Each
 -- further holder has twice the time, which keeps the loads of a slow key few.
+--
+-- To parse the guard and read the clock again would be a tenth of a miss.  So reading.leases has,
+-- by token, the texts of recent leases and what they say.  That counts only while Redis has the
+-- very same text.
 -- ======================================================================
 
 do
 	local LIFE = '600000'		-- ms of the guard; as text, which Redis takes faster
 	local LONGEST = 300000		-- ms that doubling leads to
 	local MAX_HOLDERS = 8
+	local MAX_REMEMBERED = 1000
+	local remembered = 0
 
-	function keyspace.is_lasting(token)
+	local function is_lasting(token)
 		return sub(token, -8) == '-lasting'
 	end
 
@@ -28,15 +34,25 @@ do
 	local function other_holders(guard, token)
 		local others = {}
 		for holder in gmatch(guard.token, '[^,]+') do
-			if holder ~= token and keyspace.is_lasting(holder) and #others < MAX_HOLDERS - 1 then
+			if holder ~= token and is_lasting(holder) and #others < MAX_HOLDERS - 1 then
 				others[#others + 1] = holder
 			end
 		end
 		return others
 	end
 
-	local function write(name, floor, tagged, holders, deadline, nonce)
-		redis.call('SET', name, format('||%s|%s|%s|%.0f|%s|', floor, tagged, holders, deadline, nonce), 'PX', LIFE)
+	-- '%.0f' would take as long as a command, and '%d' may have 32 bits.
+	local function print_ms(ms)
+		local low = ms % 1e9
+		return low == ms and format('%d', ms) or format('%d%09d', (ms - low) / 1e9, low)
+	end
+
+	-- Returns the guard's text.  Unless it is lasting, the guard expires at the deadline.
+	local function write(name, floor, tagged, holders, deadline, nonce, lasting)
+		deadline = print_ms(deadline)
+		local text = '||' .. floor .. '|' .. tagged .. '|' .. holders .. '|' .. deadline .. '|' .. nonce .. '|'
+		redis.call('SET', name, text, lasting and 'PX' or 'PXAT', lasting and LIFE or deadline)
+		return text
 	end
 
 	-- The deadline is that of the latest holder, and ends with it.
@@ -49,21 +65,47 @@ do
 			return redis.call('UNLINK', name)
 		end
 		local was_latest = match(guard.token, '^[^,]*') == token
-		write(name, guard.floor, guard.tags, concat(others, ','), was_latest and 1 or guard.deadline, guard.nonce)
+		write(name, guard.floor, guard.tags, concat(others, ','), was_latest and 1 or guard.deadline, guard.nonce, true)
 		return 1
 	end
 
-	-- Writes the guard of a lasting lease.  One of 1 ms is how programs give theirs back.
-	function keyspace.lease_lasting(name, guard, floor, tagged, token, lease_ms, now, nonce)
-		if lease_ms + 0 == 1 then
-			return give_back(name, guard, token)
-		end
+	local function write_lasting(name, guard, floor, tagged, token, lease_ms, now, nonce)
 		-- Earlier holders stay only if the guard goes on saying of their loads what it has said.
 		if guard and guard.nonce == nonce and guard.floor == floor and guard.tags == tagged then
 			local others = other_holders(guard, token)
 			token, lease_ms = concat({token, unpack(others)}, ','), lease_ms * 2 ^ #others
 		end
-		write(name, floor, tagged, token, now + math.min(lease_ms, LONGEST), nonce)
+		return write(name, floor, tagged, token, now + (lease_ms < LONGEST and lease_ms or LONGEST), nonce, true)
+	end
+
+	-- Writes the guard of a lease.  A lasting one of 1 ms is how programs give theirs back.
+	function keyspace.give_lease(name, guard, floor, tagged, token, lease_ms, now, nonce)
+		local text
+		if not is_lasting(token) then
+			text = write(name, floor, tagged, token, now + lease_ms, nonce, false)
+		elseif lease_ms == 1 then
+			return give_back(name, guard, token)
+		else
+			text = write_lasting(name, guard, floor, tagged, token, lease_ms, now, nonce)
+		end
+		if remembered == MAX_REMEMBERED then
+			reading.leases, remembered = {}, 0
+		end
+		reading.leases[token], remembered = {text, nonce, floor, tagged}, remembered + 1
+	end
+
+	-- If the guard's text has a lease with which this token may still fill: its nonce, floor and tags.
+	function keyspace.read_lease(text, token)
+		local known = reading.leases[token]
+		if known and known[1] == text then
+			return known[2], known[3], known[4]		-- past its deadline it would have expired
+		end
+		local guard = parse_guard(text)
+		if not guard or not keyspace.holds(guard, token) or
+			not is_lasting(token) and guard.deadline <= now_ms() or guard.standing > 0 then
+			return nil
+		end
+		return guard.nonce, guard.floor, guard.tags
 	end
 
 	-- 1 key; token -> 1, or 0 if that lease is over.  A reader that will not fill ends its lease, so

@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3710
+local VERSION = 3711
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -60,7 +60,7 @@ local announced = {}		-- the relay's last applying, to spare releases a read of 
 local tags = {}				-- of state keys, where the relay has said so
 local buffers = {}			-- of write-back, by namespace (merge_seal.lua)
 local taking_ns				-- see takes_changes() in merge_open.lua
-local reading = {ns = false, epoch = 0}		-- see hit.lua
+local reading = {ns = false, epoch = 0, leases = {}}		-- see hit.lua and lease.lua
 local keyspace = {}			-- functions of keys.lua and overwrite.lua
 local near = {directories = {}}		-- and of near.lua
 
@@ -84,6 +84,7 @@ local voids = {floors = {}}
 local byte, find, format, gmatch, match, sub, concat
 local before, text_sorts
 local BAR = 124				-- '|'
+local HASH = 35				-- '#'
 local LETTER_A = 65
 local LETTER_G = 71
 local LETTER_M = 109
@@ -122,7 +123,8 @@ local function need_namespace(ns)
 end
 
 local function need_token(text)
-	if #text > 64 or not find(text, '^[0-9a-z_A-Z-]+$') then
+	-- one that has a lease has been checked
+	if not reading.leases[text] and (#text > 64 or not find(text, '^[0-9a-z_A-Z-]+$')) then
 		arg_error('token must be 1 to 64 of 0-9 a-z A-Z _ -')
 	end
 	return text
@@ -135,8 +137,13 @@ local function need_version(what, text)
 	return text
 end
 
+local last_ms = {}			-- most calls repeat the time of the call before
+
 local function need_ms(what, text, min)
-	local number = text == '0' and 0 or find(text, '^%d+$') and #text <= 15 and tonumber(text)
+	if text ~= '0' and text ~= last_ms.text then
+		last_ms.text, last_ms.number = text, find(text, '^%d+$') and #text <= 15 and text + 0
+	end
+	local number = text == '0' and 0 or last_ms.number
 	if not number or number < min or number > MAX_MS then
 		arg_error('%s must be a number of milliseconds from %d on', what, min)
 	end
@@ -269,7 +276,8 @@ end
 
 local function now_ms()
 	local time = redis.call('TIME')
-	return time[1] * 1000 + math.floor(time[2] / 1000)
+	local micros = time[2] + 0
+	return time[1] * 1000 + (micros - micros % 1000) / 1000
 end
 
 local function parse_guard(text)
@@ -1024,7 +1032,7 @@ end
 -- lease, its guard says of tags what tags() returns.
 local function look(ns, key, name, payload, text, token, lease_ms, nonce, applied, applying, stale,
 	tags, committed)
-	if read_sets.has_lapsed(ns, key) then
+	if byte(key) == HASH and read_sets.has_lapsed(ns, key) then
 		return {'unarmed'}
 	end
 	if buffers[ns] and not committed and not keyspace.is_loader(token) and buffers[ns].gives(key) then
@@ -1080,12 +1088,7 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 	local floor = guard and not guard.taint and guard.floor or ''
 	floor = purged and latest(floor, purged) or floor
 	tags = tags and tags() or ''
-	if keyspace.is_lasting(token) then
-		keyspace.lease_lasting(name, guard, floor, tags, token, lease_ms, now, nonce)
-	else
-		redis.call('SET', name, format('||%s|%s|%s|%.0f|%s|', floor, tags, token,
-			now + lease_ms, nonce), 'PX', lease_ms)
-	end
+	keyspace.give_lease(name, guard, floor, tags, token, lease_ms, now, nonce)
 	return {'lease', applied, applying}
 end
 
@@ -1144,6 +1147,18 @@ local function mlc_mget(keys, args)
 	return answers
 end
 
+-- Writes an entry and its guard, which expire together.  payload is false where there is no row.
+local function store(key, payload, name, text, ttl)
+	if not payload then
+		redis.call('UNLINK', key)
+	elseif ttl == 0 then
+		return redis.call('MSET', key, payload, name, text)
+	else
+		redis.call('SET', key, payload, 'PX', ttl)
+	end
+	return ttl == 0 and redis.call('MSET', name, text) or redis.call('SET', name, text, 'PX', ttl)
+end
+
 -- 1 key; token, payload, ttl (ms, 0 = none), lo, hi, absent (0/1) [, ns] ->
 -- 'ok' or 'refused'.  lo is the applied that came with the lease, hi the
 -- insert position read after the loader's snapshot was taken.  With absent
@@ -1155,64 +1170,60 @@ local function mlc_fill(keys, args)
 	local name = guard_name(key)
 	local token, payload = need_token(args[1]), args[2]
 	local ttl = need_ms('time to live', args[3], 0)
-	local lo, hi = need_version('lo', args[4]), need_version('hi', args[5])
+	local lo, hi = args[4], need_version('hi', args[5])
 	local absent = need_flag('absent', args[6])
 	local ns = args[7] or default_namespace()
-	if not ns then
-		return 'refused'
+	local state = ns and redis.pcall('HMGET', state_key(ns), 'nonce', 'applied') or {}
+	local nonce, applied = state[1], state[2]
+	local has_moved = lo ~= applied		-- what stands in the state has been checked
+	if has_moved then
+		need_version('lo', lo)
 	end
-	local nonce, applied = get_state(ns)
 	if not is_armed(ns, nonce) or not applied then
 		return 'refused'
 	end
-	if before(applied, lo) then
+	if has_moved and before(applied, lo) then
 		arg_error('lo must be what mlc_get said was applied')
 	end
 	-- another timeline's positions say nothing about ours
-	if before(hi, lo) or sub(lo, 1, 8) ~= sub(applied, 1, 8) or
-		sub(hi, 1, 8) ~= sub(applied, 1, 8) then
+	local timeline = sub(applied, 1, 8)
+	if before(hi, lo) or has_moved and sub(lo, 1, 8) ~= timeline or sub(hi, 1, 8) ~= timeline then
 		return 'refused'
 	end
 
-	local guard = parse_guard(redis.call('MGET', name)[1])
-	if not guard or not keyspace.holds(guard, token) or guard.nonce ~= nonce or
-		not keyspace.is_lasting(token) and guard.deadline <= now_ms() or guard.standing > 0 then
+	local leased_under, floor, tagged = keyspace.read_lease(redis.call('MGET', name)[1], token)
+	if leased_under ~= nonce then
 		return 'refused'
 	end
-	local outside = not keyspace.is_loader(token)
-	if keyspace.is_unfed(ns, key) or
-		outside and keyspace.is_misspelled(ns, key, not absent and payload, guard.tags ~= '') then
+	local misspelled, stamp
+	if not keyspace.is_loader(token) then
+		misspelled, stamp = keyspace.check_spelling(ns, key, not absent and payload, tagged ~= '')
+	end
+	if misspelled or keyspace.is_unfed(ns, key) then
 		redis.call('UNLINK', name)
 		return 'refused'
 	end
-	if guard.floor ~= '' and before(lo, guard.floor) and not before(hi, guard.floor) then
-		lo = guard.floor
+	if floor ~= '' and before(lo, floor) and not before(hi, floor) then
+		lo = floor
 	end
-	if voids.floors[ns] and not voids.judge(ns, key, entry_text(lo, hi, false, guard.tags)) then
+	if voids.floors[ns] and not voids.judge(ns, key, entry_text(lo, hi, false, tagged)) then
 		return 'refused'
 	end
-	if ttl == 0 and read_sets.has(key) then
+	local reserved = byte(key) == HASH
+	if reserved and ttl == 0 and read_sets.has(key) then
 		ttl = read_sets.LIFE_MS
 	end
 
-	if before(applied, lo) then
+	if lo ~= applied and before(applied, lo) then
 		keyspace.note_digest(key, lo .. '|' .. hi, not absent and payload)
 	end
 
 	-- A stale copy must not come back when this answer has gone.
-	local kept = sub(key, 1, 1) ~= '#' and kept_name(name)
+	local kept = not reserved and kept_name(name)
 	if kept and redis.acl_check_cmd('UNLINK', kept) then
 		redis.pcall('UNLINK', kept)
 	end
-	local plan = new_plan()
-	if absent then
-		drop(plan, key)
-	else
-		put(plan, key, payload, ttl)
-	end
-	local stamp = outside and keyspace.stamp(ns, key)
-	put(plan, name, entry_text(lo, hi, absent, guard.tags, stamp), ttl)
-	run(plan)
+	store(key, not absent and payload, name, entry_text(lo, hi, absent, tagged, stamp), ttl)
 	return 'ok'
 end
 
@@ -1528,7 +1539,7 @@ end
 -- The frequent functions that never arm a namespace, prolong its term, or lift a floor
 -- or a closing.  A call of any other begins a new epoch for mlc_look.
 reading.STEADY = {
-	mlc_apply = true, mlc_deliver = true, mlc_fill = true, mlc_get_tagged = true, mlc_holds = true,
+	mlc_apply = true, mlc_deliver = true, mlc_get_tagged = true, mlc_holds = true,
 	mlc_invalidate = true, mlc_lagging = true, mlc_mget = true, mlc_missed = true, mlc_near_peek = true,
 	mlc_publish = true, mlc_quarantine = true, mlc_quarantine_many = true, mlc_release = true, mlc_release_many = true,
 	mlc_remove = true, mlc_set = true, mlc_since = true, mlc_state = true, mlc_stream_add = true,
@@ -1573,7 +1584,6 @@ register('mlc_apply', mlc_apply)
 register('mlc_invalidate', mlc_invalidate, 'allow-oom')
 register('mlc_keep', mlc_keep, 'allow-oom')
 register('mlc_mget', mlc_mget, 'allow-oom')
-register('mlc_fill', mlc_fill)
 register('mlc_policy', mlc_policy, 'no-writes')
 register('mlc_sweep', mlc_sweep, 'allow-oom')
 register('mlc_purge', mlc_purge, 'allow-oom')
