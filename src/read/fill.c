@@ -21,7 +21,7 @@
 #include "read/lease.h"
 #include "read/load.h"
 #include "read/rewrite.h"
-#include "redis/calls.h"
+#include "redis/calls_waiver.h"
 #include "redis/size.h"
 #include "rule/access.h"
 #include "shm/durable.h"
@@ -77,6 +77,27 @@ may_fill(MlcRead *read)
 	end = mlc_read_end_of_wal();
 	return end.tli == read->applied.tli &&
 		mlc_version_compare(end, mlc_version_later(read->applied, read->applying)) >= 0;
+}
+
+/* Gives such leases back.  A master that does not know its applying is asked to learn it. */
+static void
+forgo_unreplayed(MlcRead *reads, int n)
+{
+	List	   *asked = NIL;
+
+	for (int i = 0; i < n; i++)
+	{
+		MlcRead    *read = &reads[i];
+
+		if (read->state != MLC_READ_LEASE || may_fill(read))
+			continue;
+		if (read->link && mlc_call_is_waived(read->applying) && !list_member_ptr(asked, read->link))
+		{
+			mlc_call_append(read->link->conn, mlc_call_want_applying(read->link->ns));
+			asked = lappend(asked, read->link);
+		}
+		mlc_lease_give_back(read);
+	}
 }
 
 static bool
@@ -320,12 +341,9 @@ mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot,
 	bool		leased = false;
 	int			n = total;
 
+	forgo_unreplayed(reads, total);
 	for (int i = 0; i < total; i++)
-	{
-		if (reads[i].state == MLC_READ_LEASE && !may_fill(&reads[i]))
-			mlc_lease_give_back(&reads[i]);
 		leased |= reads[i].state == MLC_READ_LEASE;
-	}
 	mlc_rewrite_watch(&watch);
 	do
 		hi = load(reads, &n, own_snapshot, leased);

@@ -247,6 +247,8 @@ main(int argc, char **argv)
 	if (all)
 		failures += check_void(&tests);
 	if (all)
+		failures += check_waiver(&tests);
+	if (all)
 		failures += check_near(&tests);
 	printf("1..%d\n", tests);
 	printf("%d passed, %d failed\n", tests - failures, failures);

@@ -552,6 +552,7 @@ extern void small_reach(const void *world);
 /* These print TAP from number *tests + 1 on, and return how many failed. */
 extern int	check_deposed(int *tests);
 extern int	check_void(int *tests);
+extern int	check_waiver(int *tests);
 extern int	check_near(int *tests);
 
 #endif							/* MODEL_H */

@@ -4,10 +4,10 @@
  *	  A destination that is a Redis Cluster: what its masters owe each other.
  *
  * Each master is a target with its own nonce and state, but keys move between them.
- * So every master is told what is being applied before any gets a command, and "applied"
- * moves for all together: an entry that arrives with its hash slot has had every event
- * that its new master calls applied.  While one is away or set aside, the others are
- * delivered to, but nothing is called applied.
+ * So every master is told what is being applied before any gets a command, unless it has
+ * waived that (waiver.c).  "applied" moves for all together: an entry that arrives with its
+ * hash slot has had every event that its new master calls applied.  While one is away or
+ * set aside, the others are delivered to, but nothing is called applied.
  *
  * A promoted replica may lack the last writes.  If hash slots have moved meanwhile, what
  * it lost may be with the others by now, and all go back to where it stands.
@@ -27,6 +27,7 @@
 #include "delivery/cluster/place.h"
 #include "delivery/cluster/resend.h"
 #include "delivery/cluster/settled.h"
+#include "delivery/cluster/waiver.h"
 #include "delivery/deliver/arming.h"
 #include "delivery/deliver/aside.h"
 #include "delivery/deliver/bulk.h"
@@ -44,7 +45,7 @@
 static bool
 is_untold(MlcTarget *target)
 {
-	return mlc_target_is_reached(target) && target->frontier->unanswered > 0;
+	return mlc_target_is_reached(target) && target->frontier->unanswered > 0 && !mlc_waiver_stands(target);
 }
 
 /* Is there anybody who would go on without the target? */
@@ -147,13 +148,7 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 	group->batch_listing = mlc_listing_token(group);
 	group->rounds = 0;
 	mlc_owed_begin_batch(group);
-	foreach_ptr(MlcTarget, target, destination->targets)
-	{
-		if (!mlc_target_is_reached(target))
-			continue;
-		mlc_frontier_publish(target, batch->applying);
-		(void) mlc_pipeline_push(target);
-	}
+	mlc_waiver_announce(destination->targets, batch);
 	foreach_ptr(MlcBatchEvent, purge, batch->purges)
 		purge_everywhere(destination, purge);
 	foreach_ptr(MlcTarget, target, destination->targets)
@@ -328,7 +323,7 @@ static bool
 is_ahead(MlcTarget *target)
 {
 	return mlc_target_is_live(target) &&
-		mlc_version_compare(target->frontier->applied, target->frontier->applying) < 0 &&
+		mlc_version_compare(target->frontier->applied, mlc_waiver_applying(target)) < 0 &&
 		!mlc_owed_is_nothing(target);
 }
 
@@ -486,6 +481,8 @@ watch(MlcDestination *destination, bool tick)
 	bool		is_due = mlc_map_watch(destination, tick);
 
 	end_wait_for_added(group);
+	if (tick)
+		mlc_waiver_tick(destination->targets);
 	if (tick && group->detours == NULL)
 		mlc_detour_hang_up(group);
 	foreach_ptr(MlcTarget, target, tick ? destination->targets : NIL)

@@ -57,6 +57,7 @@ local armed = {}
 local terms = {}			-- of armings that run out
 local claims = {}			-- whose the namespaces are
 local announced = {}		-- the relay's last applying, to spare releases a read of the state
+local waivers = {}			-- the nonce under which a master is not told of every batch (waiver.lua)
 local tags = {}				-- of state keys, where the relay has said so
 local buffers = {}			-- of write-back, by namespace (merge_seal.lua)
 local taking_ns				-- see takes_changes() in merge_open.lua
@@ -703,7 +704,7 @@ end
 
 -- 0 keys; ns, old nonce, new nonce: another relay goes on with an armed
 -- server; its predecessor's late commands and all leases die.  1, or 0 when
--- the server is not armed with the old one (nothing changes).
+-- the server is not armed with the old one, or has given a waiver (nothing changes).
 local function mlc_adopt(keys, args)
 	need_keys(keys, 0, 0)
 	need_args(args, 3, 3)
@@ -711,6 +712,8 @@ local function mlc_adopt(keys, args)
 	need_name('old nonce', args[2])
 	need_name('new nonce', args[3])
 	if nonce ~= args[2] or not is_armed(args[1], nonce) then
+		return 0
+	elseif waivers[args[1]] == nonce then
 		return 0
 	end
 	redis.call('HSET', state_key(args[1]), 'nonce', args[3])
@@ -1089,7 +1092,7 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 	floor = purged and latest(floor, purged) or floor
 	tags = tags and tags() or ''
 	keyspace.give_lease(name, guard, floor, tags, token, lease_ms, now, nonce)
-	return {'lease', applied, applying}
+	return {'lease', applied, waivers[ns] == nonce and 'ffffffffffffffffffffffff' or applying}
 end
 
 -- 1 key; token, lease_ms [, ns [, stale (0/1)]] ->
