@@ -200,9 +200,18 @@ b: INSERT INTO u VALUES (2, 0), (1, 1)
 a=
 
 # the counts of a joined subquery, as Prisma writes them
-a* SELECT t.id, coalesce(s.n, 0) FROM t LEFT JOIN (SELECT id, count(*) AS n FROM u WHERE 1 = 1 GROUP BY id) s ON s.id = t.id ORDER BY 1
+a: PREPARE p AS SELECT coalesce(s.n, 0) FROM t LEFT JOIN (SELECT id, count(*) AS n FROM u WHERE 1 = 1 GROUP BY id) s
+	ON s.id = t.id WHERE 1 = 1 OFFSET $1
 b: INSERT INTO u VALUES (2, 0)
+a* EXECUTE p (0)
+a! EXECUTE p (1)
+a* SELECT count(u.id) FROM t LEFT JOIN u USING (id) GROUP BY t.id OFFSET 0
+b: INSERT INTO u VALUES (1, 0), (2, 0)
 a=
+a= EXECUTE p (0)
+a! EXECUTE p (1)
+b: INSERT INTO u VALUES (1, 0), (2, 0)
+a!
 
 # these optional sides take no deltas
 b: CREATE VIEW barred WITH (security_barrier) AS SELECT u.v FROM u RIGHT JOIN t USING (id)

@@ -160,6 +160,12 @@ mlc_attempt_provide(char *name, TupleDesc desc, Tuplestorestate *rows)
 	register_ENR(attempt.tuplestores, named);
 }
 
+ParamListInfo
+mlc_attempt_params(void)
+{
+	return attempt.client->params;
+}
+
 /* Walker that tells the planner how many rows the tuplestores have. */
 static bool
 set_row_counts(Node *node, void *arg)

@@ -51,6 +51,9 @@ extern Tuplestorestate *mlc_attempt_tuplestore(void);
 /* Lets the following queries read a tuplestore under a name, in place of an earlier one. */
 extern void mlc_attempt_provide(char *name, TupleDesc desc, Tuplestorestate *rows);
 
+/* The client's parameters, which are part of the key.  May be NULL. */
+extern ParamListInfo mlc_attempt_params(void);
+
 /* Plans a copy of a query with the client's parameters.  Needs a recording. */
 extern PlannedStmt *mlc_attempt_plan(Query *query, int cursor_options);
 

@@ -4,16 +4,19 @@
  *	  Splits a statement into parts and a final query.
  *
  * No split is stored.  Each reader splits its own query, so the outcome must
- * depend only on that query and the strategy, and never on statistics.
+ * depend only on that query, its parameters and the strategy, and never on statistics.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "base/list.h"
+#include "catalog/pg_type.h"
 #include "common/hashfn.h"
 #include "nodes/nodeFuncs.h"
+#include "recording/analysis/stable_exprs.h"
 #include "resultcache/incremental/aggregate.h"
+#include "resultcache/incremental/attempt.h"
 #include "resultcache/incremental/sources.h"
 #include "resultcache/incremental/split.h"
 #include "resultcache/incremental/tree.h"
@@ -64,6 +67,30 @@ split_levels(Node *node, void *arg)
 	return false;
 }
 
+/* Is the expression, which may be NULL, an integer constant or parameter with the value 0? */
+static bool
+is_zero(Node *expression)
+{
+	ParamExternData space;
+	const ParamExternData *given = NULL;
+
+	expression = strip_implicit_coercions(expression);
+	if (expression != NULL && IsA(expression, Param))
+		given = mlc_stable_param((Param *) expression, mlc_attempt_params(), &space);
+	else if (expression != NULL && IsA(expression, Const))
+	{
+		space.ptype = ((Const *) expression)->consttype;
+		space.value = ((Const *) expression)->constvalue;
+		space.isnull = ((Const *) expression)->constisnull;
+		given = &space;
+	}
+	if (given == NULL || given->isnull)
+		return false;
+	if (given->ptype == INT4OID)
+		return DatumGetInt32(given->value) == 0;
+	return given->ptype == INT8OID && DatumGetInt64(given->value) == 0;
+}
+
 MlcSplit *
 mlc_split(Query *query, MlcStrategy strategy)
 {
@@ -86,6 +113,10 @@ mlc_split(Query *query, MlcStrategy strategy)
 		split->is_closed = true;
 		return split;
 	}
+
+	/* Prisma ends its queries with OFFSET 0, which relies on no order. */
+	if (is_zero(query->limitOffset))
+		query->limitOffset = NULL;
 	split->final = query;
 	(void) split_levels((Node *) query, split);
 	split->is_closed = mlc_tree_reads_only_tuplestores(query);

@@ -32,7 +32,7 @@ typedef struct MlcSplit
 	MlcReasonCode obstacle;		/* why some level is not maintained, if known */
 } MlcSplit;
 
-/* Splits a rewritten query, whose tables are locked, in the current context. */
+/* Splits a rewritten query, whose tables are locked, in the current context of an attempt. */
 extern MlcSplit *mlc_split(Query *query, MlcStrategy strategy);
 
 /* A hash of the layout of all partial aggregates. */
