@@ -113,11 +113,13 @@ master_at(MlcGroup *group, int hash_slot, const char *address)
 	{
 		MlcNode    *node = &mlc_master(target)->address;
 
-		if (address ? strcmp(psprintf("%s:%d", node->host, node->port), address) == 0 :
-			mlc_map_owns(target, hash_slot))
-			return mlc_target_is_live(target) ? target : NULL;
+		if (address ? strcmp(psprintf("%s:%d", node->host, node->port), address) != 0 :
+			!mlc_map_owns(target, hash_slot))
+			continue;
+		group->detours->met_absent = !mlc_target_is_live(target);
+		return mlc_target_is_live(target) ? target : NULL;
 	}
-	group->detours->met_stranger = address != NULL && !MLC_FAULT_SKIP("relay-stranger");
+	group->detours->met_absent = address != NULL;
 	return NULL;
 }
 
@@ -192,7 +194,17 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 
 /* ---- free keys ---- */
 
-/* Does a later tag or pattern of the batch remove what the event sets? */
+static bool
+takes_tag(const MlcBatchEvent *bulk, const char *tag, uint32 len)
+{
+	const char *glob = bulk->rule->tag_glob;
+
+	if (bulk->op == MLC_OP_TRUNCATE)
+		return glob && mlc_glob_match(glob, strlen(glob), tag, len);
+	return bulk->op == MLC_OP_TAG && len == bulk->keylen && memcmp(tag, bulk->key, len) == 0;
+}
+
+/* Does a later tag, pattern or purge of the batch remove what the event sets? */
 static bool
 is_overtaken(MlcGroup *group, MlcBatchEvent *event, MlcBody body)
 {
@@ -207,8 +219,8 @@ is_overtaken(MlcGroup *group, MlcBatchEvent *event, MlcBody body)
 		if (bulk->op == MLC_OP_PATTERN &&
 			mlc_utf8_test(mlc_glob_match, bulk->key, bulk->keylen, event->key, event->keylen))
 			return true;
-		while (bulk->op == MLC_OP_TAG && mlc_event_body_next_tag(&tags, &tag, &len))
-			if (len == bulk->keylen && memcmp(tag, bulk->key, len) == 0)
+		while (mlc_event_body_next_tag(&tags, &tag, &len))
+			if (takes_tag(bulk, tag, len))
 				return true;
 	}
 	return false;
@@ -338,6 +350,7 @@ set_values(MlcGroup *group)
 {
 	MlcDetours *detours = group->detours;
 
+	detours->bulks = list_copy(group->batch->purges);
 	for (int i = 0; i < group->batch->nevents; i++)
 		if (mlc_event_is_bulk(group->batch->events[i].op))
 			detours->bulks = lappend(detours->bulks, &group->batch->events[i]);
@@ -345,17 +358,17 @@ set_values(MlcGroup *group)
 	{
 		bool		failed;
 
-		detours->met_stranger = false;
+		detours->met_absent = false;
 		failed = (event->op == MLC_OP_REPLICATE &&
 				  !set_value(group, event, event->rule->ttl, event->payload, event->payloadlen)) ||
 			(event->op == MLC_OP_SET && !set_free_key(group, event)) ||
 			(event->op == MLC_OP_TOUCH && !touch(group, event));
 
 		/*
-		 * A new master takes no value before it owns a hash slot, and this
-		 * one will be purged there.
+		 * A master that is down gets the batch again.  One that no map has
+		 * yet takes no value, and this hash slot will be purged there.
 		 */
-		if (failed && !detours->met_stranger)
+		if (failed && !detours->met_absent)
 			return false;
 	}
 	return true;

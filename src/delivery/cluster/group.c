@@ -9,8 +9,8 @@
  * hash slot has had every event that its new master calls applied.  While one is away or
  * set aside, the others are delivered to, but nothing is called applied.
  *
- * A promoted replica may lack the last writes.  If hash slots have moved meanwhile, what
- * it lost may be with the others by now, and all go back to where it stands.
+ * A master that comes back may lack the last writes.  If it may have given hash slots away
+ * meanwhile, what it lost may be with the others by now, and all go back to where it stands.
  *
  *-------------------------------------------------------------------------
  */
@@ -373,15 +373,31 @@ awaits_master(MlcDestination *destination)
 	return destination->unsure;
 }
 
+/* May a master have given keys away that lack changes which it has lost? */
+static bool
+loss_may_have_moved(MlcGroup *group)
+{
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		if (master->came_back && mlc_target_is_live(&master->target) && !MLC_FAULT_SKIP("relay-loss-moved") &&
+			mlc_version_compare(master->target.frontier->applied, master->gave_until) < 0)
+			return true;
+	}
+	return false;
+}
+
 /* A master has joined that has applied so much.  Takes the others back where needed. */
 static void
 align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 {
 	List	   *masters = group->destination.targets;
+	bool		has_spread = group->moved && (purged != MLC_NOT_PURGED || loss_may_have_moved(group));
 	bool		shows;
 	bool		purges_all;
 
 	mlc_aside_drop(masters);
+	if (has_spread)
+		mlc_owed_forget(group);
 
 	/*
 	 * A master that is purged in slices joins anew, and must then not have
@@ -404,13 +420,13 @@ align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 			mlc_arming_purge(target, lowest, "Slots came from a master that had to be purged.", purged, purges_all);
 			mlc_master(target)->fresh = mlc_target_is_live(target);
 		}
-		else if (group->moved && mlc_version_compare(lowest, target->frontier->applied) < 0)
+		else if (has_spread && mlc_version_compare(lowest, target->frontier->applied) < 0)
 			mlc_arming_go_back(target, lowest);
 		else if (shows && is_ahead(target))
 			mlc_arming_go_back(target, target->frontier->applied);
 	}
 	if (is_complete(&group->destination) || (purges_all && !awaits_master(&group->destination)))
-		group->moved = false;
+		mlc_map_forget_moves(group);
 }
 
 /* The added master is live or given up, or has left the map again. */
@@ -433,10 +449,14 @@ make_live(MlcTarget *target, bool replaced, MlcPurgeKind *purged)
 	if (mlc_added_may_join(target))
 		return mlc_added_join(target);
 
-	/* It may have lost changes, and have given away keys that lack them. */
+	/*
+	 * It may have lost changes, and have given their keys to a master that no
+	 * map has yet.
+	 */
 	if (!master->is_added)
 	{
-		mlc_owed_forget(master->group);
+		master->came_back = true;
+		mlc_owed_add_master(target);
 		mlc_added_miss_any(master->group);
 	}
 	return mlc_arming_connect(target, master->is_added, purged);

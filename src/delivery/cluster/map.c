@@ -14,6 +14,7 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "delivery/cluster/map.h"
+#include "delivery/deliver/frontier.h"
 #include "delivery/deliver/joining.h"
 #include "delivery/deliver/pipeline.h"
 #include "utils/memutils.h"
@@ -109,27 +110,39 @@ has_moved(MlcClusterMap *old, MlcClusterMap *new)
 	return false;
 }
 
-/* A hash slot that had no master may come back with indexes that no scan could list. */
+/* Notes who has given hash slots away.  One that had no master may bring indexes that no scan could list. */
 static void
-review_listings(MlcGroup *group, const MlcClusterMap *new)
+note_moves(MlcGroup *group, const MlcClusterMap *new)
 {
 	const MlcClusterMap *old = group->map;
-	int			now_at[MLC_NO_NODE + 1];
-	bool		differs = false;
+	int			now_at[MLC_NO_NODE + 1] = {[MLC_NO_NODE] = MLC_NO_NODE};
+	bool		has_given[MLC_NO_NODE + 1] = {0};
 
 	for (int node = 0; node < old->nnodes; node++)
 		now_at[node] = find_node(new, &old->nodes[node]);
-	now_at[MLC_NO_NODE] = MLC_NO_NODE;
 	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
-	{
-		if (now_at[old->owner[hash_slot]] == new->owner[hash_slot])
-			continue;
-		differs = true;
-		if (old->owner[hash_slot] == MLC_NO_NODE)
-			group->listing.token[0] = '\0';
-	}
-	if (differs)
+		has_given[old->owner[hash_slot]] |= now_at[old->owner[hash_slot]] != new->owner[hash_slot];
+	if (memchr(has_given, true, sizeof(has_given)))
 		mlc_map_renew_listings(group);
+	if (has_given[MLC_NO_NODE])
+		group->listing.token[0] = '\0';
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		if (master->group && master->node >= 0 && has_given[master->node])
+			master->gave_until = mlc_version_later(mlc_version_later(master->gave_until, group->owed.sent),
+												   master->target.frontier->applying);
+	}
+}
+
+void
+mlc_map_forget_moves(MlcGroup *group)
+{
+	group->moved = false;
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		master->came_back = false;
+		memset(&master->gave_until, 0, sizeof(MlcVersion));
+	}
 }
 
 bool
@@ -139,7 +152,7 @@ mlc_map_take(MlcGroup *group, MlcClusterMap *map)
 	bool		moved = group->map == NULL || has_moved(group->map, map);
 
 	if (group->map)
-		review_listings(group, map);
+		note_moves(group, map);
 	group->moved |= moved;
 	destination->moves += moved;
 	if (moved)					/* A mark may have passed the sweep by. */
@@ -253,6 +266,12 @@ assign(MlcGroup *group, MlcTarget *target, int node)
 
 	master->group = group;
 	master->node = node;
+
+	/* Nothing is known of its past. */
+	master->gave_until = (MlcVersion)
+	{
+		PG_UINT32_MAX, PG_UINT64_MAX
+	};
 	address->host = pstrdup(group->map->nodes[node].host);
 	address->port = group->map->nodes[node].port;
 	target->label = psprintf("%s/%s:%d", target->server->name, address->host, address->port);

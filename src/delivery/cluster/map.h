@@ -84,6 +84,10 @@ typedef struct MlcMaster
 	MlcNode		address;
 	int			node;			/* in the map; -1: it is no master any more */
 	bool		is_added;		/* it replaces none, and was never connected */
+	MlcVersion	gave_until;		/* no later change went to a hash slot that it
+								 * has given away */
+	bool		came_back;		/* it may have lost changes, since all masters
+								 * were last here */
 
 	/* place.c */
 	char		tag[12];		/* the hash tag of its state; "": not known */
@@ -148,6 +152,9 @@ extern MlcClusterMap *mlc_map_ask(MlcGroup *group, char **error);
  * Returns whether a hash slot has gone from one old master to another.
  */
 extern bool mlc_map_take(MlcGroup *group, MlcClusterMap *map);
+
+/* All masters are here, and none has anything to do with what another has lost. */
+extern void mlc_map_forget_moves(MlcGroup *group);
 
 /* As MlcDestinationKind describes them. */
 extern bool mlc_map_watch(MlcDestination *destination, bool tick);

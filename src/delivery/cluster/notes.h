@@ -28,12 +28,12 @@ typedef struct MlcDetours
 	List	   *touches;		/* of the batch, whose keys stay */
 	List	   *keys;			/* strings that a tag or pattern has led to */
 	List	   *indexes;		/* of MlcLostIndexes */
-	List	   *bulks;			/* the tags and patterns of the batch */
+	List	   *bulks;			/* the batch's tags, patterns and purges */
 	List	   *streamed;		/* parcels for a stream that has left, */
 	MlcTarget  *streamer;		/* and the master that it has left */
 	Bitmapset  *refused[MLC_MAX_TARGETS];	/* hash slots, by target */
-	bool		met_stranger;	/* a redirection has named no master of the
-								 * map */
+	bool		met_absent;		/* a value belongs at a master that is down or
+								 * in no map */
 	int			resends;		/* of resend.c */
 } MlcDetours;
 

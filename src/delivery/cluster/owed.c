@@ -3,8 +3,8 @@
  * delivery/cluster/owed.c
  *	  Which keys must be sent again when batches come again for one master.
  *
- * While an added master is not connected yet, or a state looks for a new hash slot, nothing is
- * called applied, and afterwards those batches are decoded again.  A master that got their keys
+ * While a master is not connected, as when it has just been added or its state has moved, nothing
+ * is called applied, and afterwards those batches are decoded again.  A master that got their keys
  * twice could show an older row for a moment, and would have to be disarmed.  So only the keys of
  * those hash slots are sent again that could not be served.  Tags and patterns go to all.
  *
@@ -53,6 +53,16 @@ void
 mlc_owed_add(MlcGroup *group, int hash_slot)
 {
 	group->owed.slots[hash_slot] = group->owed.has_slots = !MLC_FAULT_SKIP("owed-slots");
+}
+
+void
+mlc_owed_add_master(MlcTarget *target)
+{
+	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
+	{
+		if (mlc_map_owns(target, hash_slot))
+			mlc_owed_add(mlc_master(target)->group, hash_slot);
+	}
 }
 
 void

@@ -17,8 +17,9 @@ extern void mlc_owed_begin_batch(MlcGroup *group);
 extern void mlc_owed_note(MlcGroup *group);
 extern void mlc_owed_end_batch(MlcGroup *group);
 
-/* The keys of that hash slot are to be sent again.  forget: all keys are. */
+/* The keys of that hash slot or master are to be sent again.  forget: all keys are. */
 extern void mlc_owed_add(MlcGroup *group, int hash_slot);
+extern void mlc_owed_add_master(MlcTarget *target);
 extern void mlc_owed_forget(MlcGroup *group);
 
 /* Has the event of a key been delivered before? */

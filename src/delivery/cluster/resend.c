@@ -72,7 +72,7 @@ take_events(MlcTarget *target, List *events, bool *taken)
 	return list_truncate(events, kept);
 }
 
-/* They go in the order of the batch.  Its tags and patterns go along, since they may take a value again. */
+/* They go in the order of the batch.  Its tags, patterns and purges go along, since they may take a value again. */
 static bool
 queue_events(MlcTarget *target, MlcDetours *detours)
 {
@@ -85,9 +85,9 @@ queue_events(MlcTarget *target, MlcDetours *detours)
 	detours->touches = take_events(target, detours->touches, taken);
 	foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, mlc_master(target)->group->batch))
 	{
-		if (mlc_event_is_bulk(event->op))
+		if (mlc_event_is_bulk(event->op) || event->op == MLC_OP_TRUNCATE)
 			with_bulks = lappend(with_bulks, event);
-		else if (event->op != MLC_OP_TRUNCATE && taken[mlc_map_hash_slot(event)])
+		else if (taken[mlc_map_hash_slot(event)])
 		{
 			with_bulks = lappend(with_bulks, event);
 			events = lappend(events, event);
