@@ -58,7 +58,7 @@ my $began = time;
 my @before = map { publications($_) } $busy, $idle;
 my $version = commit(200);
 my @told = map { publications($_) - shift @before } $busy, $idle;
-my $pauses = (time - $began) / 0.02;
+my $pauses = (time - $began) / 0.05;
 
 cmp_ok($told[0], '>=', 200, 'the master of a key is told of each batch');
 cmp_ok($told[1], '<=', 1.1 * $pauses + 5, 'another only once in each pause between publications of progress');

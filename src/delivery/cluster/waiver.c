@@ -30,6 +30,7 @@
 #include "redis/calls_waiver.h"
 
 #define BUSY 20					/* batches in a second */
+#define WAIVED_PAUSE 50			/* ms between publications of mere progress */
 
 typedef enum WaiverState
 {
@@ -88,8 +89,11 @@ read_waiver(MlcTarget *target, MlcReply *reply, void *arg)
 		return false;
 
 	/* The waiver may have been ended behind the question. */
-	if (waiver->state != WAIVER_NONE)
-		waiver->state = reply->integer == 1 ? WAIVER_GIVEN : WAIVER_REFUSED;
+	if (waiver->state == WAIVER_NONE)
+		return true;
+	waiver->state = reply->integer == 1 ? WAIVER_GIVEN : WAIVER_REFUSED;
+	if (waiver->state == WAIVER_GIVEN)
+		target->frontier->pause = WAIVED_PAUSE;
 	return true;
 }
 
@@ -108,6 +112,7 @@ end_waiver(MlcTarget *target)
 	MlcVersion	sent = mlc_waiver_applying(target);
 
 	waiver_of(target)->state = WAIVER_NONE;
+	target->frontier->pause = MLC_PUBLISH_PAUSE;
 	mlc_frontier_publish(target, sent);
 	mlc_pipeline_ask(target, mlc_call_end_waiver(target->server->ns, target->frontier->nonce, sent), NULL, NULL);
 }
@@ -132,7 +137,7 @@ announce(MlcTarget *target, MlcBatch *batch)
 		end_waiver(target);
 	else if (!mlc_waiver_stands(target) || concerns(target, batch))
 		mlc_frontier_publish(target, batch->applying);
-	else if (TimestampDifferenceExceeds(target->frontier->published_at, GetCurrentTimestamp(), MLC_PUBLISH_PAUSE))
+	else if (TimestampDifferenceExceeds(target->frontier->published_at, GetCurrentTimestamp(), WAIVED_PAUSE))
 	{
 		/* Under steady load there may be no moment between batches for this. */
 		mlc_frontier_publish(target, target->frontier->applied);
@@ -154,7 +159,10 @@ mlc_waiver_announce(List *masters, MlcBatch *batch)
 		announce(target, batch);
 		if (++waiver->batches == busy && target->state == MLC_TARGET_ARMED && target->server->stream == 0)
 			ask_for_waiver(target);
-		(void) mlc_pipeline_push(target);
+
+		/* Nobody waits for a master with a waiver, so one packet will do. */
+		if (!mlc_waiver_stands(target) || batch->purges != NIL)
+			(void) mlc_pipeline_push(target);
 	}
 }
 

@@ -13,7 +13,7 @@
 #include "delivery/decode/batch.h"
 #include "delivery/deliver/target.h"
 
-/* Sends the publications that go before a batch, and does not wait for them. */
+/* Queues the publications that go before a batch, and sends those that must be waited for. */
 extern void mlc_waiver_announce(List *masters, MlcBatch *batch);
 
 /* May other masters get commands before this one has been told of them? */

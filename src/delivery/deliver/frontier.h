@@ -25,6 +25,7 @@ typedef struct MlcFrontier
 	MlcVersion	known;			/* the same, once Redis has answered */
 	MlcVersion	applying;		/* as it was last sent to Redis */
 	TimestampTz published_at;
+	int			pause;			/* ms from then until mere progress is told */
 	int			unanswered;		/* publications in flight */
 	XLogRecPtr	held;			/* a purge from here on is not over; or
 								 * invalid */

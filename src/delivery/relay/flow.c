@@ -317,7 +317,7 @@ has_progress(const MlcTarget *target, TimestampTz now)
 	if (mlc_version_compare(frontier->applied, frontier->published) <= 0)
 		return false;
 	return mlc_version_compare(frontier->applying, frontier->published) > 0 ||
-		TimestampDifferenceExceeds(frontier->published_at, now, MLC_PUBLISH_PAUSE);
+		TimestampDifferenceExceeds(frontier->published_at, now, frontier->pause);
 }
 
 void
