@@ -27,6 +27,12 @@ class Stream(LibraryTest):
             *([("op", "update"), ("key", key), ("version", V(400)), ("rule", "3"),
                ("payload", payload)] for key, payload in (("a", "A"), ("b", "")))])
 
+    def test_a_run_may_have_a_version_for_each_event(self):
+        self.fcall(*self.call(1), "invalidate key 1 1 2", V(300) + V(400), "a", "b")
+        self.assertEqual([(entry[b"key"], entry[b"version"].decode())
+                          for _, entry in self.r.xrange(STREAM)],
+                         [(b"k", V(200)), (b"a", V(300)), (b"b", V(400))])
+
     def test_a_call_trims_to_the_cap(self):
         self.fcall(*self.call(1), "invalidate key 1 1 3000", V(300), *range(3000))
         self.assertIn(self.r.xlen(STREAM), range(1000, 1200))

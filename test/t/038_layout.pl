@@ -73,6 +73,11 @@ sends('the stream follows in the order of commits', '1 plain i a,1 brief t,2 pla
 sends('a purge takes its place among them, and like events form a run', '1 plain i a,1 plain i b,2 brief t',
 	[ 'UNLINK a mlc:{a} b mlc:{b}', "$append invalidate key 1 1 2 v1 a b truncate key 2 0 1 v2" ],
 	stream => 9);
+sends('commits of one event share a run, with a version for each',
+	'1 plain i a,2 plain i b,3 plain i c,3 plain i d,4 plain i e',
+	[ 'UNLINK a mlc:{a} b mlc:{b}', 'UNLINK c mlc:{c} d mlc:{d}', 'UNLINK e mlc:{e}',
+		"$append invalidate key 1 1 2 v1v2 a b invalidate key 1 1 2 v3 c d invalidate key 1 1 1 v4 e" ],
+	stream => 9);
 sends('a full Redis gets removals only', '1 plain u a A,1 free s b B,1 stale i c',
 	[ 'UNLINK a mlc:{a} b mlc:{b}', 'UNLINK c mlc:{c}' ], oom => 'true');
 sends('it is still owed its replicas', '1 replica r a A', [ 'UNLINK a mlc:{a}', 'incomplete' ], oom => 'true');

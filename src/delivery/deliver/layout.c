@@ -40,12 +40,12 @@ mlc_layout_unlinked(const MlcAddress *to, const MlcParcel *parcel)
 
 /* The versions of the first n events, one behind the other. */
 static char *
-print_versions(const MlcParcel *parcel, int n)
+print_versions(MlcBatchEvent *const *events, int n)
 {
 	char	   *text = palloc(n * MLC_VERSION_LEN + 1);
 
 	for (int i = 0; i < n; i++)
-		mlc_version_print(parcel->events[i]->version, text + i * MLC_VERSION_LEN);
+		mlc_version_print(events[i]->version, text + i * MLC_VERSION_LEN);
 	return text;
 }
 
@@ -89,7 +89,7 @@ lay_out_unlink(const MlcParcel *parcel)
 static MlcCall *
 lay_out_strong(const MlcAddress *to, const MlcParcel *parcel)
 {
-	char	   *text = print_versions(parcel, parcel->nevents);
+	char	   *text = print_versions(parcel->events, parcel->nevents);
 	MlcArgs    *versions = mlc_call_args(NULL, 0);
 	bool		degrade = false;
 
@@ -117,7 +117,7 @@ mlc_layout_apply(const MlcAddress *to, const MlcParcel *parcel, bool undeclared)
 	}
 	return mlc_call_apply(undeclared, mlc_layout_keys(parcel), to->ns, to->nonce,
 						  mlc_plan_op(first), first->rule->ttl,
-						  print_versions(parcel, one_version ? 1 : parcel->nevents), payloads);
+						  print_versions(parcel->events, one_version ? 1 : parcel->nevents), payloads);
 }
 
 static void
@@ -170,11 +170,24 @@ width_of(const MlcBatchEvent *event)
 	return event->key ? 1 + streamed_value(event, &body) : 0;
 }
 
+/* Has the event after this one the same version? */
 static bool
-continues_run(const MlcBatchEvent *event, const MlcBatchEvent *first)
+shares_version(const MlcParcel *parcel, int at)
 {
-	return event->op == first->op && event->rule == first->rule && width_of(event) == width_of(first) &&
-		mlc_version_compare(event->version, first->version) == 0;
+	return at + 1 < parcel->nevents &&
+		mlc_version_compare(parcel->events[at]->version, parcel->events[at + 1]->version) == 0;
+}
+
+/* A run has events of one kind: those of one commit, or of commits that have one event each. */
+static bool
+continues_run(const MlcParcel *parcel, int first, int at)
+{
+	const MlcBatchEvent *head = parcel->events[first];
+	const MlcBatchEvent *event = parcel->events[at];
+
+	if (event->op != head->op || event->rule != head->rule || width_of(event) != width_of(head))
+		return false;
+	return shares_version(parcel, first) ? shares_version(parcel, at - 1) : !shares_version(parcel, at);
 }
 
 /* What neighbours have in common is sent once, since Redis pays for each argument. */
@@ -186,15 +199,13 @@ lay_out_stream(const MlcAddress *to, const MlcParcel *parcel)
 	for (int at = 0; at < parcel->nevents;)
 	{
 		MlcBatchEvent *first = parcel->events[at];
-		char	   *version = palloc(MLC_VERSION_LEN + 1);
 		int			end = at + 1;
 
-		while (end < parcel->nevents && continues_run(parcel->events[end], first))
+		while (end < parcel->nevents && continues_run(parcel, at, end))
 			end++;
-		mlc_version_print(first->version, version);
 		mlc_command_add_cstr(runs, psprintf("%s %s %d %d %d", mlc_event_op_name(first->op), mlc_event_key_name(first->op),
 											first->rule->id, width_of(first), end - at));
-		mlc_command_add_cstr(runs, version);
+		mlc_command_add_cstr(runs, print_versions(&parcel->events[at], shares_version(parcel, at) ? 1 : end - at));
 		for (; at < end; at++)
 		{
 			MlcBatchEvent *event = parcel->events[at];

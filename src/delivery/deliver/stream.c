@@ -264,11 +264,39 @@ is_covered(const MlcStreamLog *log, const MlcBatchEvent *event, StreamNote note)
 	return !mlc_batch_goes_last(event->op) && noted_rank(log, (uint32) event->rule->id) / 2 > event->version.lsn;
 }
 
+/*
+ * Most events are of a key, later than all that was sent, and below the mark that their batch
+ * will set.  They need no note.  A batch has no other event of that key.
+ */
+static bool
+needs_no_note(const MlcBatchEvent *event, XLogRecPtr highest, MlcVersion end)
+{
+	if (event->op == MLC_OP_TRUNCATE || mlc_batch_goes_last(event->op))
+		return false;
+	return event->version.lsn > highest && event->version.lsn <= end.lsn;
+}
+
+/* Notes the event in the target's log, unless one of the logs covers it already. */
+static bool
+note_if_new(MlcTarget *target, List *logs, const MlcBatchEvent *event)
+{
+	StreamNote	note = {subject_of(event), rank_of(event)};
+
+	foreach_ptr(MlcStreamLog, log, logs)
+	{
+		if (is_covered(log, event, note))
+			return false;
+	}
+	remember(target->stream_log, note);
+	return true;
+}
+
 List *
-mlc_stream_admit(MlcTarget *target, List *events)
+mlc_stream_admit(MlcTarget *target, List *events, MlcVersion end)
 {
 	List	   *logs = NIL;
 	List	   *admitted = NIL;
+	XLogRecPtr	highest = InvalidXLogRecPtr;
 
 	if (MLC_FAULT_SKIP("relay-stream-once"))
 		return events;
@@ -277,17 +305,14 @@ mlc_stream_admit(MlcTarget *target, List *events)
 		if (other->server == target->server && mlc_target_is_live(other))
 			logs = lappend(logs, other->stream_log);
 	}
+	foreach_ptr(MlcStreamLog, log, logs)
+		highest = Max(highest, log->highest);
 	foreach_ptr(MlcBatchEvent, event, events)
 	{
-		StreamNote	note = {subject_of(event), rank_of(event)};
-		bool		covered = event->op == MLC_OP_FETCHED;
-
-		foreach_ptr(MlcStreamLog, log, logs)
-			covered |= is_covered(log, event, note);
-		if (covered)
+		if (event->op == MLC_OP_FETCHED)
 			continue;
-		remember(target->stream_log, note);
-		admitted = lappend(admitted, event);
+		if (needs_no_note(event, Max(highest, target->stream_log->highest), end) || note_if_new(target, logs, event))
+			admitted = lappend(admitted, event);
 	}
 	return admitted;
 }

@@ -30,8 +30,11 @@ extern bool mlc_stream_resume(MlcTarget *target);
 /* Queues the announcement of a gap.  The current context must be the batch's. */
 extern void mlc_stream_queue_gap(MlcTarget *target);
 
-/* Returns the events that are news to the stream.  They count as sent until the target fails. */
-extern List *mlc_stream_admit(MlcTarget *target, List *events);
+/*
+ * Returns the events that are news to the stream.  Once their parcels are labelled with the same
+ * end, they count as sent until the target fails.
+ */
+extern List *mlc_stream_admit(MlcTarget *target, List *events, MlcVersion end);
 
 /*
  * Numbers the stream's parcels among these, and gives each what Redis is to remember of it.

@@ -114,11 +114,14 @@ do
 			if not op or at + 1 + width * count > nargs then
 				arg_error('expected a run of events')
 			end
-			local version = args[at + 1]
+			local version, versions = args[at + 1], #args[at + 1] > 24 and args[at + 1]
 			at = at + 2
-			for _ = 1, count do
+			for i = 1, count do
 				if at + width > nargs then
 					call = call_and_trim(cap)
+				end
+				if versions then
+					version = sub(versions, 24 * i - 23, 24 * i)
 				end
 				if width == 1 then
 					call('XADD', STREAM, '*', 'op', op, subject, args[at], 'version', version, 'rule', rule)
@@ -135,7 +138,8 @@ do
 
 	-- 1 key, the stream; ns, nonce, turn, cap, version, page or '', run... -> turn: appends events,
 	-- and records that the stream is complete up to version.  A run is "op subject rule width
-	-- count" and a version, followed by width arguments for each event: its key, and its payload.
+	-- count" and its versions, followed by width arguments for each event: its key, and its payload.
+	-- Versions are one for all, or one after the other, in one text.
 	--
 	-- Redis goes on with a pipeline after a call has failed.  So calls are numbered from
 	-- mlc_streamed on, and none is taken out of turn.  With turn 0 neither that nor the nonce
