@@ -34,6 +34,7 @@ for my $kind (qw(single cluster))
 	news($t);
 	refused_removal($t) if $kind eq 'single';
 	enters_once($t, $kind);
+	backlog($t) if $kind eq 'single';
 	set_aside($t) if $kind eq 'single';
 	$t->stop;
 }
@@ -152,6 +153,34 @@ SQL
 	isnt(scalar news($t), 0, "$kind: without the safeguard they come again");
 	$t->clear_fault;
 	return $kind eq 'cluster' ? hold_back($t) : ();
+}
+
+# The relay dies after the first batch of a backlog, which it has cut inside one of many commits.
+sub backlog
+{
+	my ($t) = @_;
+
+	$t->wait_applied;
+	news($t);
+	$t->set_relay_fault('relay-before-applied=wait');
+	my $turn = $t->hold('relay-turn');
+
+	$t->wait_held('relay-turn');
+	$t->sql(<<'SQL');
+DO $$BEGIN FOR i IN 0 .. 99 LOOP UPDATE bulk SET n = n + 1 WHERE (id - 1) / 50 = i; COMMIT; END LOOP; END$$
+SQL
+	my $landing = $t->hold('relay-before-applied');
+
+	$turn->quit;
+	$t->wait_held('relay-before-applied');
+	my %state = @{ $t->redis->command('HGETALL', 'mlc:state:' . $t->ns) };
+
+	cmp_ok(length(join '', @state{ grep { /^streamed \d/ } keys %state }), '<', 100 * 32,
+		'the journal has only the events of the commit that was cut');
+	$t->sql('SELECT pg_terminate_backend(' . $t->running_relay . ')');
+	$landing->quit;
+	$t->clear_fault;
+	return is_deeply(faults_and_keys(news($t)), [ 0, 5000 ], 'and each key of the backlog is told once');
 }
 
 # The only event of a key must not come while its master still has the old entry.

@@ -53,8 +53,10 @@ typedef struct MlcBatch
 	int			xids_size;
 	TransactionId *xids;		/* commits to be seen before it is sent */
 	MlcVersion	applying;		/* the highest version in it */
-	MlcVersion	end;			/* once it is sent: no later batch has an
-								 * event up to here.  Zero if not known */
+	MlcVersion	end;			/* once it is sent: applied after its last
+								 * reply.  Zero if not known */
+	MlcVersion	complete;		/* likewise: no later batch has an event up to
+								 * here.  It is not before end */
 	TimestampTz committed;		/* commit time of the last transaction */
 	TimestampTz oldest;			/* and of the first; 0: none had events */
 	int			transactions;

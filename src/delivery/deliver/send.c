@@ -91,10 +91,10 @@ queue_parcels(MlcTarget *target, List *parcels)
 static bool
 queue_stream(MlcTarget *target, const MlcBatch *batch, bool oom)
 {
-	List	   *events = fit_all(target, mlc_stream_admit(target, mlc_send_select(target, batch), batch->end), oom, true);
+	List	   *events = fit_all(target, mlc_stream_admit(target, mlc_send_select(target, batch), batch->complete), oom, true);
 	MlcPlan		plan = mlc_plan_make(NIL, events, target->dialect->limits, oom);
 
-	mlc_stream_label(target, plan.parcels, batch->end);
+	mlc_stream_label(target, plan.parcels, batch->complete);
 	queue_parcels(target, plan.parcels);
 	return !plan.incomplete;
 }

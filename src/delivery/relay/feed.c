@@ -71,12 +71,24 @@ mlc_feed_sent(void)
 	return limit(mlc_intake_position());
 }
 
+/* All commits up to complete have been decoded. */
 static void
-send_batch(MlcVersion end)
+send_batch(MlcVersion complete)
 {
 	busy = Max(mlc_intake_batch()->transactions, ntagged) >= BUSY;
 	ntagged = 0;
-	mlc_flow_send(mlc_intake_batch(), limit(end));
+	mlc_intake_batch()->complete = limit(complete);
+	mlc_flow_send(mlc_intake_batch(), mlc_feed_sent());
+}
+
+/* The position moves only between transactions, so in a backlog it lags by many batches. */
+static void
+send_cut_batch(void)
+{
+	MlcVersion	before_commit = mlc_intake_version();
+
+	before_commit.lsn--;
+	send_batch(mlc_version_later(before_commit, mlc_intake_position()));
 }
 
 /* For tests of what finds a lost change: "lose-KEY=skip". */
@@ -168,7 +180,7 @@ take_event(const MlcEvent *event, const MlcRule *rule)
 	if (mlc_rule_is_source(rule))
 		mlc_round_note(event, rule);
 	if (mlc_intake_add(event, rule))
-		send_batch(mlc_intake_position());
+		send_cut_batch();
 	if ((too_large = mlc_intake_too_large()) != NULL)
 		outgrow(too_large);
 }
