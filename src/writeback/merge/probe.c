@@ -188,22 +188,14 @@ is_other(TransactionId xid)
 	return !TransactionIdIsCurrentTransactionId(xid) && TransactionIdIsInProgress(xid);
 }
 
-/* A dirty snapshot does not name those who only lock.  FOR KEY SHARE is in nobody's way. */
-static TransactionId
-locker_of(TupleTableSlot *slot)
+TransactionId
+mlc_probe_locker(HeapTupleHeader header)
 {
-	BufferHeapTupleTableSlot *row = (BufferHeapTupleTableSlot *) slot;
-	uint16		mask;
-	TransactionId xmax;
+	uint16		mask = header->t_infomask;
+	TransactionId xmax = HeapTupleHeaderGetRawXmax(header);
 	MultiXactMember *members = NULL;
 	int			n;
 
-	if (!TTS_IS_BUFFERTUPLE(slot))
-		return InvalidTransactionId;
-	LockBuffer(row->buffer, BUFFER_LOCK_SHARE);
-	mask = row->base.tuple->t_data->t_infomask;
-	xmax = HeapTupleHeaderGetRawXmax(row->base.tuple->t_data);
-	LockBuffer(row->buffer, BUFFER_LOCK_UNLOCK);
 	if ((mask & HEAP_XMAX_INVALID) || HEAP_XMAX_IS_KEYSHR_LOCKED(mask))
 		return InvalidTransactionId;
 	if (!(mask & HEAP_XMAX_IS_MULTI))
@@ -213,6 +205,21 @@ locker_of(TupleTableSlot *slot)
 		if (members[i].status != MultiXactStatusForKeyShare && is_other(members[i].xid))
 			return members[i].xid;
 	return InvalidTransactionId;
+}
+
+/* A dirty snapshot does not name those who only lock. */
+static TransactionId
+locker_of(TupleTableSlot *slot)
+{
+	BufferHeapTupleTableSlot *row = (BufferHeapTupleTableSlot *) slot;
+	HeapTupleHeaderData header;
+
+	if (!TTS_IS_BUFFERTUPLE(slot))
+		return InvalidTransactionId;
+	LockBuffer(row->buffer, BUFFER_LOCK_SHARE);
+	header = *row->base.tuple->t_data;
+	LockBuffer(row->buffer, BUFFER_LOCK_UNLOCK);
+	return mlc_probe_locker(&header);
 }
 
 TransactionId

@@ -32,6 +32,9 @@ extern bool mlc_probe_is_complete(const MlcProbe *probe);
 /* Another transaction that is inserting, changing or locking the row; invalid if there is none. */
 extern TransactionId mlc_probe_holder(MlcProbe *probe, const Datum *keys);
 
+/* The same for the header of one version of a row.  FOR KEY SHARE is in nobody's way. */
+extern TransactionId mlc_probe_locker(HeapTupleHeader header);
+
 extern void mlc_probe_end(MlcProbe *probe);
 
 #endif							/* MLC_MERGE_PROBE_H */

@@ -20,6 +20,7 @@
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/subxact.h"
+#include "writeback/merge/probe.h"
 #include "writeback/merge/transaction.h"
 #include "writeback/merge/wait.h"
 #include "miscadmin.h"
@@ -127,6 +128,8 @@ name_holder(void *arg)
 	BlockNumber block = wait->obstacle.locktag_field3;
 	Relation	relation;
 	HeapTupleData tuple;
+	HeapTupleHeaderData header;
+	TransactionId holder;
 	Buffer		buffer;
 
 	wait->mode = NoLock;
@@ -137,10 +140,12 @@ name_holder(void *arg)
 		heap_fetch(relation, SnapshotAny, &tuple, &buffer, false))
 	{
 		LockBuffer(buffer, BUFFER_LOCK_SHARE);
-		SET_LOCKTAG_TRANSACTION(wait->obstacle, HeapTupleHeaderGetRawXmax(tuple.t_data));
-		if (!(tuple.t_data->t_infomask & HEAP_XMAX_IS_MULTI))
-			wait->mode = ShareLock;
+		header = *tuple.t_data;
 		UnlockReleaseBuffer(buffer);
+		holder = mlc_probe_locker(&header);
+		SET_LOCKTAG_TRANSACTION(wait->obstacle, holder);
+		if (TransactionIdIsValid(holder))
+			wait->mode = ShareLock;
 	}
 	table_close(relation, NoLock);
 }
@@ -150,19 +155,31 @@ mlc_wait_try(void (*work) (void *), void *arg, MlcWait *wait)
 {
 	WatchedWork inner = {.work = work,.arg = arg};
 	MlcWait		limits = {.patience = wait->patience,.budget = wait->budget};
+	bool		nested = IsTransactionState();
+	ErrorData  *(*attempt) (void (*) (void *), void *) = nested ? mlc_subxact_catch : mlc_transaction_try;
 	ErrorData  *error;
+	MlcWait		outer = {0};
 
+	if (nested)
+	{
+		stop_watching();
+		outer = watched;
+		outer.timed_out = false;
+	}
 	watched = limits;
-	error = mlc_transaction_try(run_watched, &inner);
+	error = attempt(run_watched, &inner);
 	stop_watching();
 	*wait = watched;
+	watched = outer;
+	if (nested)
+		start_watching();
 	if (error == NULL)
 		return NULL;
 	wait->timed_out |= error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE;
 	wait->gave_way = wait->timed_out || ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_TRANSACTION_ROLLBACK;
 	if (!wait->gave_way)
 		return error;
-	return wait->obstacle.locktag_type == LOCKTAG_TUPLE ? mlc_transaction_try(name_holder, wait) : NULL;
+	return wait->obstacle.locktag_type == LOCKTAG_TUPLE ? attempt(name_holder, wait) : NULL;
 }
 
 void

@@ -28,7 +28,8 @@ typedef struct MlcWait
 
 /*
  * For the flusher: as mlc_transaction_try(), under these limits.  A lock timeout, a deadlock
- * and a serialization failure are not returned as errors, but set gave_way.
+ * and a serialization failure are not returned as errors, but set gave_way.  Called by such
+ * work, it runs a subtransaction, whose waits do not count for the outer limits.
  */
 extern ErrorData *mlc_wait_try(void (*work) (void *), void *arg, MlcWait *wait);
 

@@ -5,16 +5,19 @@
  *
  * A write of ours counts as having seen what was applied when it was sealed.  For that to
  * be true, no write to a row may lie unsealed when another site's change reaches the
- * row.  So the rows are locked first, then the outbox is sealed, and then the changes
- * are merged.  A missing row cannot be locked: if somebody has inserted it meanwhile,
- * the outbox shows that afterwards, and everything is done again.
+ * row.  The flusher has just sealed, in a transaction that held no row.  So the rows are
+ * locked, the few writes that have slipped in are sealed, and then the changes are merged.
+ * A missing row cannot be locked: if somebody has inserted it meanwhile, the outbox shows
+ * that afterwards, and everything is done again.
  *
- * Many batches are merged in memory, and each row is written once.
+ * Small batches are merged in memory, and each row is written once.  Of a large batch, part 0
+ * has the rows of the small transactions.  It is locked when all other parts are written.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/list.h"
 #include "writeback/site/apply.h"
 #include "writeback/site/bytes.h"
@@ -28,10 +31,16 @@
 #include "writeback/site/store.h"
 #include "utils/memutils.h"
 
-/* The passes over a batch of several parts. */
+/* With more entries in the outbox, the rows are given up while it is sealed. */
+#define FEW_ENTRIES 5000
+
+/* The batches that write_last_part() seals. */
+#define LAST_PART_SEALS 2
+
+/* Which changes of a part to take. */
 typedef enum ApplyPass
 {
-	APPLY_LOCKS,
+	APPLY_ALL,
 	APPLY_DELETES,				/* which free unique values for any other part */
 	APPLY_REST
 } ApplyPass;
@@ -50,6 +59,8 @@ typedef struct Applying
 	List	   *batches;
 	List	   *arrivals;		/* of the present part, sorted by row */
 	List	   *rows;			/* their rows, sorted */
+	List	   *postponed;		/* changes of earlier parts that collide */
+	int64		number;			/* our first batch to name these in its vector */
 	bool		more;
 	bool		wrote;
 } Applying;
@@ -149,9 +160,15 @@ void
 mlc_site_apply_require_sealed(const List *rows)
 {
 	if (rows != NIL && mlc_site_apply_finds_unsealed(rows))
-		ereport(ERROR,
-				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-				 errmsg("a row was inserted here while a change of another site was applied to it")));
+		mlc_seal_refuse_merge();
+}
+
+/* Seals the writes that the locked rows have got since the last seal.  These may have made rows. */
+static void
+seal_late_writes(Applying *work, int64 most)
+{
+	if (work->rows != NIL && mlc_site_apply_finds_unsealed(work->rows) && mlc_seal(work->self, most) > 0)
+		mlc_site_store_lock(work->rows);
 }
 
 void
@@ -172,7 +189,7 @@ close_row(Applying *work, MlcSiteRow *row)
 		mlc_site_store_salvage(row);
 	mlc_loss_record(row);
 	mlc_loss_record_refusal(row);
-	mlc_site_row_remember(row, work->self->next);
+	mlc_site_row_remember(row, work->number);
 }
 
 static MlcRestating *
@@ -248,68 +265,112 @@ untangle(Applying *work, List *rows)
 		close_row(work, lfirst(lc));
 }
 
-/* Returns the part's changes for this pass.  Of a write, it returns only those that collide. */
-static List *
-pass_over_part(Applying *work, MlcSiteBatch *batch, int part, ApplyPass pass)
+static void
+read_part(Applying *work, MlcSiteBatch *batch, int part, ApplyPass pass)
 {
 	List	   *changes = mlc_inbox_read(batch, part);
-	List	   *colliding;
 
 	work->arrivals = NIL;
 	foreach_ptr(MlcSiteChange, change, changes)
 	{
-		if (pass == APPLY_LOCKS || is_removal(change) == (pass == APPLY_DELETES))
+		if (pass == APPLY_ALL || is_removal(change) == (pass == APPLY_DELETES))
 			arrive(work, change, &batch->source);
 	}
-	lock_arrivals(work);
-	if (pass == APPLY_LOCKS)
-		return changes;
-	if (pass == APPLY_REST)
-		list_strays(batch);
-	colliding = write_part(work);
-	changes = NIL;
+}
+
+/* Writes the locked part.  Only the changes that collide stay in memory, in this context. */
+static void
+write_or_postpone(Applying *work, MemoryContext context)
+{
+	List	   *colliding = write_part(work);
+	MemoryContext old = MemoryContextSwitchTo(context);
+
 	foreach_ptr(Arrival, arrival, work->arrivals)
 	{
 		if (mlc_site_row_find(colliding, arrival->row->table->relid, arrival->row->key))
-			changes = lappend(changes, arrival->change);
+			work->postponed = lappend(work->postponed, mlc_site_change_copy(arrival->change));
 	}
-	return changes;
+	MemoryContextSwitchTo(old);
 }
 
-/* Only the changes that collide stay in memory.  They are merged again, and written together. */
+/* Locks all parts but part 0, before any work is spent on them.  Returns those that delete rows. */
+static Bitmapset *
+lock_bulk(Applying *work, MlcSiteBatch *batch, MemoryContext scratch)
+{
+	Bitmapset  *deleting = NULL;
+
+	for (int part = 1; part < batch->parts; part++)
+	{
+		MemoryContext outer = MemoryContextSwitchTo(scratch);
+
+		read_part(work, batch, part, APPLY_ALL);
+		lock_arrivals(work);
+		seal_late_writes(work, (int64) FEW_ENTRIES * batch->parts);
+		MemoryContextSwitchTo(outer);
+		foreach_ptr(Arrival, arrival, work->arrivals)
+		{
+			if (is_removal(arrival->change))
+				deleting = bms_add_member(deleting, part);
+		}
+		MemoryContextReset(scratch);
+	}
+	return deleting;
+}
+
+static void
+write_bulk(Applying *work, MlcSiteBatch *batch, int part, ApplyPass pass, MemoryContext scratch)
+{
+	MemoryContext outer = MemoryContextSwitchTo(scratch);
+
+	read_part(work, batch, part, pass);
+	lock_arrivals(work);
+	if (pass == APPLY_REST)
+		list_strays(batch);
+	write_or_postpone(work, outer);
+	MemoryContextSwitchTo(outer);
+	MemoryContextReset(scratch);
+}
+
+static void
+lock_last_part(void *work)
+{
+	mlc_contention_resume(mlc_site_store_lock);
+	lock_arrivals(work);
+}
+
+/* Its rows have been written here all the while, so most of that is sealed before they are locked. */
+static void
+write_last_part(Applying *work, MlcSiteBatch *batch, int64 began)
+{
+	mlc_site_fault("site-before-last-part");
+	mlc_seal_while_merging(work->self, &batch->source, MLC_SEAL_ALL);
+	read_part(work, batch, 0, APPLY_ALL);
+	list_strays(batch);
+	mlc_site_table_become(NULL);
+	mlc_contention_persist(lock_last_part, work, mlc_clock_ms() - began);
+	mlc_seal_while_merging(work->self, &batch->source, FEW_ENTRIES);
+	mlc_site_store_lock(work->rows);
+	write_or_postpone(work, CurrentMemoryContext);
+}
+
 static void
 apply_in_parts(Applying *work, MlcSiteBatch *batch)
 {
-	MemoryContext outer = CurrentMemoryContext;
-	MemoryContext context = AllocSetContextCreate(outer, "mlcache site part", ALLOCSET_DEFAULT_SIZES);
-	Bitmapset  *deleting = NULL;
-	List	   *postponed = NIL;
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache site part", ALLOCSET_DEFAULT_SIZES);
+	int64		began = mlc_clock_ms();
+	Bitmapset  *deleting = lock_bulk(work, batch, scratch);
 
-	for (ApplyPass pass = APPLY_LOCKS; pass <= APPLY_REST; pass++)
-	{
-		for (int part = 0; part < batch->parts; part++)
-		{
-			List	   *changes;
+	work->number = work->self->next + LAST_PART_SEALS;
+	for (int part = -1; (part = bms_next_member(deleting, part)) >= 0;)
+		write_bulk(work, batch, part, APPLY_DELETES, scratch);
+	for (int part = 1; part < batch->parts; part++)
+		write_bulk(work, batch, part, APPLY_REST, scratch);
+	write_last_part(work, batch, began);
+	Assert(work->number == work->self->next);
 
-			if (pass == APPLY_DELETES && !bms_is_member(part, deleting))
-				continue;
-			MemoryContextSwitchTo(context);
-			changes = pass_over_part(work, batch, part, pass);
-			MemoryContextSwitchTo(outer);
-			foreach_ptr(MlcSiteChange, change, changes)
-			{
-				if (pass != APPLY_LOCKS)
-					postponed = lappend(postponed, mlc_site_change_copy(change));
-				else if (is_removal(change))
-					deleting = bms_add_member(deleting, part);
-			}
-			MemoryContextReset(context);
-		}
-		if (pass == APPLY_LOCKS)
-			(void) mlc_seal(work->self);
-	}
+	/* The changes that collide are merged again, and written together. */
 	work->arrivals = NIL;
-	foreach_ptr(MlcSiteChange, change, postponed)
+	foreach_ptr(MlcSiteChange, change, work->postponed)
 		arrive(work, change, &batch->source);
 	lock_arrivals(work);
 	merge_arrivals(work);
@@ -334,9 +395,11 @@ apply(void *argument)
 		list_strays(batch);
 	}
 	add_waiting_rows(work);
+	if (work->arrivals != NIL)
+		mlc_site_fault("site-before-lock");
 	lock_arrivals(work);
-	if (mlc_seal(work->self) > 0)
-		mlc_site_store_lock(work->rows);
+	seal_late_writes(work, FEW_ENTRIES);
+	work->number = work->self->next;
 	if (work->rows)
 		untangle(work, write_part(work));
 }

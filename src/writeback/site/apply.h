@@ -14,7 +14,7 @@
 #include "writeback/site/state.h"
 
 /*
- * Seals, and applies what is ready.  Returns true if more may be.  Needs SPI and
+ * Applies what is ready, after a seal.  Returns true if more may be.  Needs SPI and
  * mlc_site_lock(), within mlc_contention_run().
  */
 extern bool mlc_site_apply(MlcSiteSelf *self);

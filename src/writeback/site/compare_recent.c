@@ -295,7 +295,7 @@ take_entry(RecentPass *pass, SPITupleTable *entries, uint64 i)
 {
 	MlcRecent  *recent = pass->recent;
 	MlcRecentRow *row = find_row(recent, mlc_bytes_of(mlc_site_field(entries, i, 0)), true);
-	char		event = DatumGetChar(mlc_site_field(entries, i, 1));
+	char		event = mlc_outbox_event(mlc_site_field(entries, i, 1));
 	StringInfo	detail;
 
 	row->replaced |= event != MLC_OUTBOX_UPDATE && event != MLC_OUTBOX_RESTATE;

@@ -12,7 +12,7 @@
  * 2. If holders take turns, it waits long enough to get through their queue.
  *
  * 3. If it keeps losing rows that it had, as when writers take them in another order, it pauses
- * new writers until the running ones are through (writeback/site/pause.c).
+ * the sessions that have waited for these rows (writeback/site/pause.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -90,15 +90,26 @@ mlc_contention_resume(void (*lock) (List *rows))
 	met.resumed = true;
 }
 
+/* An error context callback runs before the rollback, while the rivals still wait for us. */
+static void
+before_giving_way(void *unused)
+{
+	if (OidIsValid(met.relid))
+		mlc_pause_note_rivals();
+}
+
 static ErrorData *
 attempt(void (*work) (void *), void *argument, int patience)
 {
 	MlcWait		wait = {.patience = patience,.budget = Max(LEAST_BUDGET, patience)};
+	ErrorContextCallback callback = {.previous = error_context_stack,.callback = before_giving_way};
 	int64		began = mlc_clock_ms();
 	ErrorData  *error;
 
 	met.resumed = false;
+	error_context_stack = &callback;
 	error = mlc_wait_try(work, argument, &wait);
+	error_context_stack = callback.previous;
 	met.wait = wait;
 	met.worked = (int) Max(0, mlc_clock_ms() - began - wait.waited);
 	return error;
@@ -116,7 +127,7 @@ needs_pause(int64 now)
 	return !met.wait.timed_out || now - met.since >= PAUSE_AFTER;
 }
 
-/* Each deadlock lets one of the running writers through, and no new one takes its place. */
+/* Each deadlock lets one of the running writers through, and the pause keeps it from coming back. */
 static ErrorData *
 attempt_in_pause(void (*work) (void *), void *argument, int patience)
 {
@@ -138,7 +149,8 @@ note_failure(const LOCKTAG *before, int64 began)
 {
 	if (met.holders == 0)
 		met.since = began;
-	if (met.holders == 0 || !met.wait.timed_out || memcmp(before, &met.wait.obstacle, sizeof(LOCKTAG)) != 0)
+	if (met.holders == 0 || !met.wait.timed_out || met.wait.mode == NoLock ||
+		memcmp(before, &met.wait.obstacle, sizeof(LOCKTAG)) != 0)
 	{
 		if (++met.holders > 1)
 			met.queue_until = mlc_wait_persistence(mlc_clock_ms() - met.since + mlc_flush_interval);
@@ -175,8 +187,49 @@ mlc_contention_run(void (*work) (void *), void *argument)
 		return false;
 	}
 	memset(&met, 0, sizeof(met));
+	mlc_pause_forget_rivals();
 	mlc_trouble_clear(MyDatabaseId, &held_up, NULL);
 	if (error)
 		ReThrowError(error);
 	return true;
+}
+
+/* A deadlock while no further row is held is about those that the transaction had before. */
+static bool
+deadlocks_with_earlier_rows(void)
+{
+	return !met.resumed && !met.wait.timed_out;
+}
+
+void
+mlc_contention_persist(void (*lock) (void *), void *argument, int64 spent)
+{
+	int64		until = mlc_clock_ms() + spent;
+	Contention	outer = met;
+
+	memset(&met, 0, sizeof(met));
+	while (!mlc_contention_run(lock, argument))
+	{
+		Contention	inner = met;
+
+		if (mlc_clock_ms() < until && !deadlocks_with_earlier_rows())
+			continue;
+
+		/*
+		 * After a deadlock the next attempt begins with that row.  After a
+		 * timeout it only waits for the holder, so as not to keep the row.
+		 */
+		met = outer;
+		met.tables |= inner.tables;
+		if (!inner.wait.timed_out)
+		{
+			met.relid = inner.relid;
+			ereport(ERROR,
+					(errcode(ERRCODE_T_R_DEADLOCK_DETECTED),
+					 errmsg("a writer holds the last rows of a batch, and waits for others")));
+		}
+		mlc_wait_for_obstacle(&inner.wait);
+		met = inner;
+	}
+	met = outer;
 }

@@ -19,6 +19,12 @@
 extern bool mlc_contention_run(void (*work) (void *), void *argument);
 
 /*
+ * Within such work that has taken so many ms: runs lock in subtransactions until one gets
+ * through, for about as long again.  Then the whole transaction gives way.
+ */
+extern void mlc_contention_persist(void (*lock) (void *), void *argument, int64 spent);
+
+/*
  * Such work begins by waiting for what was in its way last time: lock is called if that
  * was a row.  Needs SPI.
  */

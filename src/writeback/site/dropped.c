@@ -24,7 +24,7 @@ static bool
 was_deleted_here(const MlcSiteRow *row, const char *self)
 {
 	return (row->mark && strcmp(row->mark->origin, self) == 0) ||
-		mlc_site_query("SELECT FROM " MLC_OUTBOX_IN_USE " WHERE relation = $2::oid AND key = $3 AND event = 'd' LIMIT 1",
+		mlc_site_query("SELECT FROM " MLC_OUTBOX_IN_USE " WHERE relation = $2::oid AND key = $3 AND event IN ('d', 'D') LIMIT 1",
 					   "tib", mlc_pages_in_use(), (int64) row->table->relid, row->key)->numvals > 0;
 }
 

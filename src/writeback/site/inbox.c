@@ -22,9 +22,9 @@
 #include "writeback/site/inbox.h"
 #include "writeback/site/state.h"
 
-/* A transaction takes no further batch beyond these. */
+/* A transaction takes no further batch beyond these, since it holds all rows to its end. */
 #define GROUP_BATCHES 500
-#define GROUP_ROWS 10000
+#define GROUP_ROWS 2000
 #define GROUP_BYTES (1024 * 1024)
 
 /* Another site, as it stands after the batches chosen so far. */
@@ -214,12 +214,14 @@ mlc_inbox_choose(bool *more)
 		 */
 		if (origin->next->parts > 1 || origin->next->wire.rekeyed)
 			return batches ? batches : list_make1(origin->next);
+		if (batches != NIL && rows + origin->rows > GROUP_ROWS)
+			return batches;
 		batches = lappend(batches, origin->next);
 		rows += origin->rows;
 		bytes += origin->bytes;
 
 		/* Notes may change who is a member. */
-		if (origin->has_notes || rows >= GROUP_ROWS || bytes >= GROUP_BYTES || list_length(batches) >= GROUP_BATCHES)
+		if (origin->has_notes || bytes >= GROUP_BYTES || list_length(batches) >= GROUP_BATCHES)
 			return batches;
 		origin->applied.number++;
 		origin->clock = origin->next->clock;

@@ -81,7 +81,7 @@ read_entry(MlcSiteTable *table, const MlcSiteKey *key, SPITupleTable *found, uin
 	entry->change.table = table;
 	entry->change.kind = MLC_SITE_DELETE;
 	entry->change.stamp = DatumGetInt64(mlc_site_field(found, i, 2));
-	entry->event = DatumGetChar(mlc_site_field(found, i, 3));
+	entry->event = mlc_outbox_event(mlc_site_field(found, i, 3));
 	entry->detail = mlc_bytes_of(mlc_site_field(found, i, 4));
 	foreach_ptr(MlcSiteColumn, column, key->columns)
 		versions = lappend_int(versions, column ? mlc_convert_version_at(column, entry->change.stamp) : MLC_CONVERT_NONE);

@@ -50,6 +50,9 @@ typedef struct OutboxSource
 /* Whether this site was given up is read again after so many ms. */
 #define STATE_LIFETIME 100
 
+/* A transaction with more entries is large. */
+#define FEW_ENTRIES 50
+
 PlannedStmt *mlc_outbox_finishing = NULL;
 static bool bypassed = false;
 
@@ -179,14 +182,28 @@ row_of(OutboxSource *source, TupleTableSlot *slot)
 	return row;
 }
 
+/* Counts one more entry of the present transaction. */
+static bool
+transaction_is_large(void)
+{
+	static TransactionId xid = InvalidTransactionId;
+	static int64 entries = 0;
+
+	if (xid != GetTopTransactionId())
+		entries = 0;
+	xid = GetTopTransactionId();
+	return ++entries > FEW_ENTRIES;
+}
+
 /* A stamp of 0 is the present time. */
 static void
 note_at(Oid relid, const MlcSiteRow *row, char event, StringInfo detail, MlcStamp stamp)
 {
 	Relation	outbox = table_open(relid, RowExclusiveLock);
+	bool		is_bulk = event != MLC_OUTBOX_RESTATE && transaction_is_large();
 	Datum		values[] = {
 		Int64GetDatum(stamp ? stamp : mlc_flush_stamp()), Int64GetDatum(mlc_site_place()),
-		ObjectIdGetDatum(row->table->relid), CharGetDatum(event),
+		ObjectIdGetDatum(row->table->relid), CharGetDatum(is_bulk ? (char) pg_ascii_toupper(event) : event),
 		mlc_bytes_datum(row->key), mlc_bytes_datum(detail)
 	};
 	bool		nulls[lengthof(values)] = {0};

@@ -29,6 +29,16 @@
 								 * column */
 #define MLC_OUTBOX_RESTATE	'r'
 
+/*
+ * After its first few entries a transaction counts as large, and writes these letters
+ * in upper case, except for restatements.  Returns the event of such a column.
+ */
+static inline char
+mlc_outbox_event(Datum column)
+{
+	return (char) pg_ascii_tolower(DatumGetChar(column));
+}
+
 /* The innermost statement that is firing its AFTER triggers, or NULL. */
 extern PlannedStmt *mlc_outbox_finishing;
 

@@ -1,7 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * writeback/site/pause.c
- *	  Holds back new writers of some tables for a moment, so that a batch gets its rows.
+ *	  Holds back the sessions that keep taking a batch's rows, so that it gets them all.
+ *
+ * Writers that take two rows in another order deadlock with each attempt, and FOR SHARE passes
+ * the queue of a row.  So a pause concerns the rivals, which are the sessions that have waited
+ * for the batch's rows, and statements with FOR SHARE.  It never concerns an INSERT.
  *
  * A lock on the tables would have to wait for autovacuum, and for every long transaction that
  * has written any row.  A pause waits for nobody.  Transactions that may hold rows already run
@@ -30,6 +34,7 @@
 #include "utils/timestamp.h"
 
 #define POLL_INTERVAL 2			/* ms */
+#define RIVAL_CELLS 4096
 
 /* Written by the flusher of its database. */
 typedef struct WriterPause
@@ -37,6 +42,7 @@ typedef struct WriterPause
 	pg_atomic_uint64 tables;
 	pg_atomic_uint64 from;		/* both are TimestampTz */
 	pg_atomic_uint64 until;
+	pg_atomic_uint32 round;		/* the rivals of earlier ones are forgotten */
 } WriterPause;
 
 typedef struct PauseArea
@@ -44,6 +50,8 @@ typedef struct PauseArea
 	pg_atomic_uint64 until;		/* raised by any flusher; no pause lasts
 								 * longer */
 	WriterPause databases[MLC_MAX_RELAYS];
+	pg_atomic_uint64 rivals[RIVAL_CELLS];	/* by pid; any flusher writes
+											 * rival_mark() */
 } PauseArea;
 
 static PauseArea *area = NULL;
@@ -77,6 +85,38 @@ mlc_pause_bit(Oid relid)
 	return UINT64CONST(1) << (murmurhash32(relid) % 64);
 }
 
+static uint64
+rival_mark(WriterPause *here, int pid)
+{
+	return (uint64) pid << 32 | pg_atomic_read_u32(&here->round);
+}
+
+/* Whoever grants a lock clears the pointer to it, but its memory stays. */
+void
+mlc_pause_note_rivals(void)
+{
+	WriterPause *here = pause_here();
+
+	for (uint32 i = 0; here && i < ProcGlobal->allProcCount; i++)
+	{
+		const volatile PGPROC *proc = &ProcGlobal->allProcs[i];
+		const		LOCK *lock = proc->waitLock;
+		int			pid = proc->pid;
+
+		if (lock && lock->tag.locktag_type == LOCKTAG_TRANSACTION && TransactionIdIsCurrentTransactionId(lock->tag.locktag_field1))
+			pg_atomic_write_u64(&area->rivals[pid % RIVAL_CELLS], rival_mark(here, pid));
+	}
+}
+
+void
+mlc_pause_forget_rivals(void)
+{
+	WriterPause *here = pause_here();
+
+	if (here)
+		(void) pg_atomic_fetch_add_u32(&here->round, 1);
+}
+
 void
 mlc_pause_begin(uint64 tables, int ms)
 {
@@ -95,6 +135,28 @@ void
 mlc_pause_end(void)
 {
 	mlc_pause_begin(0, 0);
+}
+
+/* The check of a foreign key takes FOR KEY SHARE, which is not in the flusher's way. */
+static bool
+is_in_the_way(const PlannedStmt *statement, bool is_rival)
+{
+	List	   *plans;
+
+	if (statement->commandType == CMD_INSERT)
+		return false;
+	foreach_ptr(PlanRowMark, mark, statement->rowMarks)
+	{
+		if (mark->strength == LCS_FORSHARE || (is_rival && mark->strength > LCS_FORSHARE))
+			return true;
+	}
+	plans = is_rival ? lcons(statement->planTree, list_copy(statement->subplans)) : NIL;
+	foreach_ptr(ModifyTable, plan, plans)
+	{
+		if (plan && IsA(plan, ModifyTable) && plan->operation != CMD_INSERT)
+			return true;
+	}
+	return false;
 }
 
 static bool
@@ -130,6 +192,7 @@ mlc_pause_observe(const PlannedStmt *statement)
 {
 	WriterPause *here;
 	TimestampTz from;
+	bool		is_rival;
 
 	if (likely(area == NULL || (TimestampTz) pg_atomic_read_u64(&area->until) <= GetCurrentStatementStartTimestamp()))
 		return;
@@ -140,7 +203,8 @@ mlc_pause_observe(const PlannedStmt *statement)
 	/* The flusher may be waiting for a row of this transaction. */
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) && GetCurrentTransactionStartTimestamp() <= from)
 		return;
-	if (!lasts(here, from) || !locks_rows_of(statement, pg_atomic_read_u64(&here->tables)))
+	is_rival = pg_atomic_read_u64(&area->rivals[MyProcPid % RIVAL_CELLS]) == rival_mark(here, MyProcPid);
+	if (!lasts(here, from) || !is_in_the_way(statement, is_rival) || !locks_rows_of(statement, pg_atomic_read_u64(&here->tables)))
 		return;
 	do
 	{

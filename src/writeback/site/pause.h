@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * writeback/site/pause.h
- *	  Holds back new writers of some tables for a moment, so that a batch gets its rows.
+ *	  Holds back the sessions that keep taking a batch's rows, so that it gets them all.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,11 +18,18 @@ extern void mlc_pause_init(void);
 /* A set of tables is the OR of these.  It may seem to include other shared tables. */
 extern uint64 mlc_pause_bit(Oid relid);
 
+/*
+ * For the flusher: the sessions that now wait for its rows become rivals, until the second
+ * function is called.  Neither allocates memory or raises an error.
+ */
+extern void mlc_pause_note_rivals(void);
+extern void mlc_pause_forget_rivals(void);
+
 /* For the flusher.  The pause ends by itself after so many ms. */
 extern void mlc_pause_begin(uint64 tables, int ms);
 extern void mlc_pause_end(void);
 
-/* Before a statement that writes or locks rows: sleeps while one of its tables is paused. */
+/* Before a statement that writes or locks rows: a rival sleeps while one of its tables is paused. */
 extern void mlc_pause_observe(const PlannedStmt *statement);
 
 #endif							/* MLC_SITE_PAUSE_H */

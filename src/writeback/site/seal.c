@@ -7,11 +7,17 @@
  * transactions.  Entries are sorted by row, and those of a row become one change.  A
  * large batch goes out in parts, so that neither end holds it in memory.
  *
+ * Part 0 gets the rows of small transactions.  The other sites lock it last, so the
+ * writers of those rows do not wait for a large one (writeback/site/apply.c).  Batches of
+ * their own would break causal order: a row is read only in its last state, which ties the
+ * transactions before the large one to those after it.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/heapam.h"
+#include "base/list.h"
 #include "catalog/pg_inherits.h"
 #include "writeback/merge/flush.h"
 #include "miscadmin.h"
@@ -35,6 +41,9 @@
 #define PART_ROWS 5000
 #define PART_BYTES (1024 * 1024)
 
+/* A batch of so many rows is not split, whoever has written them. */
+#define FEW_ROWS 500
+
 /* A site that only confirms seals once a second, so this outlasts mlcache.site_grace. */
 #define SKIPPED_BATCHES 1000
 
@@ -53,6 +62,7 @@ typedef struct RowSummary
 	MlcSiteRow *row;
 	bool		changed;		/* there is more than restatements */
 	bool		restated;		/* as a whole */
+	int64		small;			/* entries of small transactions */
 	int			balance;		/* inserts less deletes */
 	char		arrival;		/* the event by which it came, or 0 */
 	int64		arrived_at;
@@ -61,13 +71,22 @@ typedef struct RowSummary
 	ColumnSummary *columns;
 } RowSummary;
 
+/* A part that is being filled. */
+typedef struct SealPart
+{
+	MlcSiteWire wire;
+	int			rows;
+} SealPart;
+
 typedef struct Sealing
 {
 	MlcSiteSource source;
-	MlcSiteWire wire;
+	const MlcSiteSource *incoming;	/* see mlc_seal_while_merging() */
+	SealPart	last;			/* part 0, whose directory is the batch's */
+	SealPart	other;
+	SealPart   *part;			/* the one that takes the present row */
 	int64		rows;
 	int64		parts;
-	int64		ended_at;		/* the rows in the finished parts */
 	bool		careful;		/* each row is read in a subtransaction */
 } Sealing;
 
@@ -225,6 +244,7 @@ take_entry(OutboxWalk *walk, SPITupleTable *entries, uint64 i)
 {
 	MlcSiteTable *table = mlc_site_table_open(DatumGetObjectId(mlc_site_field(entries, i, 1)));
 	Datum		key = mlc_site_field(entries, i, 2);
+	Datum		event = mlc_site_field(entries, i, 3);
 
 	if (table == NULL)
 		return;
@@ -240,11 +260,12 @@ take_entry(OutboxWalk *walk, SPITupleTable *entries, uint64 i)
 		walk->summary->columns = palloc0(table->ncolumns * sizeof(ColumnSummary));
 		MemoryContextSwitchTo(old);
 	}
-	add_entry(walk->summary, DatumGetChar(mlc_site_field(entries, i, 3)),
+	walk->summary->small += mlc_outbox_event(event) == DatumGetChar(event);
+	add_entry(walk->summary, mlc_outbox_event(event),
 			  DatumGetInt64(mlc_site_field(entries, i, 4)), mlc_bytes_of(mlc_site_field(entries, i, 5)));
 }
 
-/* Removes the entries that meet a condition, and visits each of their rows. */
+/* Removes the entries that meet a condition, and visits each of their rows.  Pops push_snapshot()'s. */
 static void
 drain(const char *condition, RowVisitor visit, Sealing *sealing)
 {
@@ -258,7 +279,6 @@ drain(const char *condition, RowVisitor visit, Sealing *sealing)
 	uint64		count;
 
 	walk.row_context = AllocSetContextCreate(outer, "mlcache outbox row", ALLOCSET_DEFAULT_SIZES);
-	push_snapshot(sealing);
 	ranges = CStringGetTextDatum(mlc_pages_in_use());
 	cursor = SPI_cursor_open_with_args(NULL, psprintf("SELECT ctid, relation, key, event, stamp, detail"
 													  " FROM " MLC_OUTBOX_IN_USE " WHERE %s ORDER BY 2, 3", condition),
@@ -523,7 +543,12 @@ complete(SealDraft *draft, const Sealing *sealing)
 static void
 put_change(const MlcSiteChange *change, Sealing *sealing)
 {
-	mlc_site_wire_put(&sealing->wire, change);
+	SealPart   *part = sealing->part;
+
+	part->wire.directory = sealing->last.wire.directory;
+	mlc_site_wire_put(&part->wire, change);
+	sealing->last.wire.directory = part->wire.directory;
+	part->rows++;
 	sealing->rows++;
 }
 
@@ -568,48 +593,126 @@ seal_restatement(RowSummary *summary, Sealing *sealing)
 		put_change(&draft.change, sealing);
 }
 
+/* Half of part 0 is kept for rows with several entries, which other sites most likely write too. */
+static bool
+belongs_in_last_part(const RowSummary *summary, const SealPart *last)
+{
+	if (summary->small == 0)
+		return last->rows < FEW_ROWS && last->wire.part.len < PART_BYTES / 4;
+	if (summary->small == 1)
+		return last->rows < PART_ROWS / 2 && last->wire.part.len < PART_BYTES / 2;
+	return last->rows < PART_ROWS && last->wire.part.len < PART_BYTES;
+}
+
+static void
+end_other_part(Sealing *sealing)
+{
+	mlc_site_table_become(NULL);
+	(void) mlc_site_query("INSERT INTO mlcache.site_batch (origin, number, part, changes) VALUES ($1, $2, $3, $4)",
+						  "tiib", sealing->source.origin, sealing->source.number, sealing->parts++,
+						  mlc_site_wire_end_part(&sealing->other.wire));
+	sealing->other.rows = 0;
+}
+
+static bool
+is_mark_of(const MlcSiteMark *mark, const MlcSiteSource *batch)
+{
+	return mark && mark->number == batch->number && strcmp(mark->origin, batch->origin) == 0;
+}
+
+/* A missing row has no lock, so it can be inserted here after the batch was merged into its stamps. */
+static void
+require_unmerged(const MlcSiteRow *row, const MlcSiteSource *incoming)
+{
+	bool		merged = is_mark_of(row->mark, incoming);
+
+	foreach_ptr(MlcSiteCell, cell, row->cells)
+	{
+		for (int i = 0; i < list_length(cell->marks); i++)
+			merged |= is_mark_of(list_nth(cell->marks, i), incoming);
+	}
+	if (merged)
+		mlc_seal_refuse_merge();
+}
+
 static void
 seal_row(RowSummary *summary, Sealing *sealing)
 {
 	if (!find_row(summary->row, sealing->careful))
 		return;
 	mlc_site_row_recall(summary->row);
+	if (sealing->incoming)
+		require_unmerged(summary->row, sealing->incoming);
+	sealing->part = belongs_in_last_part(summary, &sealing->last) ? &sealing->last : &sealing->other;
 	if (summary->changed)
 		seal_change(summary, sealing);
 	if (summary->row->error == NULL)
 		seal_restatement(summary, sealing);
-	if (sealing->rows >= sealing->ended_at + PART_ROWS || sealing->wire.part.len > PART_BYTES)
-	{
-		mlc_site_table_become(NULL);
-		(void) mlc_site_query("INSERT INTO mlcache.site_batch (origin, number, part, changes) VALUES ($1, $2, $3, $4)",
-							  "tiib", sealing->source.origin, sealing->source.number, sealing->parts++,
-							  mlc_site_wire_end_part(&sealing->wire));
-		sealing->ended_at = sealing->rows;
-	}
+	if (sealing->other.rows >= PART_ROWS || sealing->other.wire.part.len > PART_BYTES)
+		end_other_part(sealing);
 }
 
-int64
-mlc_seal(MlcSiteSelf *self)
+void
+mlc_seal_refuse_merge(void)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+			 errmsg("a row was written here while a change of another site was applied to it")));
+}
+
+static bool
+has_more_entries_than(int64 count)
+{
+	return mlc_site_query("SELECT FROM " MLC_OUTBOX_IN_USE " OFFSET $2 LIMIT 1", "ti", mlc_pages_in_use(), count)->numvals > 0;
+}
+
+static int64
+seal(MlcSiteSelf *self, const MlcSiteSource *incoming, int64 most)
 {
 	static bool failed = false; /* an error leaves it true */
-	Sealing		sealing = {.source = {self->id, self->next, NIL, true},.parts = 1};
+	Sealing		sealing = {.source = {self->id, self->next, NIL, true},.incoming = incoming,.parts = 1,.careful = failed};
 
-	sealing.wire.context = CurrentMemoryContext;
-	sealing.careful = failed;
-	failed = true;
-	if (mlc_site_query("SELECT FROM " MLC_OUTBOX_IN_USE " LIMIT 1", "t", mlc_pages_in_use())->numvals > 0)
-		drain("true", seal_row, &sealing);
+	sealing.last.wire.context = sealing.other.wire.context = CurrentMemoryContext;
+	if (has_more_entries_than(0))
+	{
+		/* Count after the snapshot, or a large commit could slip in between. */
+		push_snapshot(&sealing);
+		if (most != MLC_SEAL_ALL && has_more_entries_than(most))
+			mlc_seal_refuse_merge();
+
+		/*
+		 * A restatement would tell of changes that the vector does not name
+		 * yet.
+		 */
+		failed = true;
+		drain(incoming ? "event <> 'r'" : "true", seal_row, &sealing);
+	}
 	failed = false;
 	if (sealing.rows == 0 && !self->must_speak)
 		return 0;
+	if (sealing.other.rows > 0)
+		end_other_part(&sealing);
 	(void) mlc_site_query("SELECT mlcache.site_publish($1, $2, $3, $4, $5)", "iiibb",
 						  mlc_flush_stamp(), sealing.parts, sealing.rows,
-						  mlc_site_wire_directory(&sealing.wire), mlc_site_wire_end_part(&sealing.wire));
+						  mlc_site_wire_directory(&sealing.last.wire), mlc_site_wire_end_part(&sealing.last.wire));
 	if (sealing.rows > 0)
 		mlc_site_fault("site-sealed");
 	self->next++;
 	self->must_speak = false;
 	return sealing.rows;
+}
+
+int64
+mlc_seal(MlcSiteSelf *self, int64 most)
+{
+	return seal(self, NULL, most);
+}
+
+void
+mlc_seal_while_merging(MlcSiteSelf *self, const MlcSiteSource *incoming, int64 most)
+{
+	self->must_speak = true;
+	(void) seal(self, incoming, most);
 }
 
 void
@@ -653,6 +756,7 @@ disown_row(RowSummary *summary, Sealing *unused)
 static void
 disown(void *unused)
 {
+	push_snapshot(NULL);
 	drain("place <> mlcache.site_place()", disown_row, NULL);
 }
 

@@ -106,7 +106,7 @@ static void
 seal(MlcSiteSelf *self)
 {
 	if (is_active(self))
-		(void) mlc_seal(self);
+		(void) mlc_seal(self, MLC_SEAL_ALL);
 }
 
 static void
@@ -199,29 +199,29 @@ tend(MlcSiteSelf *self)
 static MlcTurn
 turn(bool asked)
 {
-	static bool applied = true; /* an error leaves it false */
+	static bool failed = false; /* an error leaves it true */
 	TimestampTz began = GetCurrentTimestamp();
 	SiteTask	task = apply;
+	bool		applied;
 
 	if (!begun)
 		run(begin);
 
 	/* After an error, a sum that cannot be computed must cost only its row. */
-	mlc_sum_careful = !applied;
-
-	/* Applying seals, too, but our changes must go out even while it fails. */
-	if (!applied)
-		run(seal);
+	mlc_sum_careful = failed;
 	if (began < tended_at || TimestampDifferenceExceeds(tended_at, began, TEND_INTERVAL))
 	{
 		tended_at = began;
 		run(tend);
 	}
+	failed = true;
 	do
 	{
-		applied = more = false;
+		run(seal);
+		more = false;
 		applied = mlc_contention_run(run_task, &task);
-	} while (more && !TimestampDifferenceExceeds(began, GetCurrentTimestamp(), LONGEST_TURN));
+	} while (applied && more && !TimestampDifferenceExceeds(began, GetCurrentTimestamp(), LONGEST_TURN));
+	failed = false;
 
 	/* mlcache.flush() does not wait for other sites. */
 	return more && applied ? MLC_TURN_BUSY : MLC_TURN_DONE;

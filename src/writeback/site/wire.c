@@ -68,9 +68,9 @@ enter_table(MlcSiteWire *wire, MlcSiteTable *table)
 {
 	WireTable  *entry = wire->directory ? llast(wire->directory) : NULL;
 
-	if (entry == NULL)
+	if (wire->part.data == NULL)
 		initStringInfo(&wire->part);
-	else if (entry->table == table)
+	if (entry && entry->table == table)
 		return entry;
 	entry = palloc0(sizeof(WireTable));
 	entry->table = table;

@@ -1,5 +1,7 @@
 """Two sites beside busy rows, long transactions, autovacuum and missing privileges."""
 import time
+from functools import partial
+from itertools import count
 
 from application import (SLOW_TO_VACUUM, VACUUM_PID, attach, like_two_posts, merge,
                          open_transaction, start_autovacuum, writers)
@@ -51,6 +53,53 @@ def test_writers_that_only_lock_the_row() -> None:
             until("the writers", lambda: done)
             fra("UPDATE post SET note = %s WHERE id = 60", mode)
             until("the batch", lambda: ams("SELECT note = %s FROM post WHERE id = 60", mode))
+
+
+def test_an_import_is_written_before_the_rows_of_other_transactions_are_locked() -> None:
+    share("event", after="CREATE SEQUENCE tries")
+    ams("ALTER TABLE event ADD CHECK (id <> 999 OR nextval('tries') > 0),"
+        " ADD CHECK (id <> 1000 OR pg_advisory_xact_lock_shared(1)::text = '')")
+    with open_transaction(ams, "SELECT pg_advisory_xact_lock(1)"):
+        with open_transaction(fra, "SELECT mlcache.site_lock()"):
+            fra("UPDATE post SET n = n + 1, note = 'before' WHERE id = 80")
+            fra("DO $$ BEGIN FOR i IN 1..1000 LOOP BEGIN INSERT INTO event VALUES (i);"
+                " EXCEPTION WHEN unique_violation THEN END; END LOOP; END $$")
+            fra("UPDATE post SET n = n + 1, note = 'after' WHERE id = 80")
+        until("the import to be written", lambda: ams("SELECT is_called FROM tries"))
+        same(ams.rows("SELECT xmax::text, n FROM post WHERE id = 80"), [("0", 0)])
+        ams("UPDATE post SET n = n + 10 WHERE id = 80")
+    same(agreed(BOTH, "SELECT n, note::text, (SELECT count(*) FROM event) FROM post WHERE id = 80"),
+         [(12, "after", 1000)])
+
+
+def test_a_pause_spares_inserts_and_the_writers_of_other_rows() -> None:
+    def bystander() -> str:
+        time.sleep(0.01)
+        key = next(keys)
+        return (f"INSERT INTO pair VALUES ({key}); INSERT INTO child VALUES ({key}) " if key % 2
+                else "UPDATE pair SET n = n + 1 WHERE id = 0") + " -- bystander"
+
+    def has_arrived(total: int) -> bool:
+        asleep.update(query.endswith("bystander") for query, in ams.rows(
+            "SELECT query FROM pg_stat_activity WHERE wait_event_type = 'Extension'"
+            " AND backend_type = 'client backend' AND state = 'active'"))
+        return bool(ams("SELECT m = %s FROM pair WHERE id = 1", total))
+
+    def rival() -> str:
+        return like_two_posts().replace("post", "pair")
+
+    keys = count(100)
+    asleep: set[bool] = set()
+    share("pair", ", m int", "INSERT INTO pair SELECT generate_series(0, 40);"
+          "CREATE TABLE child (id int REFERENCES pair)")
+    with writers([ams] * 6, rival) as done, writers([ams] * 2, bystander):
+        until("the writers", lambda: len(done) > 10)
+        for total in count():
+            fra("UPDATE pair SET m = %s WHERE id BETWEEN 1 AND 40", total)
+            until("the batch", partial(has_arrived, total))
+            if asleep:
+                break
+    same(asleep, {False})
 
 
 def test_a_backlog_does_not_wait_for_the_next_interval() -> None:

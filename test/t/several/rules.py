@@ -183,6 +183,46 @@ def test_a_row_that_appears_while_it_is_applied():
     same((len(losers(ams, 70)), ams("SELECT count(*) FROM mlcache.rejected")), (1, 0))
 
 
+def test_a_large_outbox_is_sealed_while_no_row_is_held():
+    for site in ALL:
+        site("CREATE TABLE log (id int PRIMARY KEY);"
+             "SELECT mlcache.attach('log', key => 'log:{id}', merge => '{}')")
+    settle(ALL)
+    with stop_at(ams, "site-before-lock") as reached:
+        change(fra, 28, "n = n + 1")
+        reached()
+        ams("INSERT INTO log SELECT generate_series(1, 5100);"
+            "UPDATE item SET n = n + 1 WHERE id = 28")
+    same(item(28, "n"), (102,))
+    same(ams.rows("SELECT count(s) FROM mlcache.site_batch b LEFT JOIN mlcache.site_stamp s"
+                  " ON s.xmin = b.xmin AND relation = 'item'::regclass"
+                  " WHERE rows > 5100 GROUP BY b.number"), [(0,)])
+
+
+def test_writes_between_the_parts_of_a_batch():
+    with stop_at(ams, "site-before-last-part") as reached:
+        fra("UPDATE item SET n = n + 1, title = 'early' WHERE id = 19;"
+            "DELETE FROM log WHERE id <= 600")
+        reached()
+        ams("SELECT FROM item WHERE id = 19 FOR UPDATE NOWAIT")
+        change(ams, 19, "n = n + 10, title = 'late'")
+    same(item(19, "n, title"), (111, "late"))
+    same([losers(site, 19) for site in ALL], [[("site fra", "title", "early")]] * 3)
+
+
+def test_a_missing_row_that_appears_between_the_parts():
+    with stop_at(ams, "site-before-last-part") as reached:
+        with closing(Session(fra.dsn)) as holder:
+            holder("BEGIN; SELECT mlcache.site_lock()")
+            ams("DELETE FROM log WHERE id = 5100")
+            ams.sealed()
+            fra("DELETE FROM log WHERE id > 4400")
+            holder("COMMIT")
+        reached()
+        ams("INSERT INTO log VALUES (5100) ON CONFLICT DO NOTHING")
+    agreed(ALL, "SELECT id FROM log WHERE id > 4400")
+
+
 def test_a_flusher_that_dies_counts_once():
     for site, point in (ams, "site-sealed"), (fra, "site-applied"):
         with stop_at(site, point) as reached:

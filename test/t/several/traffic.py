@@ -1,12 +1,15 @@
-"""Five sites in a ring with one chord, two of them 30 s apart, and four workloads on each.
+"""Five sites in a ring with one chord, two of them 30 s apart, and five workloads on each.
 
 counter   is added to by UPDATE, by mlcache.merge() and in Redis
 set       gets elements that nobody else adds
 bank      moves money between accounts, and reads the total
+ledger    has 600 rows, to all of which one transaction adds now and then
 register  is overwritten with values that nobody else writes; other rows come and go
 
 A transaction also writes what it did to a table that is not shared.  So it is known what was
 committed, even if the server died before it could answer.
+
+With SITES_OLD_BINDIR, the programs of a PostgreSQL that has an older mlcache, nyc runs that.
 """
 import json
 import math
@@ -16,7 +19,7 @@ import time
 
 import psycopg2
 
-from world import NAMES, Session, Site, agreed, connect, same, until
+from world import BIN, NAMES, OLD, Session, Site, agreed, connect, same, until
 
 SCHEMA = """
 CREATE TABLE counter (id int PRIMARY KEY, n bigint NOT NULL DEFAULT 0);
@@ -24,15 +27,17 @@ CREATE TABLE bag (id int PRIMARY KEY, members int[] NOT NULL DEFAULT '{}');
 CREATE TABLE account (id int PRIMARY KEY, balance numeric(12, 2));
 CREATE TABLE register (id int PRIMARY KEY, value int);
 CREATE TABLE churn (id int PRIMARY KEY, n int, high int, word text);
+CREATE TABLE ledger (id int PRIMARY KEY, n int);
+INSERT INTO ledger SELECT generate_series(1, 600), 0;
 CREATE TABLE done (what text, id int, value int, over int);
 INSERT INTO account SELECT generate_series(0, 7), 100;
 INSERT INTO register SELECT generate_series(0, 7), 0;
 SELECT mlcache.attach(t::regclass, key => t || ':{id}', merge => m::jsonb, action => 'replicate')
 FROM (VALUES ('counter', '{"n": "sum"}'), ('bag', '{"members": "union"}'),
     ('account', '{"balance": "sum"}'), ('register', '{"value": "last"}'),
-    ('churn', '{"n": "sum", "high": "greatest"}')) v (t, m);
+    ('churn', '{"n": "sum", "high": "greatest"}'), ('ledger', '{"n": "sum"}')) v (t, m);
 """
-TABLES = ["counter", "bag", "account", "register", "churn"]
+TABLES = ["counter", "bag", "account", "register", "churn", "ledger"]
 DIGEST = "SELECT md5(concat(" + ", ".join(
     f"(SELECT string_agg(t::text, '' ORDER BY id) FROM {table} t)" for table in TABLES) + "))"
 WRITES = [
@@ -53,10 +58,12 @@ WRITES = [
     "INSERT INTO churn VALUES ({k}, {d}, {j}, {v}) ON CONFLICT DO NOTHING",
     "UPDATE churn SET n = nullif(coalesce(n, 0) + {d}, 3), high = {j}, word = {v} WHERE id = {k}",
 ]
+BULK = "UPDATE ledger SET n = n + 1; INSERT INTO done VALUES ('ledger', 0, 1)"
 
 
 def five_sites(schema=SCHEMA):
-    group = [Site(name, schema, skew={"fra": 15, "sfo": -15}.get(name, 0)) for name in NAMES]
+    group = [Site(name, schema, skew={"fra": 15, "sfo": -15}.get(name, 0),
+                  programs=OLD if name == "nyc" else BIN) for name in NAMES]
     connect(*zip(group, group[1:] + group[:1]), (group[0], group[2]))
     agreed(group, "SELECT")
     return group
@@ -76,7 +83,10 @@ class Writer(threading.Thread):
         self.session(dice.choice(WRITES).format(
             k=dice.randrange(8), j=dice.randrange(8), d=dice.randint(-3, 9), v=value))
         self.writes += 1
+        if self.writes % 100 == 10:
+            self.session(BULK)
         same(self.session("SELECT sum(balance) FROM account"), 800)
+        same(self.session("SELECT max(n) - min(n) FROM ledger"), 0)
         with self.may_use_redis:
             self.in_redis += "ok" == self.site.redis.execute_command(
                 "FCALL", "mlc_merge", 1, "counter:99", self.namespace, "n", 1)
@@ -126,6 +136,10 @@ def verdicts(group, writers):
     for key, amount, _ in added:
         sums[key] -= amount
     yield 99 in sums and not any(sums.values()), f"counter: {len(added)} changes, each counted once"
+
+    bulks = len(done(group, "ledger"))
+    yield (first.rows("SELECT DISTINCT n FROM ledger") == [(bulks,)],
+           f"ledger: {bulks} large transactions, each counted once")
 
     members = sorted(row[:2] for row in done(group, "set"))
     yield (members == first.rows("SELECT id, unnest(members) FROM bag ORDER BY 1, 2"),

@@ -4,13 +4,11 @@ With SITES_OLD_BINDIR, the programs of a PostgreSQL that has mlcache 1.1 install
 begin with that library.  Each test goes on from the one before.
 """
 import json
-import os
 import signal
-from pathlib import Path
 
-from world import BIN, Site, agreed, apart, connect, heal, partition, refusal, same, settle, until
+from world import (BIN, OLD, Site, agreed, apart, connect, heal, partition, refusal, same, settle,
+                   until)
 
-OLD = Path(os.environ.get("SITES_OLD_BINDIR", BIN))
 RULES = {"n": "sum", "tags": "union"}
 ATTACH = "SELECT mlcache.attach('item', key => 'item:{{id}}', merge => '{}');"
 SCHEMA = """

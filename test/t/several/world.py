@@ -16,6 +16,7 @@ import redis
 from mlctest import PATIENCE, TIMEOUTS
 
 BIN = Path(os.environ["MLC_PG_BINDIR"])
+OLD = Path(os.environ.get("SITES_OLD_BINDIR", BIN))
 WORK = Path(os.environ["MLC_WORK"])
 NAMES = ["ams", "fra", "nyc", "sfo", "syd"]
 servers = {}
