@@ -36,6 +36,7 @@ typedef struct PassWork
 	List	   *rules;
 	uint64		rules_seen;
 	bool		anew;			/* the marks are not to be trusted */
+	bool		failed_without_table;
 	MlcFlushSweep before;		/* as the last pass has left it */
 	MlcFlushSweep after;
 	int64		starts[MLC_FLUSH_LANES];	/* where this one begins */
@@ -152,6 +153,7 @@ pass_rule(PassWork *work, int32 rule)
 	/* Only a survey finds the changes that have no table. */
 	if (work->subject == NULL)
 		work->rules_seen = PG_UINT64_MAX;
+	work->failed_without_table |= error && work->subject == NULL;
 	if (error || !work->tried)
 		return from;
 	work->pass.taken += work->taken;
@@ -204,6 +206,8 @@ mlc_pass_run(void)
 	pg_atomic_write_u64(&shared->all.emptied, least);
 	mlc_flush_set_sweep(&work.after);
 	surveyed = work.rules_seen;
+	if (!work.failed_without_table)
+		mlc_pass_report(MLC_QUEUE_WRITER, NULL);
 	return work.pass;
 }
 

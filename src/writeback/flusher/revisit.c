@@ -88,6 +88,9 @@ mlc_revisit_busy(bool in_haste)
 	int64		taken = 0;
 	Revisit		work = {0};
 
+	if (mlc_parked_is_empty(false))
+		mlc_pass_report("busy rows", NULL);
+
 	/* A backlog gets at least half of the time. */
 	if (in_haste && now < rest_until)
 		return 0;
@@ -127,6 +130,8 @@ mlc_revisit_refused(MlcStamp tried)
 	Revisit		work = {.tried = tried};
 	ErrorData  *error;
 
+	if (mlc_parked_is_empty(true))
+		mlc_pass_report("refused rows", NULL);
 	if (!mlc_parked_has_refused(tried))
 		return 0;
 	error = mlc_transaction_try(apply_refused, &work);

@@ -9,6 +9,7 @@
  * setback are open, the pause is longer, and the end of any of them cuts it short.
  * A row that always has a holder is never found free, so a note also names a row for which
  * the flusher is to queue (writeback/flusher/revisit.c).
+ * Refused changes that wait behind older ones are due when one of those has left the queue.
  * A new flusher has no notes, and tries all changes once.
  *
  *-------------------------------------------------------------------------
@@ -26,7 +27,9 @@
 #include "utils/snapmgr.h"
 
 #define LONGEST_PAUSE (10 * USECS_PER_SEC)
-#define REFUSED_PAUSE USECS_PER_SEC /* of a second try that was delayed */
+#define REFUSED_PAUSE USECS_PER_SEC /* between second tries that were delayed */
+#define LONGEST_DELAY (60 * USECS_PER_SEC)	/* a session may remove the older
+											 * changes unnoticed */
 #define ENOUGH_CHANGES 20000	/* for one batch */
 
 typedef struct ParkedNote
@@ -52,6 +55,8 @@ typedef struct ParkedNote
 	/* for changes that were refused once */
 	char	   *writer;			/* NULL for all others */
 	bool		delayed;		/* by older changes that wait for a lock */
+	MlcStamp	youngest;		/* when the last of them was written */
+	bool		woken;			/* an older change has stopped waiting since */
 
 	bool		closed;			/* no change is added to it any more */
 	int64		taken_to;		/* by the present transaction; 0: not taken */
@@ -166,7 +171,15 @@ mlc_parked_add_refused(const MlcChange *change, const char *writer, bool delayed
 	}
 	note->parked_at = position - MLC_QUEUE_PARKED;
 	note->since = Min(note->since, Min(change->since, note->parked_at));
+	note->youngest = Max(note->youngest, change->since);
 	note->end = position + 1;
+}
+
+void
+mlc_parked_wake(MlcStamp since)
+{
+	foreach_ptr(ParkedNote, note, notes)
+		note->woken |= note->delayed && since <= note->youngest;
 }
 
 void
@@ -208,6 +221,7 @@ take_note(ParkedNote *note, List *changes, bool *full)
 {
 	MlcQueueTake take = {.rule = note->rule,.until = PG_INT64_MAX,.position = note->position,.end = note->end};
 	const char *origin = note->writer ? pstrdup(note->writer) : NULL;
+	int			before = list_length(changes);
 
 	note->closed = true;
 	foreach_ptr(MlcChange, change, mlc_queue_take(&take))
@@ -217,6 +231,10 @@ take_note(ParkedNote *note, List *changes, bool *full)
 		change->rule = note->rule;
 		changes = lappend(changes, change);
 	}
+
+	/* A session has flushed or removed them. */
+	if (list_length(changes) == before)
+		mlc_parked_wake(0);
 	note->taken_to = take.missed != 0 ? take.missed : take.more ? take.position : note->end;
 	*full = take.more || list_length(changes) >= ENOUGH_CHANGES;
 	return changes;
@@ -245,7 +263,11 @@ mlc_parked_take(int32 rule, bool *more)
 static bool
 is_second_try_due(const ParkedNote *note, MlcStamp tried)
 {
-	return note->writer && note->parked_at < tried && (!note->delayed || delayed_at + REFUSED_PAUSE < tried);
+	if (note->writer == NULL || note->parked_at >= tried)
+		return false;
+	if (!note->delayed)
+		return true;
+	return (note->woken || note->parked_at + LONGEST_DELAY < tried) && delayed_at + REFUSED_PAUSE < tried;
 }
 
 bool
@@ -342,13 +364,25 @@ mlc_parked_end(bool committed)
 			note->position = note->taken_to;
 
 		/* flush() must not wait for a second try that keeps failing. */
-		note->delayed |= note->taken_to != 0 && (!committed || stuck);
+		if (note->taken_to != 0 && (!committed || stuck))
+			note->delayed = note->woken = true;
 		note->taken_to = 0;
 		if (note->position < note->end)
 			continue;
 		notes = foreach_delete_current(notes, lc);
 		free_note(note);
 	}
+}
+
+bool
+mlc_parked_is_empty(bool refused)
+{
+	foreach_ptr(ParkedNote, note, notes)
+	{
+		if ((note->writer != NULL) == refused)
+			return false;
+	}
+	return true;
 }
 
 MlcStamp

@@ -20,6 +20,9 @@ extern void mlc_parked_add(int32 rule, const MlcChange *change);
 /* The same for a writer's changes that the tables have refused once; see writeback/merge/reorder.h. */
 extern void mlc_parked_add_refused(const MlcChange *change, const char *writer, bool delayed);
 
+/* A change that was written at this time waits no longer, so the refused ones behind it are due. */
+extern void mlc_parked_wake(MlcStamp since);
+
 /* Replaces all notes by this: each of the rules (a List of ints) may have changes that are due. */
 extern void mlc_parked_reset(List *rules);
 
@@ -55,6 +58,9 @@ extern bool mlc_parked_busy(MlcBusyRow *row, bool with_setbacks);
 
 /* The flusher has got that row, and with it the locks that other setbacks may have met. */
 extern void mlc_parked_served(const MlcBusyRow *row);
+
+/* Is no refused change parked, or else none that waits for a lock? */
+extern bool mlc_parked_is_empty(bool refused);
 
 /* No change of the rule was parked before this stamp. */
 extern MlcStamp mlc_parked_since(int32 rule);

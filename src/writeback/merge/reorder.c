@@ -31,8 +31,14 @@ typedef struct OldestChange
 MlcApplied
 mlc_reorder_first_try(const char *writer, List *changes, bool wait)
 {
-	MlcApplied	done = mlc_apply_changes(writer, changes, wait);
+	MlcStamp	oldest = PG_INT64_MAX;
+	MlcApplied	done;
 
+	foreach_ptr(MlcChange, change, changes)
+		oldest = Min(oldest, change->since);
+	done = mlc_apply_changes(writer, changes, wait);
+	if (list_length(done.deferred) < list_length(changes))
+		mlc_parked_wake(oldest);
 	foreach_ptr(MlcChange, change, done.doubtful)
 		mlc_parked_add_refused(change, writer, false);
 	return done;
@@ -279,6 +285,12 @@ mlc_reorder_second_try(List *changes, bool wait)
 	list_sort(left, by_row);
 	foreach_ptr(MlcChange, change, left)
 		mlc_ledger_reject(mlc_merge_table_of_rule(change->rule), wait ? MLC_QUEUE_WRITER : change->origin, change);
-	if (!wait)
-		count_outcomes(changes);
+	if (wait)
+		return;
+	count_outcomes(changes);
+	foreach_ptr(MlcChange, change, changes)
+	{
+		if (change->outcome != MLC_CHANGE_WAITS)
+			mlc_parked_wake(change->since);
+	}
 }

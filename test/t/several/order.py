@@ -71,6 +71,24 @@ def test_all_that_needs_the_parent_waits_with_it() -> None:
     arrives("SELECT sum(n) FROM label", 2)
 
 
+def test_refused_changes_rest_until_an_older_one_ends() -> None:
+    def tries_after_a_pause() -> int:
+        """The flusher would try delayed changes once in a second."""
+        end = db("SELECT now() + '1.1 s'")
+        until("the pause", lambda: db("SELECT now() > %s", end), 0.2)
+        rounds(2)
+        return int(db("SELECT last_value FROM tries"))
+
+    db("""CREATE SEQUENCE tries; CREATE TABLE visit (id int PRIMARY KEY REFERENCES shelf, n int,
+        try bigint DEFAULT nextval('tries'));""" + attach("visit", n="sum"))
+    with open_transaction(db, "SELECT FROM shelf WHERE id = 9 FOR UPDATE"):
+        with open_transaction(db, "INSERT INTO shelf VALUES (204)") as other:
+            db(merge("shelf:9", n=1) + merge("shelf:204", n=1) + merge("visit:204", n=1))
+            until("the tries to end", lambda: tries_after_a_pause() == tries_after_a_pause())
+            other("ROLLBACK")
+        arrives("SELECT n FROM visit", 1)
+
+
 def test_flush_brings_the_parents_of_its_own_transaction() -> None:
     same(db(family(201) + "SELECT mlcache.flush('annex'); SELECT n FROM annex WHERE id = 201"), 1)
 
