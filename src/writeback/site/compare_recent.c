@@ -131,19 +131,6 @@ add_amount(MlcRecent *recent, MlcRecentCell *cell, const MlcSiteColumn *column, 
 	cell->doubtful |= column->merge.type == FLOAT4OID || column->merge.type == FLOAT8OID;
 }
 
-/* Gives all equal amounts one spelling. */
-static const char *
-trim(const MlcSiteColumn *column, const char *amount)
-{
-	size_t		length;
-
-	if (amount == NULL || (column->merge.type != NUMERICOID && column->merge.type != MONEYOID) || !strchr(amount, '.'))
-		return amount;
-	for (length = strlen(amount); amount[length - 1] == '0';)
-		length--;
-	return pnstrdup(amount, amount[length - 1] == '.' ? length - 1 : length);
-}
-
 const char *
 mlc_recent_undo(const MlcRecentCell *cell, const MlcSiteColumn *column, const char *value, bool *exact)
 {
@@ -151,12 +138,12 @@ mlc_recent_undo(const MlcRecentCell *cell, const MlcSiteColumn *column, const ch
 
 	*exact = !cell->assigned && !cell->doubtful;
 	if (cell->added == NULL || cell->assigned || !mlc_sum_is_finite(amount))
-		return trim(column, amount);
+		return mlc_sum_trim(column->merge.type, amount);
 	amount = mlc_sum_subtract(amount, cell->added);
 
 	/* A sum that seems to have been zero may have been NULL. */
 	*exact &= column->attribute->attnotnull || strpbrk(amount, "123456789") != NULL;
-	return trim(column, amount);
+	return mlc_sum_trim(column->merge.type, amount);
 }
 
 /* ---- reading ---- */

@@ -20,6 +20,7 @@
 #include "writeback/site/bytes.h"
 #include "writeback/site/compare_digest.h"
 #include "writeback/site/compare_worker.h"
+#include "writeback/site/rewrite.h"
 #include "writeback/site/state.h"
 #include "storage/dsm.h"
 #include "storage/ipc.h"
@@ -30,6 +31,7 @@
 
 #define WORKER "mlcache site auditor"
 #define NOT_COMPARED "This site is not compared with the others."
+#define UNFINISHED "The audit is running, or has failed as the log tells."
 #define QUEUE_SIZE 65536
 #define POLL 20					/* ms */
 #define LINGER 2000				/* ms for which the next question is awaited */
@@ -60,6 +62,7 @@ typedef struct CompareReply
 } CompareReply;
 
 static const MlcTroubleKind differ = {.name = "sites differ",.critical = true,.lifetime = 4};
+static const MlcTroubleKind unverified = {.name = "sites not compared",.lifetime = 4};
 static const MlcTroubleKind few_workers = {.name = "no worker for the audit of sites",.lifetime = 60};
 
 static void
@@ -256,10 +259,10 @@ take_due(void *argument)
 		due = mlc_site_query("SELECT relation::oid FROM mlcache.site_unverified WHERE due_at < now() ORDER BY due_at LIMIT 1", "");
 	comparison->relid = due->numvals > 0 ? DatumGetObjectId(mlc_site_field(due, 0, 0)) : InvalidOid;
 	if (due->numvals > 0)
-		(void) mlc_site_query("SELECT mlcache.site_audit_record($1::oid, name, 0,"
-							  " 'The audit is running, or has failed as the log tells.')"
-							  " FROM mlcache.sites WHERE NOT local AND state IN ('member', 'expected')",
-							  "i", (int64) comparison->relid);
+		(void) mlc_site_query("SELECT mlcache.site_audit_record($1::oid, name, 0, coalesce(problem, $2))"
+							  " FROM mlcache.sites LEFT JOIN mlcache.site_audits ON relation = $1::oid AND site = name"
+							  " WHERE NOT local AND state IN ('member', 'expected')",
+							  "it", (int64) comparison->relid, UNFINISHED);
 }
 
 void
@@ -332,6 +335,24 @@ start(const char *function, BackgroundWorkerHandle **handle)
 		(void) mlc_trouble_report(MyDatabaseId, &few_workers, WORKER, MLC_NO_WORKER NOT_COMPARED, mlc_process_advice(0));
 }
 
+/* Tells of the sites that the audit after a migration has left out.  True: such an audit is due. */
+static bool
+follow_migrations(bool auditing)
+{
+	SPITupleTable *found;
+
+	mlc_rewrite_report();
+	found = mlc_site_query("SELECT format('%s at %s', relation, site), problem, format('Run the migration at all sites, or mend the cause."
+						   " Then: SELECT * FROM mlcache.site_audit(%L);', relation) FROM mlcache.site_audits"
+						   " WHERE differing = 0 AND problem <> $1 AND relation IN (SELECT relation FROM mlcache.site_unverified)",
+						   "t", auditing ? UNFINISHED : "");
+	for (uint64 i = 0; i < found->numvals; i++)
+		(void) mlc_trouble_report(MyDatabaseId, &unverified, mlc_site_text(found, i, 0),
+								  psprintf("The table was altered, and the audit could not compare it with that site. %s",
+										   mlc_site_text(found, i, 1)), mlc_site_text(found, i, 2));
+	return DatumGetBool(mlc_site_field(mlc_site_query("SELECT mlcache.site_follow_migrations()", ""), 0, 0));
+}
+
 int
 mlc_compare_tend(void)
 {
@@ -347,7 +368,7 @@ mlc_compare_tend(void)
 	if (DatumGetBool(mlc_site_field(state, 0, 1)))
 		start("mlc_compare_answer_main", &answering);
 	if (mlc_site_knows_definitions())
-		migrated = DatumGetBool(mlc_site_field(mlc_site_query("SELECT mlcache.site_follow_migrations()", ""), 0, 0));
+		migrated = follow_migrations(mlc_process_runs(&auditing));
 	if (migrated || DatumGetBool(mlc_site_field(state, 0, 2)))
 		start("mlc_compare_due_main", &auditing);
 	found = mlc_site_query("SELECT * FROM mlcache.site_audit_findings()", "");

@@ -127,13 +127,7 @@ note_clause(UsingClause *clause, int64 stamp, MlcDisguise *disguise)
 	 * made.
 	 */
 	if (types->numvals < 2 || DatumGetInt64(mlc_site_field(types, 0, 0)) != stamp)
-	{
-		(void) mlc_site_query("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
-							  " SELECT relation, 0, $2, definition, true, true FROM mlcache.site_definition"
-							  " WHERE relation = $1::oid AND attnum = 0 ORDER BY since DESC LIMIT 1 ON CONFLICT DO NOTHING",
-							  "ii", (int64) clause->relid, stamp);
 		return;
-	}
 	clause->former_type = mlc_site_text(types, 1, 1);
 	mlc_disguise_take_off(disguise);
 	(void) mlc_subxact_try_ddl(analyze_clause, clause);
@@ -167,26 +161,27 @@ strand_pending_rows(int64 stamp)
 }
 
 static void
-convert_pending_rows(int64 stamp)
+convert_stamps(int64 stamp)
 {
 	SPITupleTable *retyped = mlc_site_query("SELECT relation::oid, attnum FROM mlcache.site_definition"
-											" WHERE to_audit AND NOT readable AND since = $1", "i", stamp);
+											" WHERE to_audit AND attnum > 0 AND since = $1", "i", stamp);
 
 	for (uint64 i = 0; i < retyped->numvals; i++)
-		mlc_pending_convert(DatumGetObjectId(mlc_site_field(retyped, i, 0)),
-							bms_make_singleton(DatumGetInt16(mlc_site_field(retyped, i, 1))));
+		mlc_pending_convert(DatumGetObjectId(mlc_site_field(retyped, i, 0)), DatumGetInt16(mlc_site_field(retyped, i, 1)));
 }
 
-/* Not all DDL, since applications make and drop temporary tables all the time. */
-static bool
-may_cure_refusals(const Node *statement)
+/* A table's own note is repeated, which has it audited whatever has changed. */
+static void
+ask_for_audit(Oid relid, int64 stamp)
 {
-	return IsA(statement, AlterTableStmt) || IsA(statement, AlterEnumStmt) || IsA(statement, AlterDomainStmt) ||
-		IsA(statement, GrantStmt) || (IsA(statement, DropStmt) && ((const DropStmt *) statement)->removeType != OBJECT_TABLE);
+	(void) mlc_site_query("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
+						  " SELECT relation, 0, $2, definition, true, true FROM mlcache.site_definition"
+						  " WHERE relation = $1::oid AND attnum = 0 ORDER BY since DESC LIMIT 1 ON CONFLICT DO NOTHING",
+						  "ii", (int64) relid, stamp);
 }
 
 void
-mlc_definition_note(Node *statement)
+mlc_definition_note(Node *statement, const List *altered)
 {
 	const char *zone = pstrdup(GetConfigOption("TimeZone", false, false));
 	int64		stamp = mlc_flush_stamp();
@@ -204,11 +199,9 @@ mlc_definition_note(Node *statement)
 	foreach_ptr(UsingClause, clause, clauses)
 		note_clause(clause, stamp, &disguise);
 	strand_pending_rows(stamp);
-	convert_pending_rows(stamp);
-	if (statement && may_cure_refusals(statement))
-		(void) mlc_site_query("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
-							  " SELECT DISTINCT relation, -1, $1, '', true, false FROM mlcache.site_stamp WHERE number = -1"
-							  " ON CONFLICT DO NOTHING", "i", stamp);
+	convert_stamps(stamp);
+	for (int i = 0; i < list_length(altered); i++)
+		ask_for_audit(list_nth_oid(altered, i), stamp);
 	mlc_disguise_take_off(&disguise);
 	SPI_finish();
 }

@@ -10,12 +10,12 @@
 
 #include "postgres.h"
 
-#include "nodes/nodes.h"
+#include "nodes/pg_list.h"
 
 /*
  * Call it after the statement, with the role and settings that it had.  statement is NULL
- * unless it was DDL.
+ * unless it was DDL.  The tables that it has altered, a list of OIDs, are audited.
  */
-extern void mlc_definition_note(Node *statement);
+extern void mlc_definition_note(Node *statement, const List *altered);
 
 #endif							/* MLC_SITE_DEFINITION_H */

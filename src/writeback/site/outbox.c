@@ -28,6 +28,7 @@
 #include "writeback/site/migration.h"
 #include "writeback/site/outbox.h"
 #include "writeback/site/pages.h"
+#include "writeback/site/rewrite.h"
 #include "writeback/site/row.h"
 #include "writeback/site/state.h"
 #include "writeback/site/sum.h"
@@ -305,6 +306,7 @@ note_update(OutboxSource *source, MlcSiteRow *old, MlcSiteRow *new, const Bitmap
 	StringInfo	detail = makeStringInfo();
 	StringInfo	filled = source->introduced ? makeStringInfo() : NULL;
 	Bitmapset  *written = NULL;
+	bool		rewrites = false;
 
 	if (old == NULL || new == NULL || !mlc_bytes_equal(old->key, new->key))
 	{
@@ -335,7 +337,15 @@ note_update(OutboxSource *source, MlcSiteRow *old, MlcSiteRow *new, const Bitmap
 		if (called)
 			note_at(source->outbox, new, MLC_OUTBOX_UPDATE, out, called);
 		written = bms_add_member(written, i);
+
+		/*
+		 * To replace a NULL can be repeated, except in a sum.  Write-back is
+		 * no migration.
+		 */
+		rewrites |= out != filled && !mlc_apply_writer && (!old->stored[i].isnull || column->merge.how == MLC_MERGE_SUM);
 	}
+	if (rewrites)
+		mlc_rewrite_note(source->table->relid, MLC_REWRITE_UPDATED);
 	if (written)
 		mlc_site_row_require_size(new, written);
 	if (detail->len > 0)

@@ -22,13 +22,17 @@
 #include "writeback/site/pending.h"
 #include "writeback/site/seal.h"
 #include "writeback/site/store.h"
+#include "writeback/site/sum.h"
 #include "storage/lmgr.h"
 #include "utils/memutils.h"
 
 /* A retry writes at most so many other rows along, which may hold its unique values. */
 #define MOST_COMPANIONS 10000
 
-#define FILL_ROWS 2000
+#define VISIT_ROWS 2000
+
+/* Of a row of mlcache.site_stamp. */
+#define IS_PENDING "(number IS NULL OR number <= 0)"
 
 typedef struct PendingRetry
 {
@@ -38,11 +42,12 @@ typedef struct PendingRetry
 	MlcSiteSelf self;
 } PendingRetry;
 
-typedef struct PendingFill
+typedef struct PendingVisit
 {
-	List	   *rows;
 	const Bitmapset *attnums;
-} PendingFill;
+	MlcSiteTable *table;
+	SPITupleTable *stamps;		/* key, ctid and marks; the visitor frees them */
+} PendingVisit;
 
 static List *
 rows_of(MlcSiteTable *table, SPITupleTable *keys)
@@ -164,13 +169,14 @@ mlc_pending_retry(MlcSiteRow *row, void (*adopt) (MlcSiteRow *, void *), void *a
 static void
 fill_rows(void *argument)
 {
-	PendingFill *work = argument;
+	PendingVisit *work = argument;
+	List	   *found = rows_of(work->table, work->stamps);
 	List	   *rows = NIL;
 	List	   *parts = NIL;
 	ListCell   *lc;
 
-	mlc_site_store_lock(work->rows);
-	foreach(lc, work->rows)
+	mlc_site_store_lock(found);
+	foreach(lc, found)
 	{
 		MlcSiteRow *row = lfirst(lc);
 		MlcSiteRow *part = mlc_site_row_make(row->table, row->key);
@@ -211,83 +217,119 @@ fill_rows(void *argument)
 	}
 }
 
-/* None of these values has the new type, since a batch with that type has waited. */
-static void
-convert_rows(void *argument)
-{
-	PendingFill *work = argument;
-
-	foreach_ptr(MlcSiteRow, row, work->rows)
-	{
-		mlc_site_row_recall(row);
-		foreach_ptr(MlcSiteCell, cell, row->cells)
-		{
-			int			version;
-
-			if (cell->column == NULL || !bms_is_member(cell->column->merge.attnum, work->attnums))
-				continue;
-			version = list_length(cell->column->types) - 2;
-			if (cell->assigned)
-				cell->value = mlc_convert_value(row->table, cell->column, version, cell->value);
-			cell->added = mlc_convert_amount(row->table, cell->column, version, cell->added);
-		}
-		row->due = true;
-		mlc_site_row_remember(row, 0);
-	}
-	mlc_site_table_become(NULL);
-}
-
 /*
  * The site is not locked, since a migration may be long.  The table's lock keeps the flusher
  * from applying or sealing, and the locks on the stamps keep it from renumbering them.
  */
 static void
-visit_pending(Oid relid, const Bitmapset *attnums, void (*visit) (void *))
+visit_stamps(Oid relid, const char *condition, void (*visit) (void *), PendingVisit *work)
 {
-	const char *query = psprintf("SELECT key FROM mlcache.site_stamp WHERE (number IS NULL OR number <= 0)"
-								 " AND relation = %u::oid FOR UPDATE", relid);
+	const char *query = psprintf("SELECT key, ctid, marks FROM mlcache.site_stamp WHERE %s AND relation = %u::oid FOR UPDATE",
+								 condition, relid);
 	MemoryContext outer = CurrentMemoryContext;
-	MemoryContext context = AllocSetContextCreate(outer, "mlcache site fill", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext context = AllocSetContextCreate(outer, "mlcache site stamps", ALLOCSET_DEFAULT_SIZES);
 	Portal		cursor = SPI_cursor_open_with_args(NULL, query, 0, NULL, NULL, NULL, false, CURSOR_OPT_NO_SCROLL);
-	MlcSiteTable *table = NULL;
-	PendingFill work = {.attnums = attnums};
 
 	for (;;)
 	{
-		SPITupleTable *keys;
-
-		SPI_cursor_fetch(cursor, true, FILL_ROWS);
-		keys = SPI_tuptable;
+		SPI_cursor_fetch(cursor, true, VISIT_ROWS);
+		work->stamps = SPI_tuptable;
 		if (SPI_processed == 0)
 			break;
-		if (table == NULL)
+		if (work->table == NULL)
 		{
 			LockRelationOid(relid, AccessExclusiveLock);
 			mlc_site_table_close_all();
-			if ((table = mlc_site_table_open(relid)) == NULL)
+			if ((work->table = mlc_site_table_open(relid)) == NULL)
 				break;
 		}
 		MemoryContextSwitchTo(context);
-		work.rows = rows_of(table, keys);
-		mlc_outbox_bypass(visit, &work);
+		mlc_outbox_bypass(visit, work);
 		MemoryContextSwitchTo(outer);
 		MemoryContextReset(context);
 	}
 	SPI_cursor_close(cursor);
 	MemoryContextSwitchTo(outer);
 	MemoryContextDelete(context);
-	if (table)
+	if (work->table)
 		mlc_site_table_close_all();
 }
 
 void
 mlc_pending_fill(Oid relid, const Bitmapset *attnums)
 {
-	visit_pending(relid, attnums, fill_rows);
+	PendingVisit work = {.attnums = attnums};
+
+	visit_stamps(relid, IS_PENDING, fill_rows, &work);
+}
+
+/*
+ * False: the cell holds no value.  What is pending has the new type only if the old one could
+ * read that, since its batch has waited otherwise.
+ */
+static bool
+convert_cell(MlcSiteTable *table, MlcSiteCell *cell)
+{
+	MlcSiteColumn *column = cell->column;
+	int			version = list_length(column->types) - 2;
+	bool		converts = mlc_site_cell_is_pending(cell) && !((MlcSiteType *) llast(column->types))->readable;
+
+	if (converts && cell->assigned)
+		cell->value = mlc_convert_value(table, column, version, cell->value);
+	if (converts)
+		cell->added = mlc_convert_amount(table, column, version, cell->added);
+	foreach_ptr(MlcSiteMark, mark, cell->marks)
+	{
+		if (mark->verb == MLC_SITE_SET || mark->verb == MLC_SITE_ADD)
+			continue;
+		mark->value = mlc_convert_value(table, column, version, mark->value);
+		if (mark->verb == MLC_SITE_BASE)
+			mark->value = mlc_sum_amount(column->merge.type, mark->value);
+		converts = true;
+	}
+	return converts;
+}
+
+static void
+convert_rows(void *argument)
+{
+	PendingVisit *work = argument;
+
+	for (uint64 i = 0; i < work->stamps->numvals; i++)
+	{
+		MlcSiteRow *row = mlc_site_row_make(work->table, NULL);
+		bool		converted = false;
+
+		mlc_site_row_read_stamps(row, mlc_bytes_of(mlc_site_field(work->stamps, i, 2)));
+		foreach_ptr(MlcSiteCell, cell, row->cells)
+		{
+			if (cell->column && bms_is_member(cell->column->merge.attnum, work->attnums))
+				converted = convert_cell(work->table, cell);
+		}
+		mlc_site_table_become(NULL);
+		if (converted)
+			(void) mlc_site_query("UPDATE mlcache.site_stamp SET marks = $2, number = CASE WHEN " IS_PENDING
+								  " THEN 0 ELSE number END WHERE ctid = $1::tid", "tb",
+								  mlc_site_text(work->stamps, i, 1), mlc_site_row_stamps(row));
+	}
+	SPI_freetuptable(work->stamps);
 }
 
 void
-mlc_pending_convert(Oid relid, const Bitmapset *attnums)
+mlc_pending_convert(Oid relid, AttrNumber attnum)
 {
-	visit_pending(relid, attnums, convert_rows);
+	PendingVisit work = {.attnums = bms_make_singleton(attnum)};
+	MlcSiteTable *table;
+
+	mlc_site_table_close_all();
+	table = mlc_site_table_open(relid);
+	for (int i = 0; table && i < table->ncolumns; i++)
+	{
+		const MlcSiteColumn *column = &table->columns[i];
+
+		/* The marks of assignments hold no values. */
+		if (column->merge.attnum == attnum && list_length(column->types) > 1)
+			visit_stamps(relid, column->merge.how == MLC_MERGE_LAST ? IS_PENDING : "true", convert_rows, &work);
+	}
+	mlc_site_table_close_all();
 }

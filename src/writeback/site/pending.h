@@ -23,7 +23,7 @@ extern void mlc_pending_retry(MlcSiteRow *row, void (*adopt) (MlcSiteRow *, void
 /* Writes the values that have waited for columns which the table has just got. */
 extern void mlc_pending_fill(Oid relid, const Bitmapset *attnums);
 
-/* Converts what is pending for columns that have just got a type with another text. */
-extern void mlc_pending_convert(Oid relid, const Bitmapset *attnums);
+/* If the column has just got another type, converts the values that the stamps hold for it. */
+extern void mlc_pending_convert(Oid relid, AttrNumber attnum);
 
 #endif							/* MLC_SITE_PENDING_H */

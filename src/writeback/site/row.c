@@ -318,8 +318,8 @@ read_refusal(MlcSiteRow *row, const MlcSiteCell *cell)
 		row->exists = strcmp(cell->value, "insert") == 0;
 }
 
-static void
-read_stamps(MlcSiteRow *row, StringInfo in)
+void
+mlc_site_row_read_stamps(MlcSiteRow *row, StringInfo in)
 {
 	row->mark = read_mark(in);
 	row->tombstone = mlc_bytes_string(in);
@@ -358,7 +358,7 @@ recall_under(MlcSiteRow *row, const StringInfoData *key)
 	if ((tuple = systable_getnext(scan)) != NULL)
 	{
 		row->stamps = tuple->t_self;
-		read_stamps(row, mlc_bytes_of(heap_getattr(tuple, STAMP_MARKS, RelationGetDescr(relation), &isnull)));
+		mlc_site_row_read_stamps(row, mlc_bytes_of(heap_getattr(tuple, STAMP_MARKS, RelationGetDescr(relation), &isnull)));
 	}
 	systable_endscan(scan);
 	table_close(relation, NoLock);
@@ -414,8 +414,8 @@ put_cell(StringInfo out, const MlcSiteCell *cell)
 	put_mark(out, NULL);
 }
 
-static StringInfo
-stamps_of(const MlcSiteRow *row)
+StringInfo
+mlc_site_row_stamps(const MlcSiteRow *row)
 {
 	StringInfo	out = makeStringInfo();
 
@@ -438,7 +438,7 @@ void
 mlc_site_row_remember(MlcSiteRow *row, int64 number)
 {
 	Relation	relation = table_open(mlc_merge_relid("site_stamp"), RowExclusiveLock);
-	StringInfo	marks = stamps_of(row);
+	StringInfo	marks = mlc_site_row_stamps(row);
 	bool		unfinished = row->due || row->rejection != 0;
 	bool		waits = !unfinished && mlc_site_row_is_pending(row);
 	Datum		values[] = {

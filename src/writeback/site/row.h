@@ -136,4 +136,8 @@ extern void mlc_site_json_member(StringInfo out, const char *name, const char *v
 extern void mlc_site_row_recall(MlcSiteRow *row);
 extern void mlc_site_row_remember(MlcSiteRow *row, int64 number);
 
+/* The same for the column "marks" of mlcache.site_stamp.  The row needs only its table. */
+extern void mlc_site_row_read_stamps(MlcSiteRow *row, StringInfo in);
+extern StringInfo mlc_site_row_stamps(const MlcSiteRow *row);
+
 #endif							/* MLC_SITE_ROW_H */

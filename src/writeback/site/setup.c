@@ -11,10 +11,13 @@
 #include "catalog/dependency.h"
 #include "catalog/pg_trigger.h"
 #include "commands/trigger.h"
+#include "writeback/merge/flush.h"
 #include "rule/disguise.h"
+#include "writeback/site/altered.h"
 #include "writeback/site/definition.h"
 #include "writeback/site/migration.h"
 #include "writeback/site/pending.h"
+#include "writeback/site/rewrite.h"
 #include "writeback/site/setup.h"
 #include "writeback/site/state.h"
 #include "writeback/site/table.h"
@@ -38,8 +41,8 @@ make_trigger(Oid relid, char *name)
 
 static void fit_triggers(void);
 
-void
-mlc_site_after_ddl(Node *statement)
+static void
+follow_tables(Node *statement, const List *altered)
 {
 	MlcDisguise disguise;
 	SPITupleTable *added;
@@ -53,7 +56,9 @@ mlc_site_after_ddl(Node *statement)
 						   " EXCEPT SELECT relation, attnum FROM mlcache.site_name ORDER BY 1", "");
 	fit_triggers();
 	mlc_disguise_take_off(&disguise);
-	mlc_definition_note(statement);
+	mlc_definition_note(statement, altered);
+	for (int i = 0; i < list_length(altered) && (IsA(statement, AlterTableStmt) || IsA(statement, RenameStmt)); i++)
+		mlc_rewrite_note(list_nth_oid(altered, i), MLC_REWRITE_ALTERED);
 	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
 	for (uint64 i = 0; i < added->numvals; i++)
 	{
@@ -69,6 +74,59 @@ mlc_site_after_ddl(Node *statement)
 	}
 	SPI_finish();
 	mlc_disguise_take_off(&disguise);
+}
+
+/* The names of shared tables and of their types include those of schemas and types. */
+static bool
+renames_without_lock(const Node *statement)
+{
+	ObjectType	type = IsA(statement, RenameStmt) ? ((const RenameStmt *) statement)->renameType :
+	IsA(statement, AlterObjectSchemaStmt) ? ((const AlterObjectSchemaStmt *) statement)->objectType : OBJECT_TABLE;
+
+	return type == OBJECT_SCHEMA || type == OBJECT_TYPE || type == OBJECT_DOMAIN || type == OBJECT_EXTENSION;
+}
+
+static bool
+changes_privileges(const Node *statement)
+{
+	return IsA(statement, GrantStmt) || IsA(statement, AlterOwnerStmt) || IsA(statement, DropOwnedStmt);
+}
+
+/* A trigger or check may have stumbled over any object, but hardly over a temporary table. */
+static bool
+may_cure_refusals(const Node *statement)
+{
+	return IsA(statement, AlterTableStmt) || IsA(statement, AlterEnumStmt) || IsA(statement, AlterDomainStmt) ||
+		IsA(statement, GrantStmt) || (IsA(statement, DropStmt) && ((const DropStmt *) statement)->removeType != OBJECT_TABLE);
+}
+
+/* $1 is the present stamp. */
+static void
+run_as_extension_owner(const char *query)
+{
+	MlcDisguise disguise;
+
+	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
+	SPI_connect();
+	(void) mlc_site_query(query, "i", mlc_flush_stamp());
+	SPI_finish();
+	mlc_disguise_take_off(&disguise);
+}
+
+void
+mlc_site_after_ddl(Node *statement)
+{
+	List	   *altered = statement ? mlc_altered_tables(statement) : NIL;
+
+	if (statement == NULL || altered != NIL || renames_without_lock(statement))
+		follow_tables(statement, altered);
+	else if (changes_privileges(statement) && mlc_site_is_current())
+		run_as_extension_owner("SELECT mlcache.site_fit_rights() FROM mlcache.site_self"
+							   " WHERE state = 'member' AND place = mlcache.site_place()");
+	if (statement && may_cure_refusals(statement) && mlc_site_knows_definitions())
+		run_as_extension_owner("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
+							   " SELECT DISTINCT relation, -1, $1, '', true, false FROM mlcache.site_stamp WHERE number = -1"
+							   " ON CONFLICT DO NOTHING");
 }
 
 /* Also notes the names. */
@@ -105,7 +163,7 @@ void
 mlc_site_refit(void)
 {
 	fit_triggers();
-	mlc_definition_note(NULL);
+	mlc_definition_note(NULL, NIL);
 }
 
 static void

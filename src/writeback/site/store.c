@@ -175,6 +175,10 @@ new_value(MlcSiteRow *row, MlcSiteColumn *column)
 		ereport(ERROR,
 				(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
 				 errmsg("the changes of column \"%s\" cannot be added up", cell->name)));
+
+	/* An integer does not read the 10.00 of a site that has another type. */
+	if (column->merge.type == INT2OID || column->merge.type == INT4OID || column->merge.type == INT8OID)
+		text = mlc_sum_trim(column->merge.type, text);
 	return mlc_site_table_parse_exactly(row->table, column, text);
 }
 

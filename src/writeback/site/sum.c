@@ -109,6 +109,18 @@ mlc_sum_fits(Oid type, const char *amount)
 		type == FLOAT4OID || type == FLOAT8OID || type == MONEYOID;
 }
 
+const char *
+mlc_sum_trim(Oid type, const char *amount)
+{
+	size_t		length;
+
+	if (amount == NULL || type == INTERVALOID || type == FLOAT4OID || type == FLOAT8OID || !strchr(amount, '.'))
+		return amount;
+	for (length = strlen(amount); amount[length - 1] == '0';)
+		length--;
+	return pnstrdup(amount, amount[length - 1] == '.' ? length - 1 : length);
+}
+
 bool
 mlc_sum_equal(const char *a, const char *b)
 {

@@ -32,6 +32,9 @@ extern const char *mlc_sum_subtract(const char *a, const char *b);
 /* Can the amount be added to a value of this type? */
 extern bool mlc_sum_fits(Oid type, const char *amount);
 
+/* Gives all equal amounts of an exact type one spelling, without zeros at the end of the fraction. */
+extern const char *mlc_sum_trim(Oid type, const char *amount);
+
 /* Are these two amounts equal, whatever their trailing zeros? */
 extern bool mlc_sum_equal(const char *a, const char *b);
 

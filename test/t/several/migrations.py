@@ -126,6 +126,67 @@ def test_retry_says_how_to_mend_a_former_label_or_fraction() -> None:
     same(rows("face"), ["(1,,3)", "(2,glad,0)"])
 
 
+def test_values_in_stamps_and_whole_amounts() -> None:
+    migration = ("ALTER TABLE seen ALTER at TYPE date USING date '2024-01-01' + at,"
+                 " ALTER n TYPE int, ALTER low TYPE smallint;")
+    share("seen", "at int, n numeric(5, 2), low numeric(5, 2)", "(1, 0, 0, 9)",
+          at="greatest", n="sum", low="least")
+    ams(migration)
+    ams("UPDATE seen SET at = '2024-01-09', low = 5")
+    ams.sealed()
+    old_site_writes("UPDATE seen SET at = 3, n = n + 10, low = 7")
+    fra(migration)
+    same(rows("seen"), ["(1,2024-01-09,10,5)"])
+
+
+def test_a_migration_that_rewrites_old_values() -> None:
+    def warnings(statements: str) -> list[str]:
+        del ams.connection.notices[:]
+        ams(statements)
+        return [notice for notice in ams.connection.notices if "rewrites its old" in notice]
+
+    for table in "price", "safe":
+        share(table, "n int, m int", "(1, 5, NULL)")
+    same(warnings("ALTER TABLE safe ADD cents int; UPDATE safe SET cents = n * 100, m = 0;"
+                  "ALTER TABLE safe ALTER m SET NOT NULL; UPDATE price SET n = 6"), [])
+    same(len(warnings("BEGIN; UPDATE safe SET n = 1; ALTER TABLE safe RENAME n TO o; ROLLBACK")), 1)
+    warning, = warnings("ALTER TABLE price ALTER n TYPE bigint; UPDATE price SET n = n * 10;"
+                        "UPDATE price SET n = n * 10")
+    assert "at one site only" in warning
+    query = "SELECT advice FROM mlcache.health() WHERE finding ~ 'rewrites' AND subject = %s"
+    assert "at one site only" in until("the finding", lambda: ams(query, "public.price"))
+    same(ams(query, "public.safe"), None)
+
+
+def test_an_audit_that_cannot_compare_says_so() -> None:
+    query = ("SELECT detail FROM mlcache.health()"
+             " WHERE finding = 'sites not compared' AND subject = 'public.safe at fra'")
+    assert '"cents" is missing' in until("the finding", lambda: ams(query), 0.2)
+    fra("ALTER TABLE safe ADD cents int")
+    settle(BOTH)
+    same(ams.rows("SELECT mlcache.site_audit('safe')"), [])
+    fra("ALTER TABLE price ALTER n TYPE bigint")
+    until("its end", lambda: not ams(query), 0.2)
+
+
+def test_only_ddl_on_a_shared_table_is_inspected() -> None:
+    def inspections(statements: str) -> int:
+        calls = ("SELECT coalesce(sum(calls), 0) FROM pg_stat_xact_user_functions"
+                 " WHERE funcname = 'site_misfits'")
+        with open_transaction(ams, "SET LOCAL track_functions = pl") as session:
+            count = -session(calls) + session(f"{statements}; {calls}")
+            session("ROLLBACK")
+        return int(count)
+
+    same(inspections("UPDATE price SET n = 1; CREATE TEMP TABLE cart (id int);"
+                     "ALTER TABLE cart ADD n int; CREATE INDEX ON cart (n);"
+                     "GRANT SELECT ON cart TO PUBLIC; CREATE VIEW prices AS TABLE price;"
+                     "DROP VIEW prices; DROP TABLE cart"), 0)
+    for statement in ("ALTER TABLE price DISABLE TRIGGER ALL", "DROP TRIGGER mlcache_site ON price",
+                      "ALTER SCHEMA public RENAME TO shop", "DROP TABLE price"):
+        assert inspections(statement), statement
+
+
 def test_a_wider_key() -> None:
     share("task", "tenant int NOT NULL, n int", "(1, 7, 0), (2, 8, 0), (3, 9, 0)", n="sum")
     ams("UPDATE task SET n = n + 1; DELETE FROM task WHERE id = 3;" + rekey("task", "")
@@ -184,12 +245,14 @@ def test_a_site_that_is_two_migrations_behind() -> None:
 def test_what_the_migrations_leave_different_is_found() -> None:
     share("drawn", "n int", "(1, 0)")
     share("scaled", "n int")
+    share("derived", "n int GENERATED ALWAYS AS (id * 2) STORED")
     for site in BOTH:
         site("ALTER TABLE drawn ADD made timestamptz DEFAULT now();"
              "ALTER TABLE scaled ALTER n TYPE int USING n * 10")
+        site("ALTER TABLE derived ALTER n DROP EXPRESSION")
         if site is ams:
-            old_site_writes("INSERT INTO scaled VALUES (1, 1)")
-    for table in "drawn", "scaled":
+            old_site_writes("INSERT INTO scaled VALUES (1, 1); INSERT INTO derived VALUES (1)")
+    for table in "drawn", "scaled", "derived":
         until("the finding", lambda: fra(
             "SELECT count(*) FROM mlcache.health() WHERE finding = 'sites differ'"
             " AND subject ~ %s", table), 0.2)

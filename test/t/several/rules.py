@@ -234,6 +234,8 @@ def test_a_flusher_that_dies_counts_once():
 
 
 def test_a_refused_row_costs_only_itself():
+    # The audit after ALTER TABLE has stamps kept for twice this time.
+    fra.server.configure("mlcache.audit_timeout", "3s")
     fra("ALTER TABLE item ADD CONSTRAINT small CHECK (n < 5000)")
     ams("UPDATE item SET n = n + 9000 * (id - 15), note = 'both' WHERE id IN (15, 16)")
     settle(ALL)

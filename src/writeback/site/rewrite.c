@@ -1,0 +1,116 @@
+/*-------------------------------------------------------------------------
+ *
+ * writeback/site/rewrite.c
+ *	  Warns of a transaction that alters a shared table and rewrites its old values.
+ *
+ * Its DDL must run at every site, but its UPDATE is sent like any write.  So each site would
+ * rewrite what the one before has rewritten.  The sites then agree on a wrong value, which
+ * no audit can find.
+ *
+ * The transaction leaves a row in mlcache.site_definition, so only a commit becomes a finding.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/list.h"
+#include "writeback/merge/flush.h"
+#include "miscadmin.h"
+#include "rule/disguise.h"
+#include "shm/trouble.h"
+#include "writeback/site/migration.h"
+#include "writeback/site/rewrite.h"
+#include "writeback/site/state.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+
+#define DETAIL "The new values are sent to all sites. If the same migration runs there too, they are rewritten once more."
+#define ADVICE "Put the UPDATE into a migration of its own, and run that at one site only, once all sites have the DDL. " \
+	"In Django and Rails, have that migration return early at the other sites."
+
+typedef struct RewriteNote
+{
+	Oid			relid;
+	int			steps;
+} RewriteNote;
+
+static const MlcTroubleKind rewritten = {.name = "migration rewrites shared rows",.lifetime = 3600};
+
+static List *notes = NIL;		/* in TopTransactionContext */
+
+static void
+forget(void *unused)
+{
+	notes = NIL;
+}
+
+static RewriteNote *
+note_of(Oid relid)
+{
+	MemoryContextCallback *callback;
+	MemoryContext old;
+	RewriteNote *added;
+
+	foreach_ptr(RewriteNote, note, notes)
+	{
+		if (note->relid == relid)
+			return note;
+	}
+	old = MemoryContextSwitchTo(TopTransactionContext);
+	callback = palloc0(sizeof(MemoryContextCallback));
+	callback->func = forget;
+	MemoryContextRegisterResetCallback(TopTransactionContext, callback);
+	added = palloc0(sizeof(RewriteNote));
+	added->relid = relid;
+	notes = lappend(notes, added);
+	MemoryContextSwitchTo(old);
+	return added;
+}
+
+static void
+warn(Oid relid)
+{
+	MlcDisguise disguise;
+
+	ereport(WARNING,
+			(errcode(ERRCODE_WARNING),
+			 errmsg("this transaction alters shared table \"%s\" and rewrites its old values", get_rel_name(relid)),
+			 errdetail(DETAIL),
+			 errhint(ADVICE)));
+	if (!mlc_site_knows_definitions())
+		return;
+	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
+	SPI_connect();
+	(void) mlc_site_query("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
+						  " VALUES ($1::oid, -2, $2, '', true, false)", "ii", (int64) relid, mlc_flush_stamp());
+	SPI_finish();
+	mlc_disguise_take_off(&disguise);
+}
+
+void
+mlc_rewrite_note(Oid relid, MlcRewriteStep step)
+{
+	RewriteNote *note = note_of(relid);
+
+	if (note->steps & step)
+		return;
+	note->steps |= step;
+
+	/*
+	 * A table that the transaction has begun to share has no old values at
+	 * other sites.
+	 */
+	if (note->steps == (MLC_REWRITE_ALTERED | MLC_REWRITE_UPDATED) && !bms_is_member(0, mlc_migration_columns(relid)))
+		warn(relid);
+}
+
+void
+mlc_rewrite_report(void)
+{
+	SPITupleTable *found = mlc_site_query("DELETE FROM mlcache.site_definition WHERE to_retry AND attnum = -2"
+										  " RETURNING relation::text", "");
+
+	for (uint64 i = 0; i < found->numvals; i++)
+		(void) mlc_trouble_report(MyDatabaseId, &rewritten, mlc_site_text(found, i, 0),
+								  "A transaction has altered the table and rewritten its old values. " DETAIL, ADVICE);
+}
