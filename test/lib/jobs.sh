@@ -87,6 +87,7 @@ mlc_tier_third-releases()
 	local release
 
 	echo django:{suite,crawl,frameworks,migrators} clients:{prisma,jest,debian-pg,cluster}
+	echo "long:sites:${MLC_RELEASES[-1]}"
 	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"
 
 	# The clients' tests of the last two releases.
@@ -226,6 +227,7 @@ mlc_jobs_with_needs()			# JOB...
 			job=${job#plain:}
 			case ${job#sanitize:} in
 				release:*) echo "build-$job" fetch:npm ;;
+				sites:*) echo "build-release:${job#*:}" ;;
 				clients:alchemy | clients:spans | clients:sessions | tap:410) echo fetch:npm fetch:sqlalchemy ;;
 				clients:* | history | tap:323 | tap:405) echo fetch:npm ;;
 				django:many_to_many | django:suite*) echo fetch:django ;;

@@ -7,7 +7,7 @@ import time
 
 from traffic import Writer, five_sites, stop, verdicts
 from mlctest import LONG
-from world import heal, partition, settle, until
+from world import heal, partition, same, settle, until
 
 dice = random.Random(int(os.environ.get("SITES_SEED", 1)))
 
@@ -57,6 +57,9 @@ def stay_away(writers, victim, seconds=0):
 
 def main(seconds=0, away=0):
     group = five_sites()
+    if release := os.environ.get("SITES_OLD_RELEASE"):
+        same([site.name for site in group if release == site(
+            "SELECT extversion FROM pg_extension WHERE extname = 'mlcache'")], ["nyc"])
     for site in group:
         site.server.configure("mlcache.site_grace", "0")
     writers = [Writer(site) for site in group]
