@@ -118,7 +118,7 @@ mlc_tier_third-long-faults()
 {
 	echo long:tap:{214,036,091,265,093,035} "${MLC_LATE_TAP[@]}"
 	echo long:tap:{080,001,002,003,004,005,006,007,008,009,010,011,015,018,019,130}
-	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423,044}
+	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423,426,044}
 }
 
 mlc_tier_third-long-days()
@@ -149,7 +149,7 @@ mlc_matrix_jobs()				# VERSION|SUITE
 	# clang builds for the two ends of the range.
 	[[ $1 =~ ^(16|trixie|forky)$ ]] || echo long:build-clang
 	echo regress isolation sidecar:{scenes,start}
-	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,440,450,451,452}
+	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,425,426,440,450,451,452}
 
 	# The second tier runs the others on PostgreSQL 18.
 	if [ "$1" = forky ]; then

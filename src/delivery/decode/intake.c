@@ -132,6 +132,14 @@ wait_visible(TransactionId xid)
 
 /* ---- while a transaction is decoded ---- */
 
+/* For the test that compares the shortcut with the replay.  It logs keys, so only a test build has it. */
+#define TRACE(format, ...) \
+	do { \
+		if (MLC_FAULT_SKIP("intake-trace")) \
+			ereport(LOG, errmsg_internal("intake %X/%X " format, LSN_FORMAT_ARGS(xact.version.lsn), __VA_ARGS__), \
+					errhidecontext(true)); \
+	} while (0)
+
 void
 mlc_intake_begin(const ReorderBufferTXN *txn, MlcVersion version)
 {
@@ -148,6 +156,7 @@ mlc_intake_begin(const ReorderBufferTXN *txn, MlcVersion version)
 	ntransactions++;
 	mlc_rewind_note_commit(version.lsn);
 	mlc_batch_add_xid(current, txn->xid);
+	TRACE("%s %u at " INT64_FORMAT, mlc_decode_lacks_catalogs ? "shortcut" : "replay", txn->xid, xact.committed);
 }
 
 MlcVersion
@@ -293,6 +302,7 @@ mlc_intake_outgrow(MlcRelayRule *rule)
 {
 	MemoryContext old = MemoryContextSwitchTo(xact_context);
 
+	TRACE("rule %d outgrown", rule->id);
 	xact.nkeys -= rule->nkeys;
 	xact.bytes -= rule->bytes;
 	xact.had_events = true;
@@ -366,6 +376,7 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 {
 	MlcRelayRule *copy = mlc_rulebook_enter(rule);
 
+	TRACE("rule %d op %d key %.*s", rule->id, event->op, (int) event->keylen, event->key ? event->key : "");
 	xact.had_events = true;
 	mlc_rewind_note_event(event, mlc_rule_is_source(rule));
 	if (mlc_rule_is_source(rule))
@@ -383,7 +394,7 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 	}
 	else if (mlc_batch_goes_last(event->op))
 		add_to(current, copy, event);
-	else if (add_key(copy, event, mlc_cost_kind(rule)) && !mlc_rulebook_is_outdated &&
+	else if (add_key(copy, event, mlc_cost_kind(rule)) && !mlc_rulebook_is_outdated && !mlc_decode_lacks_catalogs &&
 			 (mlc_batch_is_full(current) || mlc_batch_is_full(weak)))
 	{
 		cut_batch();

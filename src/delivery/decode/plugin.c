@@ -66,6 +66,7 @@ typedef struct DecodeData
 	List	   *tagged;			/* ids of rules whose tag went out as written */
 	int			ntags;			/* made of rows so far */
 	const char *reason;			/* of the last purge */
+	bool		needs_catalogs; /* for a purge, which is left undone */
 	MlcArrivals arrivals;
 	MemoryContext transaction;	/* those lists; reset at commit */
 } DecodeData;
@@ -79,6 +80,7 @@ typedef struct DecodeData
 static bool admit_row_tag(LogicalDecodingContext *ctx, const MlcRule *rule);
 
 MlcSink    *mlc_decode_sink = NULL;
+bool		mlc_decode_lacks_catalogs = false;
 
 extern PGDLLEXPORT void _PG_output_plugin_init(OutputPluginCallbacks *cb);
 
@@ -169,6 +171,7 @@ begin_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 	data->changed = data->unheard = data->covered = data->purged = NIL;
 	data->tagged = NIL;
 	data->ntags = 0;
+	data->needs_catalogs = false;
 	data->txn = txn;
 	data->version.tli = mlc_decode_timeline(txn->final_lsn);
 	data->version.lsn = txn->end_lsn;
@@ -300,6 +303,11 @@ purge(LogicalDecodingContext *ctx, const MlcRule *rule, const char *reason)
 {
 	DecodeData *data = ctx->output_plugin_private;
 
+	if (mlc_decode_lacks_catalogs)
+	{
+		data->needs_catalogs = true;
+		return;
+	}
 	if (list_member_int(data->refilled, rule->id))
 		note(data, &data->purge_again, rule->id);
 	if (list_member_int(data->purged, rule->id))
@@ -404,8 +412,6 @@ emit_new(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 	MlcRendering job = {
 		.binding = binding,
 		.tuple = tuple,
-		.desc = RelationGetDescr(relation),
-		.room = data->sink && !MLC_FAULT_SKIP("large-json") ? mlc_large_queue_limit() : 0,
 		.out = &payload
 	};
 
@@ -414,6 +420,8 @@ emit_new(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 		emit(ctx, rule, rule->action, key, NULL);
 		return;
 	}
+	job.desc = RelationGetDescr(relation);
+	job.room = data->sink && !MLC_FAULT_SKIP("large-json") ? mlc_large_queue_limit() : 0;
 	initStringInfo(&payload);
 	if (rule->capture == MLC_CAPTURE_WAL)
 		mlc_handover_arrive(&data->arrivals, binding, relation, tuple, key);
@@ -448,12 +456,12 @@ emit_old(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 		emit(ctx, binding->rule, op, key, NULL);
 }
 
+/* relation may be NULL if no rule of the transaction has values. */
 static void
 apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
-			  Relation relation, ReorderBufferChange *change)
+			  Relation relation, TupleDesc desc, ReorderBufferChange *change)
 {
 	DecodeData *data = ctx->output_plugin_private;
-	TupleDesc	desc = RelationGetDescr(relation);
 	MlcRule    *rule = binding->rule;
 	HeapTuple	newtuple = MLC_CHANGE_TUPLE(change->data.tp.newtuple);
 	HeapTuple	oldtuple = MLC_CHANGE_TUPLE(change->data.tp.oldtuple);
@@ -623,11 +631,11 @@ apply_disguised(LogicalDecodingContext *ctx, MlcBinding *binding,
 
 	if (!binding->disguise)
 	{
-		apply_binding(ctx, binding, relation, change);
+		apply_binding(ctx, binding, relation, RelationGetDescr(relation), change);
 		return;
 	}
 	mlc_disguise_put_on_decoding(&disguise, binding->rule->relid);
-	apply_binding(ctx, binding, relation, change);
+	apply_binding(ctx, binding, relation, RelationGetDescr(relation), change);
 	mlc_disguise_take_off(&disguise);
 }
 
@@ -782,6 +790,19 @@ change_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 	if (nestlevel >= 0)
 		mlc_disguise_unpin(nestlevel);
 	MemoryContextReset(data->change);
+}
+
+bool
+mlc_decode_plain_row(LogicalDecodingContext *ctx, MlcRelationRules *rules, TupleDesc desc, ReorderBufferChange *change)
+{
+	DecodeData *data = ctx->output_plugin_private;
+	MemoryContext old = MemoryContextSwitchTo(data->change);
+
+	for (int i = 0; i < rules->nbindings; i++)
+		apply_binding(ctx, &rules->bindings[i], NULL, desc, change);
+	MemoryContextSwitchTo(old);
+	MemoryContextReset(data->change);
+	return !data->needs_catalogs;
 }
 
 static void

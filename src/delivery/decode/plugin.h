@@ -18,12 +18,14 @@
 #include "rule/rule.h"
 #include "utils/timestamp.h"
 
+struct LogicalDecodingContext;
+struct ReorderBufferChange;
 struct ReorderBufferTXN;
 
 #define MLC_PURGE_TOO_LARGE "A transaction has changed too many of its rows."
 
 /*
- * Where events go inside the relay.  Called under a historic snapshot: no
+ * Where events go inside the relay.  Called under a historic snapshot, or none: no
  * SPI, no waiting.  What the pointers reach is good during the call only.
  * The payload of a purge is a constant sentence that gives its reason.
  */
@@ -52,6 +54,16 @@ typedef struct MlcSink
 
 /* Set by the relay around CreateDecodingContext(); NULL elsewhere. */
 extern MlcSink *mlc_decode_sink;
+
+/*
+ * True while shortcut.c hands over a commit, outside a transaction.  The sink must not read
+ * catalogs then, nor poll or send, which may invalidate the rules at hand.
+ */
+extern bool mlc_decode_lacks_catalogs;
+
+/* Gives the sink the keys of such a commit's row.  False: that would take a purge. */
+extern bool mlc_decode_plain_row(struct LogicalDecodingContext *ctx, MlcRelationRules *rules, TupleDesc desc,
+								 struct ReorderBufferChange *change);
 
 /* Can a changed row of this relation make an event?  Others are not queued. */
 extern bool mlc_decode_wants(Relation relation);

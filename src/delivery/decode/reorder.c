@@ -37,6 +37,13 @@ make_change(LogicalDecodingContext *ctx, ReorderBufferChangeType action)
 	return change;
 }
 
+/* The slab allocator of PostgreSQL 15 frees a block as soon as it is empty. */
+void
+mlc_reorder_keep_block(LogicalDecodingContext *ctx)
+{
+	(void) make_change(ctx, REORDER_BUFFER_CHANGE_INSERT);
+}
+
 void
 mlc_reorder_queue_witness(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file)
 {

@@ -16,6 +16,9 @@
 /* The transaction or subtransaction with this xid; NULL if the buffer has none. */
 extern ReorderBufferTXN *mlc_reorder_find(ReorderBuffer *buffer, TransactionId xid);
 
+/* Spares a new buffer the making of a block of memory for each small transaction. */
+extern void mlc_reorder_keep_block(LogicalDecodingContext *ctx);
+
 /* Queues a witness: an update of the file that has no new tuple, which only those of catalogs lack. */
 extern void mlc_reorder_queue_witness(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file);
 

@@ -6,7 +6,8 @@
  * PostgreSQL copies every changed row into the reorder buffer, spills it to
  * disk, and shows it to the plugin only at the commit.  Just before it queues a
  * row it asks the plugin's origin filter, and that is where we say no.  All
- * else (snapshots, subtransactions, commits, TRUNCATE) goes its usual way.
+ * else (snapshots, subtransactions, TRUNCATE) goes its usual way, and so do
+ * the commits that shortcut.c does not deliver.
  *
  * No event is lost.  At the commit, a change would be looked at with the
  * catalogs as they were committed at its own position in WAL, plus what its
@@ -53,6 +54,7 @@
 #include "delivery/decode/plugin.h"
 #include "delivery/decode/reorder.h"
 #include "delivery/decode/savepoints.h"
+#include "delivery/decode/shortcut.h"
 #include "delivery/decode/sieve.h"
 #include "miscadmin.h"
 #include "replication/decode.h"
@@ -122,7 +124,8 @@ typedef struct SieveCreation
 static HTAB *files = NULL;
 static HTAB *creations = NULL;
 static HTAB *authors = NULL;
-static bool files_are_stale = true; /* and so are the authors */
+static bool files_are_stale = true; /* and so are the authors, and the tables
+									 * of shortcut.c */
 static HTAB *open_rows = NULL;	/* of which only TOAST chunks have come */
 static HTAB *speculations = NULL;	/* xids whose dropped row awaits its end */
 static SieveRow last_row;
@@ -191,6 +194,7 @@ need_of_relation(Oid relid, SieveFile *entry)
 		entry->root = ancestors != NIL ? llast_oid(ancestors) : InvalidOid;
 		entry->shares_keys = mlc_decode_shares_keys(relation);
 		entry->cost = mlc_decode_cost_kind(relation);
+		mlc_shortcut_learn(entry->file, relation);
 	}
 	RelationClose(relation);
 	return need;
@@ -349,6 +353,7 @@ is_unwanted(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file, boo
 	{
 		files = renew(files, sizeof(MlcRelFile), sizeof(SieveFile));
 		authors = renew(authors, sizeof(TransactionId), sizeof(SieveAuthor));
+		mlc_shortcut_forget();
 		files_are_stale = false;
 	}
 	author = author_of(txn);
@@ -501,6 +506,15 @@ ends_speculation(TransactionId xid)
 	return hash_search(speculations, &xid, HASH_REMOVE, NULL) != NULL;
 }
 
+/* PostgreSQL asks only if it would replay the commit. */
+static bool
+drops_commit(LogicalDecodingContext *ctx)
+{
+	ReorderBufferTXN *txn = files_are_stale ? NULL : top_transaction(ctx);
+
+	return txn != NULL && mlc_shortcut_deliver(ctx, txn);
+}
+
 /* PostgreSQL asks this for commits and messages, too.  True drops the record. */
 static bool
 drops_record(LogicalDecodingContext *ctx, MlcOriginId origin)
@@ -513,6 +527,8 @@ drops_record(LogicalDecodingContext *ctx, MlcOriginId origin)
 	MlcLargeRecord row = {.xid = xid,.rows = 1,.is_certain = true};
 
 	last_row.dropped = false;
+	if (manager == RM_XACT_ID)
+		return (XLogRecGetInfo(record) & XLOG_XACT_OPMASK) == XLOG_XACT_COMMIT && drops_commit(ctx);
 	if ((manager != RM_HEAP_ID && manager != RM_HEAP2_ID) || !XLogRecHasBlockRef(record, 0))
 		return false;
 	XLogRecGetBlockTag(record, 0, &row.file, NULL, NULL);
@@ -589,6 +605,7 @@ mlc_sieve_begin(LogicalDecodingContext *ctx)
 	files_are_stale = true;
 	mlc_large_forget(InvalidTransactionId);
 	mlc_savepoints_forget(InvalidTransactionId);
+	mlc_reorder_keep_block(ctx);
 	ctx->callbacks.filter_by_origin_cb = drops_record;
 }
 

@@ -346,6 +346,7 @@ mlc_slot_read(void)
 		if (end >= flushed)
 		{
 			read_up_to = flushed;
+			UpdateDecodingStats(decoding);	/* for what shortcut.c has counted */
 			return false;
 		}
 	}

@@ -151,7 +151,7 @@ is_outgrown(const MlcRule *rule)
 {
 	static uint32 nrows = 0;
 
-	if (++nrows % POLL_EVERY == 0)
+	if (!mlc_decode_lacks_catalogs && ++nrows % POLL_EVERY == 0)
 	{
 		MLC_FAULT("replay-before-poll");
 		if (mlc_flow_in_flight())
