@@ -3,29 +3,15 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
-use MlcKeys;
+use MlcListed;
 use Test::More;
 
-my $t = MlcKeys->new('cluster_listing', cluster => { replicas => 0 }, conf => 'mlcache.l1_size = 0');
+my $t = MlcListed->new('cluster_listing', cluster => { replicas => 0 });
 my $cluster = $t->redis;
 my $made = 0;
 
 $t->apply("CREATE TABLE product (id int PRIMARY KEY, n int); INSERT INTO product VALUES (1, 0);
 	SELECT mlcache.attach('product', tag => 'product:{id}')");
-
-sub cost
-{
-	my ($sql, $command) = @_;
-	my $before = $cluster->calls($command);
-
-	$t->apply($sql);
-	return $cluster->calls($command) - $before;
-}
-
-sub wait_listed
-{
-	return $t->wait_for('complete listings', sub { cost("SELECT mlcache.invalidate_tag('none')", 'exists') < 100 });
-}
 
 # A new key, which is its own tag.
 sub tagged
@@ -45,44 +31,22 @@ sub goes_unless
 	return is(scalar $cluster->copies($key), $skip ? 1 : 0, $skip ? "...but not without $skip" : $name);
 }
 
-sub restart_relay
-{
-	my (@faults) = @_;
-
-	$t->set_conf('mlcache.relay_enabled = off');
-	$t->wait_for('the relay to end', sub { $t->relay_pid eq '' });
-	return $t->set_fault(@faults);
-}
-
-sub skipping { return map { "$_=skip" } grep { $_ } @_ }
-
-# Moves a slot's keys, and leaves it open.
-sub move_keys
-{
-	my ($slot, $from, $to) = @_;
-
-	$to->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', $from->{id});
-	$from->command('CLUSTER', 'SETSLOT', $slot, 'MIGRATING', $to->{id});
-	return $from->command('MIGRATE', '127.0.0.1', $to->{port}, '', 0, 60_000, 'KEYS',
-		@{ $from->command('CLUSTER', 'GETKEYSINSLOT', $slot, 100) });
-}
-
-$t->ok_soon(sub { cost('UPDATE product SET n = n + 1') < 100 }, 'a commit with a tag takes under 100 commands');
-$t->ok_soon(sub { cost("SELECT mlcache.invalidate('page:0')") < 100 }, 'and so does invalidate()');
+$t->ok_soon(sub { $t->cost('UPDATE product SET n = n + 1') < 100 }, 'a commit with a tag takes under 100 commands');
+$t->ok_soon(sub { $t->cost("SELECT mlcache.invalidate('page:0')") < 100 }, 'and so does invalidate()');
 
 # More hash slots than a call takes, and more members in one than a step looks at.
 $t->apply("SELECT count(mlcache.set(key, 'old', tags => '{many}'))
 	FROM generate_series(1, 1500) n, unnest(ARRAY['many:' || n, '{many}:' || n % 300]) key");
 $t->apply("SELECT mlcache.invalidate_tag('many')");
 is(scalar(map { @{ $_->command('KEYS', '*many*') } } $cluster->masters), 0, 'a tag of many keys leaves none');
-$t->ok_soon(sub { cost("SELECT mlcache.invalidate_tag('many')", 'exists') == 0 }, 'and no listed index');
+$t->ok_soon(sub { $t->cost("SELECT mlcache.invalidate_tag('many')", 'exists') == 0 }, 'and no listed index');
 
 for my $skip ('', 'listing-scans')
 {
 	my $key = tagged();
 
-	restart_relay(skipping($skip));
-	wait_listed();
+	$t->restart_relay($t->skipping($skip));
+	$t->wait_listed;
 	goes_unless($skip, $key, 'an index from before the listings is found');
 }
 
@@ -93,14 +57,14 @@ for my $skip ('', 'listing-second-scan')
 	my ($home, $away) = ($cluster->owner($slot), $cluster->other_master($key));
 	my ($scanning, $scanned) = map { $t->hold($_) } qw(listing-scanning listing-scanned);
 
-	restart_relay('listing-scanning=wait', 'listing-scanned=wait', skipping($skip));
+	$t->restart_relay('listing-scanning=wait', 'listing-scanned=wait', $t->skipping($skip));
 	$t->wait_held('listing-scanning');
-	move_keys($slot, $home, $away);
+	$cluster->move_keys($slot, $away);
 	$scanning->quit;
 	$t->wait_held('listing-scanned');
 	$cluster->move_slot($slot, $_) for $away, $home;
 	$scanned->quit;
-	wait_listed();
+	$t->wait_listed;
 	goes_unless($skip, $key, 'so is one that leaves and returns during a scan');
 }
 
@@ -110,10 +74,10 @@ for my $skip ('', 'cluster-settled')
 	my ($slot, $to) = ($cluster->slot($key), $cluster->other_master($key));
 	my $asked = $cluster->calls('exists');
 
-	move_keys($slot, $cluster->owner($slot), $to);
-	restart_relay(skipping($skip));
+	$cluster->move_keys($slot, $to);
+	$t->restart_relay($t->skipping($skip));
 	$t->wait_for('three surveys', sub { $cluster->calls('exists') - $asked >= 3 * 16_383 });
-	wait_listed() if $skip;
+	$t->wait_listed if $skip;
 	goes_unless($skip, $key, 'and one that is on its way during both');
 	$cluster->move_slot($slot, $to);
 }
@@ -123,9 +87,9 @@ sub keep_listings
 {
 	my ($skip) = @_;
 
-	restart_relay();
-	wait_listed();
-	return $t->set_relay_fault(skipping('listing', $skip));
+	$t->restart_relay;
+	$t->wait_listed;
+	return $t->set_relay_fault($t->skipping('listing', $skip));
 }
 
 for my $skip ('', 'resend-indexes')
@@ -135,10 +99,10 @@ for my $skip ('', 'resend-indexes')
 
 	$cluster->move_slot($cluster->slot($key), $cluster->other_master($key));
 	goes_unless($skip, $key, 'an index that has moved is found by the listing of its old master');
-	wait_listed();
+	$t->wait_listed;
 	next if $skip;
 	$t->clear_fault;
-	$t->ok_soon(sub { cost("SELECT mlcache.invalidate_tag('$key')", 'exists') == 0 }, 'new listings do not name it');
+	$t->ok_soon(sub { $t->cost("SELECT mlcache.invalidate_tag('$key')", 'exists') == 0 }, 'new listings do not name it');
 }
 
 for my $skip ('', 'listing-lost')
@@ -164,7 +128,7 @@ for my $skip ('', 'listing-dropped')
 	$added->command('CONFIG', 'SET', 'cluster-allow-replica-migration', 'no');
 	$cluster->move_slot($slot, $added);
 	$t->apply("SELECT mlcache.set('$key', 'old', tags => '{$key}')");
-	wait_listed();
+	$t->wait_listed;
 	$cluster->move_slot($slot, $home);
 	$t->wait_for('three masters', sub { $t->sql('SELECT count(*) FROM mlcache.stat_nodes') == 3 });
 	goes_unless($skip, $key, 'and when the master that has listed it is removed');

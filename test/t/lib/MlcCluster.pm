@@ -84,17 +84,19 @@ sub start
 	return $self;
 }
 
-# A new master, which has no slots yet.
-sub add_node
+# So many new masters, which have no slots yet.
+sub add_nodes
 {
-	my ($self) = @_;
-	my $node = $self->start_node;
+	my ($self, $count) = @_;
+	my @nodes = map { $self->start_node } 1 .. $count;
 
-	$self->meet($node);
-	$self->wait_for('the new node', sub { !grep { !knows($_, scalar @{ $self->{nodes} }) } $self->running });
-	$self->wait_for('its map', sub { $node->command('CLUSTER', 'INFO') =~ /cluster_state:ok/ });
-	return $node;
+	$self->meet($_) for @nodes;
+	$self->wait_for('the new nodes', sub { !grep { !knows($_, scalar @{ $self->{nodes} }) } $self->running });
+	$self->wait_for('their maps', sub { !grep { $_->command('CLUSTER', 'INFO') !~ /cluster_state:ok/ } @nodes });
+	return @nodes;
 }
+
+sub add_node { return ($_[0]->add_nodes(1))[0] }
 
 sub running { return grep { !$_->{gone} } @{ $_[0]->{nodes} } }
 
@@ -354,6 +356,21 @@ sub move_slot
 		sub { !grep { !has_slot($_, $slot, $to) } $self->running });
 }
 
+# Moves the keys of a slot, and leaves its migration open.
+sub move_keys
+{
+	my ($self, $slot, $to, $from) = @_;
+
+	$from //= $self->owner($slot);
+	$to->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', $from->{id});
+	$from->command('CLUSTER', 'SETSLOT', $slot, 'MIGRATING', $to->{id});
+	while (my @keys = @{ $from->command('CLUSTER', 'GETKEYSINSLOT', $slot, 100) })
+	{
+		$from->command('MIGRATE', '127.0.0.1', $to->{port}, '', 0, 60_000, 'KEYS', @keys);
+	}
+	return;
+}
+
 # Moves a range of slots that one master has.  That is atomic on Redis 8.4 and Valkey 9.
 sub move_range
 {
@@ -367,12 +384,7 @@ sub move_range
 		die 'an atomic migration was refused' if $self->migrates_atomically;
 		for my $slot ($first .. $last)
 		{
-			$to->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', $from->{id});
-			$from->command('CLUSTER', 'SETSLOT', $slot, 'MIGRATING', $to->{id});
-			while (my @keys = @{ $from->command('CLUSTER', 'GETKEYSINSLOT', $slot, 100) })
-			{
-				$from->command('MIGRATE', '127.0.0.1', $to->{port}, '', 0, 60_000, 'KEYS', @keys);
-			}
+			$self->move_keys($slot, $to, $from);
 			$_->try('CLUSTER', 'SETSLOT', $slot, 'NODE', $to->{id}) for $to, $from;
 		}
 	}

@@ -1,0 +1,201 @@
+# Ranges of hash slots move at once, also to added masters.  What has changed goes, and nothing else.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use List::Util qw(any);
+use MlcListed;
+use Test::More;
+
+my $t = MlcListed->new('cluster_moves', cluster => { replicas => 0 }, conf => "mlcache.delete_delays = ''");
+my $cluster = $t->redis;
+my @old = $cluster->masters;
+my @new = $cluster->add_nodes(6);
+my $ranges = 0;
+
+$t->apply("CREATE TABLE fence (n int);
+	CREATE TABLE page (name text PRIMARY KEY); SELECT mlcache.attach('page', 'page:{name}', action => 'delete');
+	CREATE TABLE stock (id int PRIMARY KEY, n int); SELECT mlcache.attach('stock', 'stock:{id}', action => 'replicate');
+	SELECT mlcache.attach('page', tag => 'tag:{name}')");
+
+# Some hash slots of the first master that have not moved yet.
+sub next_range { return (50 * $ranges, 50 * $ranges++ + 49) }
+
+# So many numbers that give keys in different hash slots of a range.
+sub numbers_in
+{
+	my ($prefix, $count, $first, $last) = @_;
+	my %found;
+
+	for (my $n = 1; keys %found < $count; $n++)
+	{
+		my $slot = $cluster->slot("$prefix:$n");
+
+		$found{$slot} //= $n if $slot >= $first && $slot <= $last;
+	}
+	return @found{ sort { $a <=> $b } keys %found };
+}
+
+sub keys_in { my ($prefix, @rest) = @_; return map { "$prefix:$_" } numbers_in($prefix, @rest) }
+
+sub armings_of_old
+{
+	my ($position) = @_;
+	my $ports = join '|', map { $_->{port} } @old;
+
+	return $t->count_log(qr/:(?:$ports)" is armed/, $position);
+}
+
+$t->restart_relay;
+$t->wait_listed;
+
+for my $skip ('', 'owed-slots')
+{
+	my @range = next_range();
+	my ($changed, @current) = keys_in('page', 10, @range);
+	my ($tagged, $free) = keys_in('free', 2, @range);
+	my ($id) = numbers_in('stock', 1, @range);
+	my ($name) = $changed =~ /:(.*)/;
+
+	$t->apply("SELECT mlcache.set('$tagged', 'old', tags => '{tag:$name}'), mlcache.set('$free', 'old', tags => '{other}')");
+	$t->put($changed, @current);
+	my $position = $t->log_position;
+
+	$t->behind_relay(sub {
+		$cluster->move_range(@range, shift @new);
+		$t->sql("INSERT INTO page VALUES ('$name'); INSERT INTO stock VALUES ($id, 1)");
+	}, $t->skipping($skip));
+	is($t->present($changed), $skip ? $changed : '', $skip ? "...but not without $skip" : 'an added master gets what it has missed');
+	next if $skip;
+	is($t->present($tagged), '', 'also by tag');
+	like($cluster->command('GET', "stock:$id"), qr/"n":1/, 'and a replicated row');
+	is($t->present($free, @current), join(',', $free, @current), 'it keeps what is current');
+	is(armings_of_old($position), 0, 'the other masters stay armed');
+}
+
+# Keys go one by one to a master that owns no hash slot yet, and miss a removal there.
+for my $skip ('', 'added-miss')
+{
+	my ($changed, $current) = keys_in('page', 2, next_range());
+	my ($slot, $to) = ($cluster->slot($changed), shift @new);
+
+	$t->put($changed, $current);
+	$cluster->move_keys($slot, $to);
+	$t->set_relay_fault($t->skipping($skip));
+	$t->apply("INSERT INTO page VALUES (substr('$changed', 6)); SELECT mlcache.set('{$changed}free', 'new')");
+	$t->behind_relay(sub { $cluster->move_slot($_, $to) for $slot, $cluster->slot($current) }, $t->skipping($skip));
+	$t->wait_for('the new master', sub { $t->sql("SELECT state FROM mlcache.stat_nodes WHERE node ~ ':$to->{port}\$'") eq 'armed' });
+	is($t->present($changed, $current), $skip ? "$changed,$current" : $current,
+		$skip ? "...but not without $skip" : 'only the hash slot that has missed a change is purged');
+}
+
+for my $skip ('', 'added-miss-any')
+{
+	my ($key) = keys_in('free', 1, next_range());
+	my ($slot, $to) = ($cluster->slot($key), shift @new);
+
+	$t->restart_relay($t->skipping($skip));
+	$t->wait_listed;
+	$t->apply("SELECT mlcache.set('$key', 'old')");
+	$cluster->move_keys($slot, $to);
+	$t->apply("SELECT mlcache.invalidate_pattern('$key*')");
+	$cluster->move_slot($slot, $to);
+	$t->wait_for('the new master', sub { $t->sql("SELECT state FROM mlcache.stat_nodes WHERE node ~ ':$to->{port}\$'") eq 'armed' });
+	is($t->present($key), $skip ? $key : '', $skip ? "...but not without $skip" : 'what a pattern has missed there is purged');
+}
+
+# Between masters that the relay knows.  Redis 8 reloads the library of the one that receives a range.
+{
+	my @range = next_range();
+	my @ids = numbers_in('stock', 20, @range);
+	my $position = $t->log_position;
+
+	$t->behind_relay(sub {
+		$cluster->move_range(@range, $old[1]);
+		$old[1]->command('FUNCTION', 'FLUSH');
+		$t->sql("INSERT INTO stock SELECT unnest(ARRAY[@{[ join ',', @ids ]}]), 2");
+	});
+	is(scalar(grep { ($cluster->command('GET', "stock:$_") // '') =~ /"n":2/ } @ids), 20, 'rows follow their hash slots');
+	is($t->count_log(qr/:(?!$old[1]{port})\d+" is armed/, $position), 0, 'the masters that have not received them stay armed');
+}
+
+# A key is set, and removed by the next commit.  Its hash slot moves while their batch is under way.
+sub is_left_after
+{
+	my ($removal, $move, @faults) = @_;
+	my ($key) = keys_in('free', 1, next_range());
+	my $slot = $cluster->slot($key);
+
+	$t->set_relay_fault('relay-before-applying=wait', 'relay-aside=skip', @faults);
+	my $turn = $t->hold('relay-turn');
+
+	$t->wait_held('relay-turn');
+	my $batch = $t->hold('relay-before-applying');
+
+	$t->sql("SELECT mlcache.set('$key', 'x', tags => '{tag:t}'); $removal");
+	$turn->quit;
+	$t->wait_held('relay-before-applying');
+	$cluster->$move($slot, $old[2]);
+	$batch->quit;
+	$t->wait_applied;
+	my $left = $cluster->copies($key);
+
+	$cluster->move_slot($slot, $old[2]);
+	return $left;
+}
+
+$t->restart_relay;
+$t->wait_listed;
+ok(!is_left_after("SELECT mlcache.invalidate_tag('tag:t')", 'move_slot'), 'a value that is sent again goes with its tag');
+# The two commits may come in two batches.
+ok((any { is_left_after("SELECT mlcache.invalidate_tag('tag:t')", 'move_slot', 'resend-bulks=skip') } 1 .. 10),
+	'...but not without resend-bulks');
+ok(!is_left_after('TRUNCATE page', 'move_slot'), 'and with a purge of tags');
+ok(!is_left_after('TRUNCATE page', 'move_keys'), 'also while its hash slot is on its way');
+
+# A master loses a removal, and gives the key away before it is caught up.
+for my $skip ('', 'relay-loss-moved')
+{
+	my ($key) = keys_in('free', 1, next_range());
+	my $state = 'mlc:state:{' . $old[0]->command('FCALL', 'mlc_placed', 0, $t->ns) . '}' . $t->ns;
+
+	$t->apply("SELECT mlcache.set('$key', 'old')");
+	my @before = map { [ $_, 0, $old[0]->command('DUMP', $_), 'REPLACE' ] } $state, $key, "mlc:{$key}";
+
+	$t->apply("SELECT mlcache.delete('$key')");
+	$t->behind_relay(sub {
+		$old[0]->command('RESTORE', @$_) for @before;
+		$old[0]->command('FUNCTION', 'FLUSH');
+		$cluster->move_slot($cluster->slot($key), $old[2]);
+	}, $t->skipping($skip));
+	is($t->present($key), $skip ? $key : '', $skip ? "...but not without $skip" : 'a removal that a master has lost follows its key');
+}
+
+# The hash slot of a state leaves, and so does the next one before its master is armed again.
+{
+	my @current = map { "page:current$_" } 1 .. 30;
+	my $purges = $t->stat('purges');
+	my $state_slot = sub { $cluster->slot($old[0]->command('FCALL', 'mlc_placed', 0, $t->ns)) };
+	my $holder = $t->hold('relay-before-arm');
+
+	$t->put(@current);
+	$t->set_relay_fault('relay-before-arm=wait');
+	$cluster->move_slot($state_slot->(), $old[1]);
+	$t->wait_held('relay-before-arm');
+	$cluster->move_slot($state_slot->(), $old[1]);
+	$holder->quit;
+	$t->wait_applied;
+	$t->wait_armed;
+	is($t->stat('purges'), $purges, 'a state that moves twice causes no purge');
+	is($t->present(@current), join(',', @current), 'and all keys stay');
+
+	# Redis 8 and Valkey look for the state in the hash slot of the key that is set.
+	my $position = $t->log_position;
+
+	$old[0]->command('CLUSTER', 'SETSLOT', $state_slot->(), 'MIGRATING', $old[1]{id});
+	$t->apply("SELECT count(mlcache.set('banner:' || n, 'x')) FROM generate_series(1, 20) n");
+	is(armings_of_old($position), 0, 'keys are set while the hash slot of a state begins to move');
+}
+
+$t->stop;
+done_testing();
