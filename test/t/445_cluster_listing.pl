@@ -6,7 +6,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcListed;
 use Test::More;
 
-my $t = MlcListed->new('cluster_listing', cluster => { replicas => 0 });
+my $t = MlcListed->new('cluster_listing', patient => 1, cluster => { replicas => 0 });
 my $cluster = $t->redis;
 my $made = 0;
 
@@ -101,7 +101,7 @@ for my $skip ('', 'resend-indexes')
 	goes_unless($skip, $key, 'an index that has moved is found by the listing of its old master');
 	$t->wait_listed;
 	next if $skip;
-	$t->clear_fault;
+	$t->set_fault;
 	$t->ok_soon(sub { $t->cost("SELECT mlcache.invalidate_tag('$key')", 'exists') == 0 }, 'new listings do not name it');
 }
 

@@ -7,7 +7,7 @@ use List::Util qw(any);
 use MlcListed;
 use Test::More;
 
-my $t = MlcListed->new('cluster_moves', cluster => { replicas => 0 }, conf => "mlcache.delete_delays = ''");
+my $t = MlcListed->new('cluster_moves', patient => 1, cluster => { replicas => 0 }, conf => "mlcache.delete_delays = ''");
 my $cluster = $t->redis;
 my @old = $cluster->masters;
 my @new = $cluster->add_nodes(6);
@@ -126,7 +126,7 @@ sub is_left_after
 	my ($key) = keys_in('free', 1, next_range());
 	my $slot = $cluster->slot($key);
 
-	$t->set_relay_fault('relay-before-applying=wait', 'relay-aside=skip', @faults);
+	$t->set_relay_fault('relay-before-applying=wait', @faults);
 	my $turn = $t->hold('relay-turn');
 
 	$t->wait_held('relay-turn');
@@ -187,14 +187,30 @@ for my $skip ('', 'relay-loss-moved')
 	$t->wait_applied;
 	$t->wait_armed;
 	is($t->stat('purges'), $purges, 'a state that moves twice causes no purge');
+	$t->behind_relay(sub {
+		$cluster->move_slot($state_slot->(), $old[1]);
+		$old[0]->command('FUNCTION', 'FLUSH');
+	});
+	is($t->stat('purges'), $purges, 'nor does one whose master has just had its library reloaded');
 	is($t->present(@current), join(',', @current), 'and all keys stay');
 
 	# Redis 8 and Valkey look for the state in the hash slot of the key that is set.
+	$t->wait_armed;
+	$t->wait_applied;
 	my $position = $t->log_position;
 
 	$old[0]->command('CLUSTER', 'SETSLOT', $state_slot->(), 'MIGRATING', $old[1]{id});
 	$t->apply("SELECT count(mlcache.set('banner:' || n, 'x')) FROM generate_series(1, 20) n");
 	is(armings_of_old($position), 0, 'keys are set while the hash slot of a state begins to move');
+
+	# A process that has restarted may have lost anything.
+	$t->behind_relay(sub {
+		$cluster->move_slot($state_slot->(), $old[1]);
+		$old[0]->kill9;
+		$old[0]->start;
+		$cluster->wait_ok(0);
+	});
+	cmp_ok($t->stat('purges'), '>', $purges, 'a master that restarts after its state has left is purged');
 }
 
 $t->stop;

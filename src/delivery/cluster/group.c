@@ -419,6 +419,8 @@ align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 		{
 			mlc_arming_purge(target, lowest, "Slots came from a master that had to be purged.", purged, purges_all);
 			mlc_master(target)->fresh = mlc_target_is_live(target);
+			if (!mlc_target_is_live(target))
+				mlc_master(target)->run_id[0] = '\0';
 		}
 		else if (has_spread && mlc_version_compare(lowest, target->frontier->applied) < 0)
 			mlc_arming_go_back(target, lowest);
@@ -446,6 +448,7 @@ make_live(MlcTarget *target, bool replaced, MlcPurgeKind *purged)
 
 	if (replaced)
 		return mlc_arming_continue(target);
+	master->run_id[0] = '\0';
 	if (mlc_added_may_join(target))
 		return mlc_added_join(target);
 
@@ -474,6 +477,7 @@ connect_master(MlcDestination *destination, MlcTarget *target)
 	group->is_settled = false;
 	if (!mlc_place_state(target, &replaced) || !mlc_listing_connect(target) || !make_live(target, replaced, &purged))
 		return false;
+	mlc_place_note_process(target);
 	if (!replaced)
 		master->fresh = purged != MLC_NOT_PURGED;
 	align_masters(group, target->frontier->applied, master->is_added ? MLC_NOT_PURGED : purged);

@@ -92,6 +92,7 @@ typedef struct MlcMaster
 	/* place.c */
 	char		tag[12];		/* the hash tag of its state; "": not known */
 	int			place_tries;
+	char		run_id[41];		/* of the process that was live; "": none */
 	bool		tidied[MLC_SLOTS];	/* it owns the hash slot, and no state
 									 * lies there */
 

@@ -193,6 +193,38 @@ mlc_place_tidy(MlcTarget *target)
 	(void) mlc_pipeline_push(target);
 }
 
+/* The name that Redis gives its process, or "" if it does not tell. */
+static const char *
+ask_run_id(MlcTarget *target)
+{
+	MlcReply   *reply = mlc_command_simple(target->conn, "INFO", "server", NULL);
+	const char *field = reply && reply->type == MLC_REPLY_STRING ? strstr(reply->str, "\nrun_id:") : NULL;
+
+	return field ? pnstrdup(field + strlen("\nrun_id:"), sizeof(mlc_master(target)->run_id) - 1) : "";
+}
+
+void
+mlc_place_note_process(MlcTarget *target)
+{
+	MlcMaster  *master = mlc_master(target);
+
+	strlcpy(master->run_id, ask_run_id(target), sizeof(master->run_id));
+}
+
+/*
+ * Redis 8 reloads the function library of a master that receives hash slots atomically.  The
+ * library then knows of no nonce, but the process has kept its data.
+ */
+static bool
+has_only_lost_library(MlcTarget *target)
+{
+	MlcMaster  *master = mlc_master(target);
+	MlcReply   *tag = mlc_call_ask(target->conn, mlc_call_placed(target->server->ns));
+
+	return tag && tag->type == MLC_REPLY_STRING && tag->len == 0 && master->run_id[0] != '\0' &&
+		strcmp(master->run_id, ask_run_id(target)) == 0;
+}
+
 /* Goes on in another hash slot, if this very process still serves for us. */
 static bool
 replace_state(MlcTarget *target, const MlcReply *redirection, bool *replaced)
@@ -200,14 +232,13 @@ replace_state(MlcTarget *target, const MlcReply *redirection, bool *replaced)
 	MlcMaster  *master = mlc_master(target);
 	char	   *nonce = mlc_frontier_new_nonce();
 	char	   *old = state_key(target);
+	char	   *sysid = psprintf(UINT64_FORMAT, GetSystemIdentifier());
 	MlcReply   *reply;
 
 	set_tag(target, pick_hash_slot(target));
 	reply = mlc_target_call(target,
 							mlc_call_replace(target->server->ns, target->frontier->nonce, nonce,
-											 master->tag,
-											 psprintf(UINT64_FORMAT, GetSystemIdentifier()),
-											 target->frontier->applied));
+											 master->tag, sysid, target->frontier->applied));
 	if (reply == NULL)
 		return false;
 
@@ -217,6 +248,13 @@ replace_state(MlcTarget *target, const MlcReply *redirection, bool *replaced)
 	 */
 	remove_state(target, old, redirection);
 	*replaced = reply->integer == 1;
+	if (!*replaced && has_only_lost_library(target))
+	{
+		if (!mlc_target_call(target, mlc_call_place(target->server->ns, master->tag)) ||
+			!mlc_target_call(target, mlc_call_begin(target->server->ns, nonce, sysid, target->frontier->applied)))
+			return false;
+		*replaced = true;
+	}
 	if (*replaced)
 		mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
 	return true;

@@ -18,6 +18,9 @@
  */
 extern bool mlc_place_state(MlcTarget *target, bool *replaced);
 
+/* Notes which process an idle master is, now that it has all that its frontier says.  Waits. */
+extern void mlc_place_note_process(MlcTarget *target);
+
 /*
  * Queues the removal of states that have come to an armed master with their hash slots.
  * Its replica would go by the oldest one after a promotion, and be purged.

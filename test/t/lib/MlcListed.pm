@@ -6,6 +6,31 @@ use strict;
 use warnings;
 use parent 'MlcKeys';
 
+# patient => 1: once fault points are set, no master is set aside for a stall, which would
+# send batches twice.
+sub new
+{
+	my ($class, $name, %options) = @_;
+	my $self = $class->SUPER::new($name, %options);
+
+	$self->{always} = [ $options{patient} ? 'relay-aside=skip' : () ];
+	return $self;
+}
+
+sub set_fault
+{
+	my ($self, @points) = @_;
+
+	return $self->SUPER::set_fault(@points, @{ $self->{always} });
+}
+
+sub set_relay_fault
+{
+	my ($self, @points) = @_;
+
+	return $self->SUPER::set_relay_fault(@points, @{ $self->{always} });
+}
+
 # How often Redis runs a command, or any, until the statements are applied.
 sub cost
 {
