@@ -3,7 +3,7 @@ import random
 
 import redis
 
-from harness import LibraryTest, V
+from harness import LibraryTest
 
 SHORT_CUTS = {"local known = reading.leases[token]": "local known",
               "not reading.leases[text] and ": "",
