@@ -187,7 +187,6 @@ mlc_contention_run(void (*work) (void *), void *argument)
 		return false;
 	}
 	memset(&met, 0, sizeof(met));
-	mlc_pause_forget_rivals();
 	mlc_trouble_clear(MyDatabaseId, &held_up, NULL);
 	if (error)
 		ReThrowError(error);

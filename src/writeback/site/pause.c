@@ -5,7 +5,7 @@
  *
  * Writers that take two rows in another order deadlock with each attempt, and FOR SHARE passes
  * the queue of a row.  So a pause concerns the rivals, which are the sessions that have waited
- * for the batch's rows, and statements with FOR SHARE.  It never concerns an INSERT.
+ * for the flusher's rows, and statements with FOR SHARE.  It never concerns an INSERT.
  *
  * A lock on the tables would have to wait for autovacuum, and for every long transaction that
  * has written any row.  A pause waits for nobody.  Transactions that may hold rows already run
@@ -36,13 +36,15 @@
 #define POLL_INTERVAL 2			/* ms */
 #define RIVAL_CELLS 4096
 
+/* In s.  Finding a rival takes a deadlock, so the next batches do not begin anew. */
+#define RIVAL_LIFETIME 60
+
 /* Written by the flusher of its database. */
 typedef struct WriterPause
 {
 	pg_atomic_uint64 tables;
 	pg_atomic_uint64 from;		/* both are TimestampTz */
 	pg_atomic_uint64 until;
-	pg_atomic_uint32 round;		/* the rivals of earlier ones are forgotten */
 } WriterPause;
 
 typedef struct PauseArea
@@ -50,8 +52,12 @@ typedef struct PauseArea
 	pg_atomic_uint64 until;		/* raised by any flusher; no pause lasts
 								 * longer */
 	WriterPause databases[MLC_MAX_RELAYS];
-	pg_atomic_uint64 rivals[RIVAL_CELLS];	/* by pid; any flusher writes
-											 * rival_mark() */
+
+	/*
+	 * By pid.  Any flusher writes the pid into the high half, and the second
+	 * into the low one.
+	 */
+	pg_atomic_uint64 rivals[RIVAL_CELLS];
 } PauseArea;
 
 static PauseArea *area = NULL;
@@ -85,36 +91,33 @@ mlc_pause_bit(Oid relid)
 	return UINT64CONST(1) << (murmurhash32(relid) % 64);
 }
 
-static uint64
-rival_mark(WriterPause *here, int pid)
+static uint32
+present_second(void)
 {
-	return (uint64) pid << 32 | pg_atomic_read_u32(&here->round);
+	return (uint32) (GetCurrentTimestamp() / USECS_PER_SEC);
+}
+
+static bool
+session_is_rival(void)
+{
+	uint64		cell = pg_atomic_read_u64(&area->rivals[MyProcPid % RIVAL_CELLS]);
+
+	return (int) (cell >> 32) == MyProcPid && present_second() - (uint32) cell < RIVAL_LIFETIME;
 }
 
 /* Whoever grants a lock clears the pointer to it, but its memory stays. */
 void
 mlc_pause_note_rivals(void)
 {
-	WriterPause *here = pause_here();
-
-	for (uint32 i = 0; here && i < ProcGlobal->allProcCount; i++)
+	for (uint32 i = 0; i < ProcGlobal->allProcCount; i++)
 	{
 		const volatile PGPROC *proc = &ProcGlobal->allProcs[i];
 		const		LOCK *lock = proc->waitLock;
 		int			pid = proc->pid;
 
 		if (lock && lock->tag.locktag_type == LOCKTAG_TRANSACTION && TransactionIdIsCurrentTransactionId(lock->tag.locktag_field1))
-			pg_atomic_write_u64(&area->rivals[pid % RIVAL_CELLS], rival_mark(here, pid));
+			pg_atomic_write_u64(&area->rivals[pid % RIVAL_CELLS], (uint64) pid << 32 | present_second());
 	}
-}
-
-void
-mlc_pause_forget_rivals(void)
-{
-	WriterPause *here = pause_here();
-
-	if (here)
-		(void) pg_atomic_fetch_add_u32(&here->round, 1);
 }
 
 void
@@ -192,7 +195,6 @@ mlc_pause_observe(const PlannedStmt *statement)
 {
 	WriterPause *here;
 	TimestampTz from;
-	bool		is_rival;
 
 	if (likely(area == NULL || (TimestampTz) pg_atomic_read_u64(&area->until) <= GetCurrentStatementStartTimestamp()))
 		return;
@@ -203,8 +205,7 @@ mlc_pause_observe(const PlannedStmt *statement)
 	/* The flusher may be waiting for a row of this transaction. */
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) && GetCurrentTransactionStartTimestamp() <= from)
 		return;
-	is_rival = pg_atomic_read_u64(&area->rivals[MyProcPid % RIVAL_CELLS]) == rival_mark(here, MyProcPid);
-	if (!lasts(here, from) || !is_in_the_way(statement, is_rival) || !locks_rows_of(statement, pg_atomic_read_u64(&here->tables)))
+	if (!lasts(here, from) || !is_in_the_way(statement, session_is_rival()) || !locks_rows_of(statement, pg_atomic_read_u64(&here->tables)))
 		return;
 	do
 	{

@@ -19,11 +19,10 @@ extern void mlc_pause_init(void);
 extern uint64 mlc_pause_bit(Oid relid);
 
 /*
- * For the flusher: the sessions that now wait for its rows become rivals, until the second
- * function is called.  Neither allocates memory or raises an error.
+ * For the flusher: the sessions that now wait for its rows are rivals for a minute.  It
+ * neither allocates memory nor raises an error.
  */
 extern void mlc_pause_note_rivals(void);
-extern void mlc_pause_forget_rivals(void);
 
 /* For the flusher.  The pause ends by itself after so many ms. */
 extern void mlc_pause_begin(uint64 tables, int ms);
