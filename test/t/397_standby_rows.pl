@@ -84,6 +84,50 @@ for my $without ('', ',standby-failed-read=skip')
 	written('DELETE FROM item WHERE v = -1');
 }
 
+# Returns whether a query stays cached through a write, with these further switches.
+sub survives
+{
+	my ($query, $write, @switches) = @_;
+	my $faults = join ',', map { "$_=skip" } qw(results-admission results-worker recheck-slow standby-untimed), @switches;
+	my $reader = MlcScenes::session($standby, 'mlcache.fault_points' => $faults, 'mlcache.result_incremental' => 'off');
+	my $hits = 'SELECT hits FROM mlcache.stat_result_totals';
+
+	$reader->run([ ([ $query, 0 ]) x 2 ]);
+	for (ref $write ? @$write : $write)
+	{
+		written($_);
+
+		# In place of the worker, another entry has the WAL read.
+		$reader->run([ [ 'SELECT v FROM item', 0 ] ]) if ref $write;
+	}
+
+	my $before = on_standby($hits);
+
+	is(($reader->run([ [ $query, 0 ] ]))[1], on_standby($query), 'the rows are right');
+	return on_standby($hits) - $before;
+}
+
+# With all their values, the rows of these updates are twice the ring.  So they are with a wrong column.
+my $columns = join ', ', map { "c$_ int DEFAULT $_" } 1 .. 28;
+
+written(<<"SQL");
+CREATE TABLE wide (day int, amount int, $columns);
+CREATE TABLE parted (LIKE wide) PARTITION BY RANGE (day);
+CREATE TABLE part_0 PARTITION OF parted FOR VALUES FROM (0) TO (1);
+CREATE TABLE part_1 ($columns, amount int, day int);
+ALTER TABLE parted ATTACH PARTITION part_1 DEFAULT;
+INSERT INTO wide SELECT n % 10, 1 FROM generate_series(1, 50) n;
+INSERT INTO parted TABLE wide;
+SQL
+for my $case (['wide'], [ 'wide', 'standby-narrow' ], ['parted'], [ 'parted', 'standby-numbers' ])
+{
+	my ($table, @without) = @$case;
+	my $update = "UPDATE $table SET amount = amount + 1 WHERE day <> 5";
+
+	is(survives("SELECT sum(amount) FROM $table WHERE day = 5", [ ($update) x 6 ], @without), @without ? 0 : 1,
+		@without ? "... but not without @without" : "the ring takes only the tested columns of $table");
+}
+
 # The second row is built in the memory that the first has had.
 written('CREATE TABLE earlier (x text); CREATE TABLE later (x text)');
 written("INSERT INTO later VALUES ('')");
@@ -134,6 +178,14 @@ A!
 a: SET mlcache.fault_points = 'results-release=skip'; INSERT INTO t VALUES (3, 1, 0)
 A!
 
+# rows that no entry has asked for are a gap for one that comes later [standby-left-out]
+A! SELECT sum(v) FROM t WHERE v < 5
+B: BEGIN ISOLATION LEVEL REPEATABLE READ; VALUES (1)
+a: UPDATE t SET w = 9 WHERE id = 1; UPDATE t SET v = 7 WHERE id = 2
+A!
+B! SELECT count(*) FROM t WHERE w > 5
+C!
+
 # a long value is not tested
 a: CREATE TABLE n (x text)
 A! SELECT count(*) FROM n WHERE x LIKE '%a'
@@ -149,6 +201,15 @@ A=
 a: BEGIN; DELETE FROM t WHERE id = 1; PREPARE TRANSACTION 'SCENE'
 A=
 a: COMMIT PREPARED 'SCENE'
+A=
+
+# partitions may order their columns otherwise, and an update may change no tested column
+a: CREATE TABLE p (k int, x int, y int) PARTITION BY LIST (k); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1);
+	CREATE TABLE p2 (y int, k int, x int); ALTER TABLE p ATTACH PARTITION p2 FOR VALUES IN (2)
+A* SELECT sum(x) FROM p
+a: INSERT INTO p VALUES (2, 10, 0), (1, 20, 0), (2, 40, 0)
+A=
+a: UPDATE p SET y = 1; UPDATE p SET k = 3 - k, x = x + 1
 A=
 
 # a table's rows are sent whole or not at all [standby-whole]

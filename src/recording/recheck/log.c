@@ -15,6 +15,7 @@
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
 #include "access/xact.h"
 #include "base/commit.h"
 #include "base/compat.h"
@@ -36,6 +37,16 @@ typedef struct LoggedValue
 	AttrNumber	attno;
 	uint16		size;			/* aligned bytes that follow; 0 for NULL */
 } LoggedValue;
+
+/*
+ * The numbers that a partition's columns have in its root, which are those of masks.  They
+ * travel as a row that has changed no column, and which a standby of 1.6 thus passes over.
+ */
+typedef struct RootNumbers
+{
+	MlcLoggedRow head;
+	AttrNumber	attnos[MaxHeapAttributeNumber]; /* 0 for a dropped column */
+} RootNumbers;
 
 static List *tables = NIL;		/* MlcRingRows, in TopTransactionContext */
 static bool in_ring = false;	/* the commit has copied "tables" */
@@ -125,6 +136,23 @@ mlc_log_append(StringInfo out, const MlcWatched *watched, TupleTableSlot *row, u
 {
 	slot_getallattrs(row);
 	put_row(out, watched, row, changed, MLC_COLUMNS_ALL, sign, longest);
+}
+
+void
+mlc_log_append_numbers(StringInfo out, const MlcWatched *watched, TupleDesc desc)
+{
+	RootNumbers numbers = {.head.relid = watched->relid};
+	bool		is_renumbered = false;
+
+	for (int i = 0; i < desc->natts; i++)
+	{
+		numbers.attnos[i] = watched->columns[i].hasher.attnum;
+		if (watched->columns[i].bit != 0 && numbers.attnos[i] != i + 1)
+			is_renumbered = true;
+	}
+	numbers.head.size = MAXALIGN(offsetof(RootNumbers, attnos) + desc->natts * sizeof(AttrNumber));
+	if (is_renumbered)
+		appendBinaryStringInfoNT(out, (const char *) &numbers, numbers.head.size);
 }
 
 /* Gives up the rows that change no more than these columns, which leaves room for the others. */
@@ -269,4 +297,93 @@ mlc_log_value(const MlcLoggedRow *row, AttrNumber attno, Form_pg_attribute colum
 			return read_value(logged, column, value, isnull);
 	}
 	return false;
+}
+
+/* ---- rows that were appended with all their values ---- */
+
+/* A wrong answer costs only a hit, since readers notice a missing value. */
+static bool
+is_tested(const LoggedValue *logged, Oid relid, const RootNumbers *numbers, uint64 tested)
+{
+	AttrNumber	attno = logged->attno;
+
+	if (numbers->head.relid == relid && attno > 0 && attno <= MaxHeapAttributeNumber)
+		attno = numbers->attnos[attno - 1];
+	return attno <= 0 || (mlc_readtag_column(attno) & tested) != 0;
+}
+
+/* Moves a row with only its tested values to "to", which is the row itself or lies before it. */
+static void
+move_tested(MlcLoggedRow *to, const MlcLoggedRow *row, const RootNumbers *numbers, uint64 tested)
+{
+	MlcLoggedRow head = *row;
+	const char *end = (const char *) row + row->size;
+	const char *next = (const char *) (row + 1);
+
+	head.size = sizeof(MlcLoggedRow);
+	while (next < end)
+	{
+		const LoggedValue *logged = (const LoggedValue *) next;
+		Size		size = sizeof(LoggedValue) + logged->size;
+
+		next += size;
+		if (next <= end && is_tested(logged, head.relid, numbers, tested))
+		{
+			memmove((char *) to + head.size, logged, size);
+			head.size += size;
+		}
+	}
+	*to = head;
+}
+
+/*
+ * Can the row that enters stand for the one that leaves too?  The values are compared, since
+ * a primary of 1.6 sends no numbers, and so we may have kept some that the update has changed.
+ */
+static bool
+stands_for_both(const MlcLoggedRow *new, const MlcLoggedRow *old, uint64 tested)
+{
+	if (new->sign != 1 || old->sign != -1 || needs_old_row(old->changed, tested))
+		return false;
+	if (new->changed != old->changed || new->relid != old->relid || new->size != old->size)
+		return false;
+	return memcmp(new + 1, old + 1, new->size - sizeof(MlcLoggedRow)) == 0;
+}
+
+uint64
+mlc_log_narrow(StringInfo rows, MlcRingHint hint)
+{
+	RootNumbers numbers;
+	MlcLoggedRow *previous = NULL;
+	uint64		left_out = 0;
+	int			kept = 0;
+
+	numbers.head.relid = InvalidOid;
+	for (int offset = 0; offset < rows->len;)
+	{
+		const MlcLoggedRow *row = (const MlcLoggedRow *) (rows->data + offset);
+		MlcLoggedRow *narrow = (MlcLoggedRow *) (rows->data + kept);
+
+		offset += (int) row->size;
+		if (row->changed == 0 && !MLC_FAULT_SKIP("standby-numbers"))
+		{
+			memset(&numbers, 0, sizeof(numbers));
+			memcpy(&numbers, row, Min(row->size, sizeof(numbers)));
+		}
+		if ((row->changed & hint.read) == 0)
+		{
+			left_out |= row->changed;
+			continue;
+		}
+		move_tested(narrow, row, &numbers, hint.tested);
+		if (previous != NULL && stands_for_both(previous, narrow, hint.tested))
+			previous->sign = 0;
+		else
+		{
+			previous = narrow;
+			kept += (int) narrow->size;
+		}
+	}
+	rows->len = kept;
+	return left_out;
 }

@@ -47,6 +47,18 @@ extern bool mlc_log_row(const MlcWatched *watched, TupleTableSlot *old, TupleTab
 extern void mlc_log_append(StringInfo out, const MlcWatched *watched, TupleTableSlot *row,
 						   uint64 changed, int sign, Size longest);
 
+/*
+ * If the table is a partition that numbers its columns unlike its root, appends the root's
+ * numbers for mlc_log_narrow().  They hold for the table's rows that follow directly.
+ */
+extern void mlc_log_append_numbers(StringInfo out, const MlcWatched *watched, TupleDesc desc);
+
+/*
+ * Reduces appended rows, in place, to what mlc_log_row() would have taken under this hint.
+ * Returns the changed columns of the rows that it has left out.  Never throws.
+ */
+extern uint64 mlc_log_narrow(StringInfo rows, MlcRingHint hint);
+
 /* Marks the logs that have rows of a failed subtransaction.  Never throws. */
 extern void mlc_log_abort_subxact(SubTransactionId subxact);
 

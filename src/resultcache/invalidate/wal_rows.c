@@ -4,7 +4,8 @@
  *	  The written rows in a commit's note, from the writer to a standby's ring.
  *
  * The primary knows no hints of a standby, so it sends every short value.  It keeps these
- * rows apart from its own log, whose ring they would flood.
+ * rows apart from its own log, whose ring they would flood.  For the same reason the standby
+ * drops the rows and values that its hints do not ask for.
  *
  * A section has a table's tag, the size of its rows in words, whether some were rolled
  * back, and the rows in the format of recording/recheck/log.c.  Each word of a row is XORed
@@ -65,6 +66,9 @@ mlc_wal_rows_keep(MlcSentRows *sent, const MlcWatched *watched, TupleTableSlot *
 		initStringInfo(&sent->rows);
 		MemoryContextSwitchTo(caller);
 	}
+	if (watched->relid != watched->root && watched->relid != sent->relid)
+		mlc_log_append_numbers(&sent->rows, watched, (new != NULL ? new : old)->tts_tupleDescriptor);
+	sent->relid = watched->relid;
 	sent->subxact = GetCurrentSubTransactionId();
 	if (new != NULL)
 		mlc_log_append(&sent->rows, watched, new, changed, 1, LONGEST_VALUE);
@@ -190,13 +194,21 @@ mlc_wal_rows_replay(StringInfo note, uint64 columns, TransactionId xid, MlcTick 
 	static uint64 words[MAX_TABLE_BYTES / WORD];
 	MlcRingRows table = {.relation = unpack(note),.rows.data = (char *) words};
 	uint64		nwords = unpack(note);
+	MlcRingHint hint = mlc_ring_hint(table.relation);
+	uint64		unlogged = 0;
 	bool		is_logged = false;
 
 	table.has_rolled_back = unpack(note) != 0;
 	if (nwords > lengthof(words) || !unpack_rows(note, words, (int) nwords))
 		return false;
-	table.rows.len = (int) nwords * WORD;
-	if (nwords > 0 && (mlc_ring_hint(table.relation).read & columns) != 0)
+	if (MLC_FAULT_SKIP("standby-narrow"))
+		hint.tested = MLC_COLUMNS_ALL;
+	if ((hint.read & columns) != 0)
+	{
+		table.rows.len = (int) nwords * WORD;
+		unlogged = mlc_log_narrow(&table.rows, hint);
+	}
+	if (table.rows.len > 0)
 	{
 		table.xid = FullTransactionIdFromU64(mlc_ring_widen_xid(xid, ReadNextFullTransactionId()));
 		is_logged = mlc_ring_add_replayed(&table, tick);
@@ -204,7 +216,9 @@ mlc_wal_rows_replay(StringInfo note, uint64 columns, TransactionId xid, MlcTick 
 	if (is_logged || MLC_FAULT_SKIP("standby-own-ring"))
 		mlc_stamps_write(mlc_readtag_logged(table.relation), columns, tick);
 	else
-		mlc_stamps_write(mlc_readtag_rows(table.relation), columns, tick);
+		unlogged = columns;
+	if (unlogged != 0 && !MLC_FAULT_SKIP("standby-left-out"))
+		mlc_stamps_write(mlc_readtag_rows(table.relation), unlogged, tick);
 	if (nwords > 0)
 		mlc_stamps_write(SENT_TAG(table.relation), MLC_COLUMNS_ALL, tick);
 	return true;

@@ -19,6 +19,7 @@ typedef struct MlcSentRows
 	StringInfoData rows;		/* see recording/recheck/log.h; data is NULL
 								 * before the first */
 	SubTransactionId subxact;	/* of the latest row */
+	Oid			relid;			/* its table or partition */
 	bool		has_rolled_back;	/* a savepoint has taken some back */
 	bool		is_incomplete;	/* a tagged row is missing, so none is sent */
 } MlcSentRows;
@@ -44,8 +45,8 @@ mlc_wal_rows_are_sent(const MlcSentRows *sent)
 extern void mlc_wal_rows_write(StringInfo note, uint64 relation, const MlcSentRows *sent);
 
 /*
- * On a standby: puts the rows of the section at the note's cursor into the ring, and stamps
- * these columns of its table.  Returns false if the section is malformed.  Never throws.
+ * On a standby: puts what hints want of the section at the note's cursor into the ring, and
+ * stamps these columns of its table.  Returns false if the section is malformed.  Never throws.
  */
 extern bool mlc_wal_rows_replay(StringInfo note, uint64 columns, TransactionId xid, MlcTick tick);
 
