@@ -128,6 +128,13 @@ for my $case (['wide'], [ 'wide', 'standby-narrow' ], ['parted'], [ 'parted', 's
 		@without ? "... but not without @without" : "the ring takes only the tested columns of $table");
 }
 
+written('CREATE TABLE upload (body text); ALTER TABLE upload ALTER body SET STORAGE external');
+my $upload = "INSERT INTO upload VALUES (repeat('x', 1500000))";
+my $slow = 'SELECT count(md5(repeat(v::text, 1000000 + n))) FROM item, generate_series(1, 20) n';
+
+is(survives($slow, $upload), 1, 'a reader goes through much WAL for a slow result');
+is(survives($slow, $upload, 'standby-read-ahead'), 0, '... but not without standby-read-ahead');
+
 # The second row is built in the memory that the first has had.
 written('CREATE TABLE earlier (x text); CREATE TABLE later (x text)');
 written("INSERT INTO later VALUES ('')");

@@ -393,7 +393,7 @@ mlc_refresh_by_delta(void *arg)
 	 * Replay shows a commit before the ring has it, and after a promotion it
 	 * never will.
 	 */
-	if (!MLC_FAULT_SKIP("standby-catch-up") && !mlc_entry_stamps_are_complete())
+	if (!MLC_FAULT_SKIP("standby-catch-up") && !mlc_entry_stamps_are_complete(refresh->state.entry))
 		mlc_attempt_fail(MLC_WHY_CATCHING_UP);
 	refresh->has_changed = apply_deltas(&state, split, snapshot);
 	if (has_gap(refresh->state.entry, load.tick))

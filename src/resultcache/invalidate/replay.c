@@ -5,8 +5,8 @@
  *
  * A commit's tags are in its note (resultcache/invalidate/wal_tags.c).  A standby's ticks
  * are positions in WAL.  Its stamps count once they have every commit up to
- * the record that is being replayed.  A reader that is close catches up by
- * itself, and a worker keeps the gap small.  Replay waits for neither.
+ * the record that is being replayed.  A reader catches up by itself where that
+ * is quicker than a run, and a worker keeps the gap small.  Replay waits for neither.
  *
  * Whatever is not known invalidates more: a commit that wrote rows and has no
  * tags invalidates its database, and WAL that cannot be read all databases.
@@ -51,6 +51,9 @@
 
 /* With more bytes than this unread, invalidating everything is preferred to reading. */
 #define MAX_GAP ((uint64) 256 * 1024 * 1024)
+
+/* The time for reading a byte of WAL in large records.  Small ones take several times as long. */
+#define BYTE_NS 1
 
 /* The worker's shortest and longest sleep, and the least time between two starts. */
 #define NAP_MS 10
@@ -469,40 +472,61 @@ mlc_replay_follow(void)
 	LWLockRelease(lock);
 }
 
+/* Might a reader that began at this time get through so many bytes before a run would end? */
 static bool
-catch_up(void)
+beats_run(uint64 gap, int64 began_ns, int64 saving_ns)
+{
+	int64		spent_ns = mlc_clock_ns() - began_ns;
+
+	if (MLC_FAULT_SKIP("standby-read-ahead"))
+		return false;
+	if (MLC_FAULT_SKIP("standby-untimed"))
+		spent_ns = 0;
+	return spent_ns + (int64) gap * BYTE_NS < saving_ns;
+}
+
+/* Any reader may read one slice.  Beyond that, it goes on for as long as that beats a run. */
+static bool
+catch_up(int64 saving_ns)
 {
 	/* A commit is visible before replay has finished with its record. */
 	XLogRecPtr	end = GetCurrentReplayRecPtr(NULL);
+	XLogRecPtr	position = pg_atomic_read_u64(&replay->position);
+	int64		began_ns;
+	uint64		slices;
 
-	for (int tries = 0;; tries++)
+	pg_read_barrier();
+	if (position >= end || MLC_FAULT_SKIP("results-catch-up"))
+		return true;
+	began_ns = mlc_clock_ns();
+	slices = (end - position) / SLICE + 2;
+	for (uint64 tries = 0; position < end; tries++)
 	{
-		XLogRecPtr	position = pg_atomic_read_u64(&replay->position);
 		Latch	   *worker = replay->worker;
+		bool		pays = beats_run(end - position, began_ns, saving_ns);
 
-		pg_read_barrier();
-		if (position >= end)
-			return true;
-		if (MLC_FAULT_SKIP("results-catch-up"))
-			return true;
-		if (worker != NULL && end - position > SLICE)
+		if (!pays && worker != NULL && end - position > SLICE)
 		{
 			SetLatch(worker);
 			return false;
 		}
-		if (tries == 2)
+		if (tries >= (pays ? slices : 2))
 			return false;
+		CHECK_FOR_INTERRUPTS();
 		if (LWLockAcquireOrWait(lock, LW_EXCLUSIVE))
 		{
-			/* Without a worker, nobody would close a large gap. */
-			if (worker != NULL)
+			/* Without a worker, nobody else would close a large gap. */
+			if (pays || worker != NULL)
 				read_slice(MAX_GAP);
 			else
 				read_slice(8 * SLICE);
 			start_worker();
 			LWLockRelease(lock);
 		}
+		position = pg_atomic_read_u64(&replay->position);
+		pg_read_barrier();
 	}
+	return true;
 }
 
 /*
@@ -510,13 +534,13 @@ catch_up(void)
  * after a transaction has ended.
  */
 bool
-mlc_replay_catch_up(void)
+mlc_replay_catch_up(int64 saving_ns)
 {
 	static uint64 caught_up_at = 0;
 	uint64		ended = MLC_TRANSACTIONS_ENDED;
 
 	pg_read_barrier();
-	if (ended != caught_up_at && !catch_up())
+	if (ended != caught_up_at && !catch_up(saving_ns))
 		return false;
 	caught_up_at = ended;
 	return true;

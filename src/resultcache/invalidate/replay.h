@@ -19,9 +19,9 @@ extern void mlc_replay_init(void);
 extern void mlc_replay_follow(void);
 
 /*
- * Reads a bounded amount of WAL, and returns whether every visible commit is
- * stamped.  Some process must have called mlc_replay_follow().
+ * Reads WAL for at most about as long as a hit would save, and returns whether every visible
+ * commit is stamped.  Can be cancelled.  Some process must have called mlc_replay_follow().
  */
-extern bool mlc_replay_catch_up(void);
+extern bool mlc_replay_catch_up(int64 saving_ns);
 
 #endif							/* MLC_INVALIDATE_REPLAY_H */

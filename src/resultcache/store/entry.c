@@ -25,6 +25,7 @@
 #include "catalog/pg_auth_members.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
+#include "port/pg_bitutils.h"
 #include "recording/depend/budget.h"
 #include "recording/depend/keyed_settings.h"
 #include "recording/judge/observe.h"
@@ -56,10 +57,10 @@ has_temporary_objects(void)
 #define RECHECK(entry) ((const MlcRecheck *) &(entry)->tags[(entry)->ntags])
 
 bool
-mlc_entry_stamps_are_complete(void)
+mlc_entry_stamps_are_complete(const MlcEntry *entry)
 {
 	if (RecoveryInProgress())
-		return mlc_replay_catch_up();
+		return mlc_replay_catch_up(INT64CONST(1) << entry->saving_log2);
 
 	/*
 	 * A promotion since the statement began leaves the last replayed commits
@@ -76,7 +77,7 @@ judge_session(const MlcEntry *entry)
 		return MLC_ENTRY_TEMPORARY;
 	if (mlc_writes_concern(entry->tags, entry->ntags))
 		return MLC_ENTRY_OWN_WRITES;
-	if (!mlc_entry_stamps_are_complete())
+	if (!mlc_entry_stamps_are_complete(entry))
 		return MLC_ENTRY_BEHIND;
 	return MLC_ENTRY_GOOD;
 }
@@ -472,6 +473,7 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	entry = make_head(tags, ntags, &recheck, &vary.clock, len);
 	entry->tick = load->tick;
 	entry->open_ended = load->open_ended;
+	entry->saving_log2 = (uint8) pg_leftmost_one_pos64(Max(load->saving, 1));
 	load->made.entry = entry;
 	load->made.key = vary.key;
 	load->made.vary = vary.list.data;

@@ -24,6 +24,7 @@ typedef struct MlcEntry
 								 * resultcache/store/vary.h */
 	bool		open_ended;		/* a session's temporary objects could change
 								 * what the statement reads */
+	uint8		saving_log2;	/* a hit saves at least 2 to this power of ns */
 	MlcTick		tick;			/* read before the load's snapshot */
 	int			recheck_size;	/* bytes; 0: there is no MlcRecheck */
 	uint32		clock_len;		/* bytes, aligned; 0: the clock was not read */
@@ -80,11 +81,14 @@ extern MlcTick mlc_entry_snapshot_tick;
  */
 extern MlcEntryState mlc_entry_find(MlcHash128 *key, MlcEntry **entry);
 
-/* Do the stamps and the ring know of every commit that is visible? */
-extern bool mlc_entry_stamps_are_complete(void);
-
 /* The same, for a caller who may inherit from the entry. */
 extern MlcEntryState mlc_entry_find_varied(MlcHash128 key, MlcFoundEntry *found);
+
+/*
+ * Do the stamps and the ring know of every commit that is visible?  A standby first reads as
+ * much WAL as a hit of the entry is worth.
+ */
+extern bool mlc_entry_stamps_are_complete(const MlcEntry *entry);
 
 /*
  * Returns MLC_ENTRY_GOOD if the entry is what this transaction would read now,
