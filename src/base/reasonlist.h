@@ -338,6 +338,8 @@ MLC_REASON(MLC_WHY_OUTDATED_UNWATCHED, CIRCUMSTANCE,
 MLC_REASON(MLC_WHY_DELTA_AGGREGATE, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it has an aggregate or a grouping key of another kind"),
 		   "Use count, sum, avg, min and max. Cast floats to numeric before you sum them.")
+MLC_REASON(MLC_WHY_DELTA_BUSY, HARMLESS,
+		   "Its result was outdated, and another session was bringing it up to date.", CURE_PASSES)
 MLC_REASON(MLC_WHY_DELTA_CLOCK, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it compares with the running clock"),
 		   "Round the time, as with date_trunc('hour', now()).")
@@ -370,6 +372,9 @@ MLC_REASON(MLC_WHY_DELTA_LIST_CHANGED, CIRCUMSTANCE,
 MLC_REASON(MLC_WHY_DELTA_MANY_TABLES, CIRCUMSTANCE,
 		   NOT_MAINTAINED("more than four of its joined tables were written"),
 		   "Join fewer tables that change.")
+MLC_REASON(MLC_WHY_DELTA_MEMORY, CIRCUMSTANCE,
+		   NOT_MAINTAINED("the written rows, or those that they join, did not fit into memory"),
+		   "If this lasts, raise work_mem for the statement.")
 MLC_REASON(MLC_WHY_DELTA_ORDER, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it relies on an order that no ORDER BY gives"),
 		   "Add an ORDER BY to the outermost query, and to each LIMIT, window and aggregate that "

@@ -7,6 +7,7 @@ use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcNode;
 use MlcScenes;
+use MlcWait;
 use Test::More;
 
 my $node = MlcNode->new('attempts');
@@ -171,6 +172,75 @@ sub is_maintained
 is(is_maintained('SELECT count FROM daily, (SELECT max(id) FROM sale) s WHERE day = 2'), 0, 'no load reads a pruned partition');
 is(is_maintained($_), 0, "the order matters to $_") for @unordered;
 is(is_maintained($_), 1, "it does not to $_") for @ordered;
+
+# Renaming the only shop changes all 3,000 rows of the join.
+ask('ROLLBACK', 'RESET ALL', 'CREATE TABLE shop AS SELECT 0 AS name');
+my $by_shop = 'SELECT name, sum(id) FROM sale, shop GROUP BY name';
+my $rename = 'UPDATE shop SET name = name + 1';
+
+sub is_right { my ($rows) = @_; return $rows eq other($query) }
+
+for my $case ([ '4MB', 1 ], [ '64kB', 0 ], [ '64kB', 1, 'delta-memory' ])
+{
+	my ($memory, $deltas, @without) = @$case;
+
+	$query = loaded($by_shop, skipping('results-admission', @without), "SET work_mem = '$memory'");
+	ask($query, $rename);
+	is(is_right(ask($query)) . stats("maintained, last_reason ~ 'fit into memory'"), "1$deltas|" . ($deltas ? 'f' : 't'),
+		@without ? '... but not without delta-memory' : "a large delta obeys a work_mem of $memory");
+}
+
+ask('RESET ALL', 'CREATE TABLE visit AS SELECT generate_series(1, 5000) AS id');
+$query = loaded('SELECT count(DISTINCT id) FROM visit', "SET work_mem = '64kB'");
+is(ask($query, 'INSERT INTO visit VALUES (0)', $query) . ' ' . stats('maintained'), "5000\n5001 1", 'partial aggregates may exceed it, and leave no file');
+
+# Sends the query in a new session, and returns that once it waits for this event or has ended.
+sub viewer
+{
+	my ($event, @settings) = @_;
+	my $viewer = MlcScenes::session($node);
+	my $pid = ($viewer->run([ map { [ $_, 0 ] } @settings, 'SELECT pg_backend_pid()' ]))[1];
+
+	$viewer->put('Q', "$query\0");
+	MlcWait::wait_for($event, sub {
+		other("SELECT wait_event_type IN ('$event', 'Client') AND query ~ 'sum' FROM pg_stat_activity WHERE pid = $pid") eq 't';
+	});
+	$viewer->{pid} = $pid;
+	return $viewer;
+}
+
+sub rows_of { my ($viewer) = @_; $viewer->answer; return $viewer->{out} =~ s/\n$//r }
+
+# Returns a session that has claimed a large delta, and stands still.
+sub claimer
+{
+	$query = loaded($by_shop);
+	ask($query, $rename);
+	other("SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('delta-claimed')");
+	return viewer('Lock', skipping('results-admission', 'delta-lock-timeout', 'delta-claimed=wait'));
+}
+
+for my $without ([], ['delta-claim'])
+{
+	my $first = claimer();
+	my $second = viewer('Extension', skipping('results-admission', @$without));
+
+	is(other("SELECT state FROM pg_stat_activity WHERE pid = $second->{pid}") eq 'active', !@$without,
+		@$without ? '... but not without delta-claim' : 'a reader waits for the large delta of another');
+	other('SELECT pg_advisory_unlock_all()');
+	ok(is_right(rows_of($first)) && is_right(rows_of($second)), 'both get the result');
+	is(stats('maintained'), 2, 'by deltas');
+	$_->quit for $first, $second;
+}
+
+my $first = claimer();
+
+ok(is_right(ask(skipping('results-admission', 'delta-untimed'), $query)), 'a reader runs if that takes longer than a run');
+like(stats('maintained, last_reason'), qr/^0\|.*(another session|too long)/, '... and says why');
+other("SELECT pg_cancel_backend($first->{pid})");
+$first->answer;
+other('SELECT pg_advisory_unlock_all()');
+ok(is_right(ask(skipping('results-admission'), $query)), 'a cancellation ends the claim');
 
 ask('ROLLBACK', 'RESET ALL', <<'SQL');
 CREATE FUNCTION guarded(n int) RETURNS int STABLE LANGUAGE plpgsql AS

@@ -17,8 +17,10 @@
 
 #include "base/area.h"
 #include "base/fault.h"
+#include "base/process.h"
 #include "common/pg_prng.h"
 #include "resultcache/incremental/account.h"
+#include "utils/timestamp.h"
 
 #define SETS 4096
 #define WAYS 4
@@ -31,11 +33,16 @@
 #define MIN_PAUSE 4
 #define MAX_PAUSE 4096
 #define MAX_FAILURES 5
+#define LONGEST_NAP_MS 16
 
 /* A refresh must save a quarter, since the time of a run is often known only from loads. */
 #define WORTHWHILE 0.75
 
 static MlcKeyAccount (*accounts)[WAYS];
+
+/* This session's claim.  After FATAL it lasts until its deadline. */
+static MlcKeyAccount *claimed = NULL;
+static TimestampTz claimed_until;
 
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
@@ -182,6 +189,43 @@ mlc_account_book(MlcKeyAccount *account, int64 plain, int64 cost, bool has_chang
 	}
 	account->balance = balance;
 	return balance > -credit(plain);
+}
+
+bool
+mlc_account_claim(MlcKeyAccount *account, TimestampTz until)
+{
+	if (claimed == account || MLC_FAULT_SKIP("delta-claim"))
+		return true;
+	if (Max(account->busy_until, account->loading_until) > GetCurrentTimestamp())
+		return false;
+	account->busy_until = claimed_until = until;
+	claimed = account;
+	MLC_FAULT("delta-claimed");
+	return true;
+}
+
+void
+mlc_account_release(void)
+{
+	if (claimed != NULL && claimed->busy_until == claimed_until)
+		claimed->busy_until = 0;
+	claimed = NULL;
+}
+
+bool
+mlc_account_await(const MlcKeyAccount *account, TimestampTz deadline)
+{
+	for (long nap = 1;; nap = Min(2 * nap, LONGEST_NAP_MS))
+	{
+		TimestampTz now = GetCurrentTimestamp();
+
+		/* A load takes longer than the run that we could begin now. */
+		if (now >= deadline || account->loading_until > now || account->pause > 0)
+			return false;
+		if (account->busy_until <= now)
+			return true;
+		mlc_process_nap(nap);
+	}
 }
 
 void

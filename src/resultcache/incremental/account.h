@@ -37,6 +37,7 @@ typedef struct MlcKeyAccount
 	/* While it is: */
 	int64		balance;
 	TimestampTz loading_until;	/* the deadline of a load under way, or 0 */
+	TimestampTz busy_until;		/* that of a large delta under way, or 0 */
 } MlcKeyAccount;
 
 /* Requests shared memory.  From _PG_init only. */
@@ -65,6 +66,15 @@ extern bool mlc_account_affords_load(const MlcKeyAccount *account, int64 plain, 
 
 /* Books a refresh, and returns false if maintenance has ceased to pay. */
 extern bool mlc_account_book(MlcKeyAccount *account, int64 plain, int64 cost, bool has_changed);
+
+/* Makes this session the one that computes a large delta.  False if another is, or is loading. */
+extern bool mlc_account_claim(MlcKeyAccount *account, TimestampTz until);
+
+/* Ends this session's claim, if it has one.  Never throws. */
+extern void mlc_account_release(void);
+
+/* Waits for another session's claim to end.  False at the deadline, or if its delta has failed. */
+extern bool mlc_account_await(const MlcKeyAccount *account, TimestampTz deadline);
 
 /* Ends maintenance for long enough to make up for the time that it has lost. */
 extern void mlc_account_pause(MlcKeyAccount *account, int64 plain, int64 lost, MlcReasonCode why);

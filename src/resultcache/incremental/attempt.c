@@ -38,15 +38,28 @@
 #include "utils/snapmgr.h"
 #include "utils/wait_event.h"
 
+/* For plans, and copies of entries.  All that grows with the number of rows obeys work_mem. */
 #define MAX_BYTES ((Size) 64 * 1024 * 1024)
+
+/* A delta beyond either of these takes long enough that only one session should compute it. */
+#define LARGE_ROWS 4096
+#define LARGE_BYTES ((Size) 1024 * 1024)
+
+/* Larger blocks would waste much of a small work_mem. */
+#define DELTA_BLOCK_SIZE ((Size) 32 * 1024)
 
 typedef struct RunningAttempt
 {
 	const MlcClientQuery *client;
+	MlcKeyAccount *account;
+	TimestampTz deadline;
 	void		(*work) (void *);
 	void	   *arg;
-	MemoryContext memory;		/* the executors below it obey work_mem */
+	MemoryContext memory;		/* the contexts below it obey work_mem */
+	MemoryContext delta_memory;
+	int64		delta_rows;		/* so far, with equal ones */
 	MemoryContext tuplestore_memory;
+	List	   *all_tuplestores;	/* also those that have no name */
 	QueryEnvironment *tuplestores;
 	MlcReasonCode failure;
 } RunningAttempt;
@@ -82,23 +95,34 @@ run_work(void *arg)
 		stall();
 	mlc_effects_listen(&messages);
 	attempt.work(attempt.arg);
+
+	/* After an error, the resource owner removes their files. */
+	foreach_ptr(Tuplestorestate, store, attempt.all_tuplestores)
+		tuplestore_end(store);
 	error_context_stack = messages.previous;
 	if (!MLC_FAULT_SKIP("delta-unlock"))
 		LockReleaseCurrentOwner(NULL, 0);
 }
 
 MlcReasonCode
-mlc_attempt(const MlcClientQuery *client, TimestampTz deadline, void (*work) (void *), void *arg)
+mlc_attempt(const MlcClientQuery *client, MlcKeyAccount *account, TimestampTz deadline,
+			void (*work) (void *), void *arg)
 {
 	MlcTimeLimit limit = {.deadline = deadline,.yields = !MLC_FAULT_SKIP("delta-lock-timeout")};
 	ErrorData  *error;
 
 	attempt.client = client;
+	attempt.account = account;
+	attempt.deadline = deadline;
 	attempt.work = work;
 	attempt.arg = arg;
 	attempt.memory = CurrentMemoryContext;
+	attempt.delta_memory = AllocSetContextCreate(attempt.memory, "mlcache delta", 0,
+												 ALLOCSET_DEFAULT_INITSIZE, DELTA_BLOCK_SIZE);
+	attempt.delta_rows = 0;
 	attempt.tuplestore_memory = AllocSetContextCreate(attempt.memory, "mlcache tuplestores",
 													  ALLOCSET_DEFAULT_SIZES);
+	attempt.all_tuplestores = NIL;
 	attempt.tuplestores = create_queryEnv();
 	attempt.failure = MLC_WHY_NONE;
 	mlc_usage_begin();
@@ -128,20 +152,40 @@ mlc_attempt_raise(MlcReasonCode reason)
 void
 mlc_attempt_check_memory(void)
 {
-	Size		bytes = MemoryContextMemAllocated(attempt.memory, false) +
-	MemoryContextMemAllocated(attempt.tuplestore_memory, true);
+	CHECK_FOR_INTERRUPTS();
+	if (MemoryContextMemAllocated(attempt.memory, false) > MAX_BYTES)
+		mlc_attempt_fail(MLC_WHY_DELTA_SIZE);
+}
+
+MemoryContext
+mlc_attempt_delta_memory(void)
+{
+	return attempt.delta_memory;
+}
+
+void
+mlc_attempt_count_row(void)
+{
+	Size		bytes = MemoryContextMemAllocated(attempt.delta_memory, false);
 
 	CHECK_FOR_INTERRUPTS();
-	if (bytes > MAX_BYTES)
-		mlc_attempt_fail(MLC_WHY_DELTA_SIZE);
+	attempt.delta_rows++;
+	if (attempt.delta_rows > LARGE_ROWS || bytes > LARGE_BYTES)
+	{
+		if (!mlc_account_claim(attempt.account, attempt.deadline))
+			mlc_attempt_fail(MLC_WHY_DELTA_BUSY);
+	}
+	if (bytes > get_hash_memory_limit() && !MLC_FAULT_SKIP("delta-memory"))
+		mlc_attempt_fail(MLC_WHY_DELTA_MEMORY);
 }
 
 Tuplestorestate *
 mlc_attempt_tuplestore(void)
 {
 	MemoryContext old = MemoryContextSwitchTo(attempt.tuplestore_memory);
-	Tuplestorestate *store = tuplestore_begin_heap(false, false, MAX_KILOBYTES);
+	Tuplestorestate *store = tuplestore_begin_heap(false, false, work_mem);
 
+	attempt.all_tuplestores = lappend(attempt.all_tuplestores, store);
 	MemoryContextSwitchTo(old);
 	return store;
 }

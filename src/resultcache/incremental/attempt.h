@@ -16,6 +16,7 @@
 #include "nodes/params.h"
 #include "nodes/parsenodes.h"
 #include "nodes/plannodes.h"
+#include "resultcache/incremental/account.h"
 #include "utils/queryenvironment.h"
 #include "utils/tuplestore.h"
 
@@ -32,9 +33,12 @@ typedef void (*MlcRowCallback) (TupleTableSlot *row, void *arg);
 /*
  * Runs work(arg) in the current memory context.  Returns MLC_WHY_NONE, or why
  * the work has failed and was rolled back.  Attempts do not nest.
+ *
+ * A large delta claims the account, and the caller must then call mlc_account_release().
+ * If another session has the claim, the attempt fails with MLC_WHY_DELTA_BUSY.
  */
-extern MlcReasonCode mlc_attempt(const MlcClientQuery *client, TimestampTz deadline,
-								 void (*work) (void *), void *arg);
+extern MlcReasonCode mlc_attempt(const MlcClientQuery *client, MlcKeyAccount *account,
+								 TimestampTz deadline, void (*work) (void *), void *arg);
 
 /* All that follows is for the work of an attempt. */
 
@@ -42,10 +46,16 @@ extern MlcReasonCode mlc_attempt(const MlcClientQuery *client, TimestampTz deadl
 #define mlc_attempt_fail(reason) (mlc_attempt_raise(reason), pg_unreachable())
 extern void mlc_attempt_raise(MlcReasonCode reason);
 
-/* Checks for interrupts, and fails if the attempt's memory has grown too large. */
+/* Checks for interrupts, and fails if plans and copies of entries take too much memory. */
 extern void mlc_attempt_check_memory(void);
 
-/* Returns an empty tuplestore that stays in memory. */
+/* The memory for the rows of a delta, which may grow as large as a hash table of a run. */
+extern MemoryContext mlc_attempt_delta_memory(void);
+
+/* Counts a row of a delta.  Checks for interrupts, the size of that memory, and the claim. */
+extern void mlc_attempt_count_row(void);
+
+/* Returns an empty tuplestore, which obeys work_mem and lasts as long as the attempt. */
 extern Tuplestorestate *mlc_attempt_tuplestore(void);
 
 /* Lets the following queries read a tuplestore under a name, in place of an earlier one. */

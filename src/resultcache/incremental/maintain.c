@@ -123,7 +123,7 @@ try_refresh(MlcMaintenance *work, MlcRefresh *refresh, void (*kind) (void *), Ti
 	refresh->is_private = is_behind(work->entry);
 	refresh->saving = work->plain_ns;
 	refresh->began_us = mlc_clock_us();
-	failure = mlc_attempt(&work->client, deadline, kind, refresh);
+	failure = mlc_attempt(&work->client, refresh->account, deadline, kind, refresh);
 	MemoryContextSwitchTo(old);
 	if (failure == MLC_WHY_NONE && refresh->result != NULL)
 	{
@@ -181,7 +181,7 @@ static bool
 load_state(MlcMaintenance *work, MlcKeyAccount *account, bool may_list)
 {
 	MlcRefresh	refresh = {
-		.account = account->id,
+		.account_id = account->id,
 		.may_aggregate = !account->is_list,
 		.may_list = may_list
 	};
@@ -209,20 +209,16 @@ load_state(MlcMaintenance *work, MlcKeyAccount *account, bool may_list)
 
 /* ---- a maintained result ---- */
 
-static void
-continue_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
+/* Tries a delta, and sets the obstacle if that fails.  False if this session cannot use the state. */
+static bool
+try_delta(MlcMaintenance *work, MlcRefresh *refresh)
 {
-	MlcRefresh	refresh = {.account = account->id};
-	MlcEntryState state = mlc_entry_find_varied(mlc_state_key(work->statement), &refresh.state);
-	MlcReasonCode why = MLC_WHY_DELTA_COST;
+	MlcEntryState state = mlc_entry_find_varied(mlc_state_key(work->statement), &refresh->state);
 
 	if (mlc_entry_is_unusable(state))
-	{
-		work->forbids_load = true;
-		return;
-	}
+		return false;
 	if (state == MLC_ENTRY_GOOD)
-		work->obstacle = try_refresh(work, &refresh, mlc_refresh_by_delta,
+		work->obstacle = try_refresh(work, refresh, mlc_refresh_by_delta,
 									 deadline_for(work, DELTA_RUNS));
 	else if (state == MLC_ENTRY_ABSENT)
 		work->obstacle = MLC_WHY_EVICTED;
@@ -230,11 +226,32 @@ continue_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
 		work->obstacle = MLC_WHY_DELTA_CLOCK;
 	else
 		work->obstacle = MLC_WHY_DELTA_GAP;
-	if (refresh.state.entry != NULL)
-		pfree(refresh.state.entry);
+	if (refresh->state.entry != NULL)
+		pfree(refresh->state.entry);
+	return true;
+}
 
-	/* The state will do once the WAL reader has caught up. */
-	if (work->obstacle == MLC_WHY_CATCHING_UP)
+static void
+refresh_from_state(MlcMaintenance *work, MlcKeyAccount *account)
+{
+	const MlcRefresh fresh = {.account_id = account->id,.account = account};
+	TimestampTz wait_until = deadline_for(work, DELTA_RUNS);
+	MlcReasonCode why = MLC_WHY_DELTA_COST;
+	MlcRefresh	refresh;
+
+	/* Another session's large delta leaves us a state that needs a small one. */
+	do
+	{
+		refresh = fresh;
+		if (!try_delta(work, &refresh))
+		{
+			work->forbids_load = true;
+			return;
+		}
+	} while (work->obstacle == MLC_WHY_DELTA_BUSY && mlc_account_await(account, wait_until));
+
+	/* The state will do once the WAL reader or that session is done. */
+	if (work->obstacle == MLC_WHY_CATCHING_UP || work->obstacle == MLC_WHY_DELTA_BUSY)
 		work->forbids_load = true;
 	else if (!work->is_refreshed)
 	{
@@ -249,6 +266,23 @@ continue_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
 		return;
 	if (!mlc_account_book(account, work->plain_ns, work->spent_ns, refresh.has_changed))
 		mlc_account_pause(account, work->plain_ns, work->plain_ns / 2, why);
+}
+
+/* Keeps a claim until the load after a failed delta, which others should not compute either. */
+static void
+continue_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
+{
+	PG_TRY();
+	{
+		refresh_from_state(work, account);
+	}
+	PG_CATCH();
+	{
+		mlc_account_release();
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	mlc_account_release();
 }
 
 /* ---- any other ---- */

@@ -87,10 +87,12 @@ can_subtract(Oid type, Datum value)
 static void
 add_to_sum(TupleTableSlot *group, int column, Datum value, int64 weight)
 {
+	Form_pg_attribute type = TupleDescAttr(group->tts_tupleDescriptor, column);
 	Datum	   *sum = &group->tts_values[column];
 	const SumType *kind = sum_types;
+	PGFunction	step;
 
-	while (kind->type != TupleDescAttr(group->tts_tupleDescriptor, column)->atttypid)
+	while (kind->type != type->atttypid)
 		kind++;
 	Assert(kind < sum_types + lengthof(sum_types));
 	if (weight < 0 && (group->tts_isnull[column] || !can_subtract(kind->type, value)))
@@ -101,16 +103,21 @@ add_to_sum(TupleTableSlot *group, int column, Datum value, int64 weight)
 		group->tts_isnull[column] = false;
 		weight--;
 	}
+	step = kind->add;
+	if (weight < 0)
+	{
+		step = kind->subtract;
+		weight = -weight;
+	}
 
 	/* Multiplying an interval would round it. */
-	for (; weight > 0; weight--)
+	for (int64 i = 0; i < weight; i++)
 	{
-		*sum = DirectFunctionCall2(kind->add, *sum, value);
-		mlc_attempt_check_memory();
-	}
-	for (; weight < 0; weight++)
-	{
-		*sum = DirectFunctionCall2(kind->subtract, *sum, value);
+		Datum		before = *sum;
+
+		*sum = DirectFunctionCall2(step, before, value);
+		if (i > 0 && !type->attbyval)
+			pfree(DatumGetPointer(before));
 		mlc_attempt_check_memory();
 	}
 }

@@ -31,6 +31,7 @@
 #include "resultcache/incremental/state.h"
 #include "resultcache/incremental/strategy.h"
 #include "rule/watched.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
 /* ---- entries ---- */
@@ -173,7 +174,7 @@ store_result(MlcRefresh *refresh, MlcMaintainedState *state, const MlcSplit *spl
 	appendStringInfoSpaces(&value, (int) MAXALIGN(value.len) - value.len);
 	appendBinaryStringInfo(&value, state->relations.data, state->relations.len);
 	mlc_tuples_add_locks(&value, inner_relations);
-	((MlcTuples *) value.data)->account = refresh->account;
+	((MlcTuples *) value.data)->account = refresh->account_id;
 	store_entry(&load, refresh, &value);
 
 	head_size = VARSIZE(load.made.entry);
@@ -347,9 +348,11 @@ apply_deltas(MlcMaintainedState *state, const MlcSplit *split, MlcStoredSnapshot
 
 	foreach_ptr(MlcPart, part, split->parts)
 	{
-		MlcRowSet  *delta = mlc_delta_compute(part, state->snapshot, snapshot);
+		MlcRowSet  *delta;
 		MlcTuples  *partials;
 
+		MemoryContextReset(mlc_attempt_delta_memory());
+		delta = mlc_delta_compute(part, state->snapshot, snapshot);
 		if (delta == NULL)
 			continue;
 		Assert(next != NULL);

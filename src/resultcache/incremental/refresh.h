@@ -20,7 +20,8 @@ typedef struct MlcRefresh
 	MlcHash128	statement;		/* its key, without resultcache/store/vary.h */
 	MlcFoundEntry state;		/* for a delta: found good by this statement */
 	const MlcEntry *previous;	/* the result that is out of date */
-	uint32		account;		/* see MlcTuples */
+	uint32		account_id;		/* see MlcTuples */
+	MlcKeyAccount *account;		/* for a delta, which may claim it */
 	int64		saving;			/* the ns that a hit saves */
 	int64		began_us;		/* from when a maximum age counts */
 	bool		may_aggregate;	/* for a load: the strategies to try */

@@ -48,12 +48,11 @@ typedef struct IndexedRow
 MlcRowSet *
 mlc_rowset_create(TupleDesc desc, const Bitmapset *ignored)
 {
-	MlcRowSet  *set = palloc0(sizeof(MlcRowSet));
+	MlcRowSet  *set = MemoryContextAllocZero(mlc_attempt_delta_memory(), sizeof(MlcRowSet));
 
 	set->desc = desc;
 	set->ignored = ignored;
-	set->memory = CurrentMemoryContext;
-	set->index = rowindex_create(CurrentMemoryContext, 16, NULL);
+	set->index = rowindex_create(mlc_attempt_delta_memory(), 16, NULL);
 	initStringInfo(&set->key);
 	return set;
 }
@@ -144,13 +143,13 @@ mlc_rowset_enter(MlcRowSet *set, const Datum *values, const bool *nulls)
 	IndexedRow *entry = rowindex_insert(set->index, bytes_of(set, values, nulls), &found);
 	MemoryContext old;
 
+	mlc_attempt_count_row();
 	if (found)
 		return entry->row;
-	old = MemoryContextSwitchTo(set->memory);
+	old = MemoryContextSwitchTo(mlc_attempt_delta_memory());
 	entry->bytes.data = memcpy(palloc(set->key.len), set->key.data, set->key.len);
 	entry->row = copy_row(set->desc, values, nulls);
 	set->rows = lappend(set->rows, entry->row);
 	MemoryContextSwitchTo(old);
-	mlc_attempt_check_memory();
 	return entry->row;
 }

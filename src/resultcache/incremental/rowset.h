@@ -32,13 +32,12 @@ typedef struct MlcRowSet
 
 	/* Private: */
 	const Bitmapset *ignored;
-	MemoryContext memory;
 	struct rowindex_hash *index;
 	StringInfoData key;
 } MlcRowSet;
 
 /*
- * Returns an empty set in the current context, which must be that of an attempt.
+ * Returns an empty set in mlc_attempt_delta_memory(), with a buffer in the current context.
  * Rows count as equal whatever their "ignored" columns hold, numbered from 0.
  */
 extern MlcRowSet *mlc_rowset_create(TupleDesc desc, const Bitmapset *ignored);
