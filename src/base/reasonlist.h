@@ -396,6 +396,9 @@ MLC_REASON(MLC_WHY_DELTA_SPELLING, CIRCUMSTANCE,
 MLC_REASON(MLC_WHY_DELTA_SYSTEM_COLUMN, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it reads a system column"),
 		   "Leave out ctid, xmin and tableoid.")
+MLC_REASON(MLC_WHY_DELTA_TIES, CIRCUMSTANCE,
+		   NOT_MAINTAINED("a limit or an offset cuts through a tie, since its ORDER BY lacks %s"),
+		   "Add that to the end of the ORDER BY.")
 MLC_REASON(MLC_WHY_DELTA_TIME, CIRCUMSTANCE,
 		   NOT_MAINTAINED("that would take too long"),
 		   "Raise statement_timeout and transaction_timeout, if they are set, to four times the "

@@ -162,9 +162,9 @@ my @ordered = (
 
 sub is_maintained
 {
-	my ($text) = @_;
+	my ($text, @without) = @_;
 
-	$query = loaded($text, skipping('results-admission', 'delta-costs'));
+	$query = loaded($text, skipping('results-admission', 'delta-costs', @without));
 	ask($query, $touch, $query);
 	return stats('maintained');
 }
@@ -172,6 +172,14 @@ sub is_maintained
 is(is_maintained('SELECT count FROM daily, (SELECT max(id) FROM sale) s WHERE day = 2'), 0, 'no load reads a pruned partition');
 is(is_maintained($_), 0, "the order matters to $_") for @unordered;
 is(is_maintained($_), 1, "it does not to $_") for @ordered;
+
+# Group 1 comes first, and all others tie.
+my $matches_first = "SELECT i FROM generate_series(1, 1) i WHERE i IN (SELECT k FROM $groups ORDER BY k = 1 DESC LIMIT 2)";
+
+is(is_maintained($matches_first =~ s/LIMIT 2/LIMIT 1/r), 1, 'a subquery may have a limit');
+is(is_maintained($matches_first), 0, 'its tie is found though the first row matches');
+is(is_maintained($matches_first, 'delta-early-stop'), 1, '... but not without delta-early-stop');
+is(is_maintained("SELECT k FROM (SELECT k FROM $groups ORDER BY k = 1 DESC) s LIMIT 2"), 0, 'a limit cuts no tie whose keys it cannot see');
 
 # Renaming the only shop changes all 3,000 rows of the join.
 ask('ROLLBACK', 'RESET ALL', 'CREATE TABLE shop AS SELECT 0 AS name');

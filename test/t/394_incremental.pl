@@ -23,7 +23,10 @@ CONF
 $node->start;
 $node->safe_psql('postgres', 'CREATE EXTENSION mlcache; CREATE EXTENSION citext; SELECT mlcache.cache_results(); CREATE ROLE one');
 
-MlcScenes::run_maintained(do { local $/ = undef; <DATA> });
+# Group 1 has three rows, group 2 has two, and 38 groups tie with one.
+my $ties = 'TRUNCATE u; INSERT INTO u SELECT id, v FROM generate_series(1, 40) v, generate_series(1, greatest(4 - v, 1)) id';
+
+MlcScenes::run_maintained(do { local $/ = undef; <DATA> } =~ s/: TIES/: $ties/gr);
 done_testing();
 
 __DATA__
@@ -602,3 +605,69 @@ b: UPDATE t SET w = 1 WHERE id = 3
 a=
 b: INSERT INTO t VALUES (4, 9, 0); UPDATE t SET w = 1 WHERE id = 4
 a!
+
+# a tie at the end of a page is a load, and one elsewhere is not [delta-ties]
+b: TIES
+a* SELECT v, count(*) FROM u GROUP BY v ORDER BY 2 DESC LIMIT 2
+b: INSERT INTO u VALUES (0, 1), (0, 41)
+a=
+b: DELETE FROM u WHERE v = 2 AND id > 1
+a!
+b: INSERT INTO u VALUES (0, 7)
+a=
+
+# so is one at its start, with parameters or without a limit [delta-ties]
+b: TIES; DELETE FROM u WHERE v > 9
+a: PREPARE page (int, int) AS SELECT count(*), v FROM u GROUP BY v ORDER BY 1 LIMIT $1 OFFSET $2
+a* EXECUTE page (NULL, 7)
+b: INSERT INTO u VALUES (0, 1)
+a=
+b: DELETE FROM u WHERE v = 2 AND id > 1
+a!
+
+# a tie that is all inside a page, or whose rows look alike, is no choice
+b: TIES; INSERT INTO u VALUES (0, 2)
+a* SELECT sum(v) FROM (SELECT v FROM u GROUP BY v ORDER BY count(*) DESC LIMIT 2) s
+c* SELECT count(*) FROM u GROUP BY v ORDER BY 1 DESC LIMIT 5
+b: INSERT INTO u VALUES (0, 1), (0, 2)
+c=
+a= SELECT sum(v) FROM (SELECT v FROM u GROUP BY v ORDER BY count(*) DESC LIMIT 2) s
+
+# WITH TIES keeps them all, and can cut only at its offset
+b: TIES
+a* SELECT sum(v) FROM (SELECT v FROM u GROUP BY v ORDER BY count(*) DESC OFFSET 2 FETCH FIRST 3 ROWS WITH TIES) s
+b: INSERT INTO u VALUES (0, 1)
+a=
+b: DELETE FROM u WHERE v = 2 AND id > 1
+a!
+
+# a limit may stand above the view that sorts [delta-ties]
+b: TIES; CREATE VIEW ranking AS SELECT v, count(*) FROM u GROUP BY v ORDER BY 2 DESC
+a* SELECT v FROM ranking LIMIT 2
+b: INSERT INTO u VALUES (0, 1)
+a=
+b: DELETE FROM u WHERE v = 2 AND id > 1
+a!
+
+# or above a union, or a join with a table
+b: TIES; INSERT INTO t SELECT n, 0, 0 FROM generate_series(3, 40) n
+a* SELECT v, count(*) FROM u GROUP BY v UNION ALL SELECT 0, 0 ORDER BY 2 DESC LIMIT 2
+c* SELECT id, w, count FROM t JOIN (SELECT v AS id, count(*) FROM u GROUP BY v) s USING (id) ORDER BY 3 DESC LIMIT 2
+b: INSERT INTO u VALUES (0, 1)
+c=
+b: UPDATE t SET w = 5 WHERE id = 2
+c=
+b: DELETE FROM u WHERE v = 2 AND id > 1
+c!
+a! SELECT v, count(*) FROM u GROUP BY v UNION ALL SELECT 0, 0 ORDER BY 2 DESC LIMIT 2
+
+# row_number() and DISTINCT ON cut through ties too [delta-ties]
+b: TIES
+a* SELECT v FROM (SELECT v, row_number() OVER (ORDER BY count(*) DESC) AS n FROM u GROUP BY v) s WHERE n <= 2 ORDER BY n
+c* SELECT DISTINCT ON (v % 2) v FROM u GROUP BY v ORDER BY v % 2, count(*) DESC
+b: INSERT INTO u VALUES (0, 1)
+c=
+a= SELECT v FROM (SELECT v, row_number() OVER (ORDER BY count(*) DESC) AS n FROM u GROUP BY v) s WHERE n <= 2 ORDER BY n
+b: DELETE FROM u WHERE v = 2 AND id > 1
+a!
+c! SELECT DISTINCT ON (v % 2) v FROM u GROUP BY v ORDER BY v % 2, count(*) DESC

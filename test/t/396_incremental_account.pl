@@ -122,6 +122,25 @@ my $nested = "SELECT id FROM sale WHERE $slow";
 $nested = "SELECT id + id - id AS id FROM ($nested) s ORDER BY 1" for 1 .. 30;
 is(repeated('', "SELECT sum(id) FROM ($nested) s", $sell, 3, 'maintained'), 1, 'deep subqueries are analyzed once');
 
+# Each shop has 20 sales, and the writes above have put shop 1 ahead.
+my $ranking = "SELECT count(*), shop, max(id) FROM sale WHERE $slow GROUP BY shop ORDER BY 1 DESC";
+my %tiebreakers = (
+	"$ranking LIMIT 3" => '"shop"',
+	"SELECT max, shop, count FROM ($ranking) s OFFSET 3" => '"shop"',
+	"SELECT max(id) FROM sale WHERE $slow GROUP BY shop, id % 2 ORDER BY count(*) LIMIT 3" => '"shop", an expression of GROUP BY',
+	"SELECT shop + 1, count(*) FROM sale WHERE $slow GROUP BY 1 ORDER BY 2 LIMIT 3" => 'column 1');
+
+for my $query (sort keys %tiebreakers)
+{
+	like(repeated('', $query, $sell, 3, 'maintained, last_reason, cure'),
+		qr/^0\|.*ORDER BY lacks \Q$tiebreakers{$query}\E\.\|/, "a tie is a load, and the advice names $tiebreakers{$query}");
+}
+is(repeated('', "$ranking LIMIT 1", $sell, 3, 'maintained'), 1, 'a limit without a tie at its edge is maintained');
+is(repeated('', "$ranking, shop LIMIT 3", $sell, 3, 'maintained'), 1, 'and so is one that follows the advice');
+sql('CREATE SEQUENCE round');
+is(repeated('', "$ranking LIMIT 2", "$sell INSERT INTO sale SELECT 1, 2 WHERE nextval('round') = 4;", 5, 'maintained'),
+	2, 'once the tie is gone, the next read is a delta');
+
 # Each delta has twice the table's rows.
 sql('CREATE TABLE churn AS TABLE sale');
 like(repeated('', $count =~ s/sale/churn/r, 'UPDATE churn SET id = id + 10000;', 9, 'maintained, last_reason'),

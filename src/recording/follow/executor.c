@@ -973,3 +973,21 @@ mlc_follow_started(QueryDesc *query)
 	mlc_recording->is_tested = was_tested;
 	MemoryContextSwitchTo(caller);
 }
+
+ExecProcNodeMtd
+mlc_follow_interpose(PlanState *node, ExecProcNodeMtd function)
+{
+	Statement  *statement = find_statement(node->state);
+	int			id = node->plan->plan_node_id;
+	ExecProcNodeMtd own = node->ExecProcNodeReal;
+
+	if (own != run_step)
+		ExecSetExecProcNode(node, function);
+	if (statement != NULL && id < statement->size && statement->steps[id] != NULL)
+	{
+		if (own == run_step)
+			own = statement->steps[id]->original;
+		statement->steps[id]->original = function;
+	}
+	return own;
+}

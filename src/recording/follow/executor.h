@@ -22,6 +22,12 @@
 extern void mlc_follow_started(QueryDesc *query);
 
 /*
+ * Gives a node of a started plan another function, which stays whatever we put in front of it.
+ * Returns the node's own, for the new one to call.
+ */
+extern ExecProcNodeMtd mlc_follow_interpose(PlanState *node, ExecProcNodeMtd function);
+
+/*
  * Runs any statement through next_run.  If the statement is followed, adds
  * tags for what it has read to the recordings.  Refuses a recording that
  * fetches from a cursor older than itself.

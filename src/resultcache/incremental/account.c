@@ -192,6 +192,13 @@ mlc_account_book(MlcKeyAccount *account, int64 plain, int64 cost, bool has_chang
 }
 
 bool
+mlc_account_book_loss(MlcKeyAccount *account, int64 plain, int64 cost)
+{
+	account->balance = balance_after(account, 0, cost);
+	return account->balance > -credit(plain);
+}
+
+bool
 mlc_account_claim(MlcKeyAccount *account, TimestampTz until)
 {
 	if (claimed == account || MLC_FAULT_SKIP("delta-claim"))

@@ -67,6 +67,9 @@ extern bool mlc_account_affords_load(const MlcKeyAccount *account, int64 plain, 
 /* Books a refresh, and returns false if maintenance has ceased to pay. */
 extern bool mlc_account_book(MlcKeyAccount *account, int64 plain, int64 cost, bool has_changed);
 
+/* The same for one that has given no result. */
+extern bool mlc_account_book_loss(MlcKeyAccount *account, int64 plain, int64 cost);
+
 /* Makes this session the one that computes a large delta.  False if another is, or is loading. */
 extern bool mlc_account_claim(MlcKeyAccount *account, TimestampTz until);
 

@@ -267,6 +267,13 @@ receive_row(TupleTableSlot *row, DestReceiver *self)
 void
 mlc_attempt_run(PlannedStmt *plan, MlcRowCallback callback, void *arg)
 {
+	mlc_attempt_run_watched(plan, NULL, callback, arg);
+}
+
+void
+mlc_attempt_run_watched(PlannedStmt *plan, void (*started) (QueryDesc *), MlcRowCallback callback,
+						void *arg)
+{
 	CallbackReceiver receiver = {.receiver = *None_Receiver,.callback = callback,.arg = arg};
 	QueryDesc  *query = CreateQueryDesc(plan, attempt.client->text, GetActiveSnapshot(),
 										InvalidSnapshot, &receiver.receiver,
@@ -280,6 +287,8 @@ mlc_attempt_run(PlannedStmt *plan, MlcRowCallback callback, void *arg)
 	ExecutorStart(query, 0);
 	if (mlc_recording->refusal != NULL)
 		mlc_attempt_fail(MLC_WHY_DELTA_ERROR);
+	if (started != NULL)
+		started(query);
 	ExecutorRun(query, ForwardScanDirection, 0 MLC_RUN_ONCE);
 	ExecutorFinish(query);
 	ExecutorEnd(query);

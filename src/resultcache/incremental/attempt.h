@@ -12,6 +12,7 @@
 
 #include "base/reason.h"
 #include "datatype/timestamp.h"
+#include "executor/execdesc.h"
 #include "executor/tuptable.h"
 #include "nodes/params.h"
 #include "nodes/parsenodes.h"
@@ -72,6 +73,10 @@ extern PlannedStmt *mlc_attempt_plan(Query *query, int cursor_options);
  * gets each row, in a memory context that is reset afterwards.
  */
 extern void mlc_attempt_run(PlannedStmt *plan, MlcRowCallback callback, void *arg);
+
+/* The same, but shows the executor to "started" before the first row, unless that is NULL. */
+extern void mlc_attempt_run_watched(PlannedStmt *plan, void (*started) (QueryDesc *),
+									MlcRowCallback callback, void *arg);
 
 /* A callback that appends to the MlcTuples in a StringInfo, and fails if no entry can hold them. */
 extern void mlc_attempt_append_row(TupleTableSlot *row, void *out);

@@ -26,6 +26,7 @@
 #include "resultcache/incremental/advice.h"
 #include "resultcache/incremental/maintain.h"
 #include "resultcache/incremental/refresh.h"
+#include "resultcache/incremental/sort_keys.h"
 #include "resultcache/incremental/state.h"
 #include "resultcache/invalidate/config.h"
 #include "utils/datum.h"
@@ -140,6 +141,8 @@ try_refresh(MlcMaintenance *work, MlcRefresh *refresh, void (*kind) (void *), Ti
 	}
 	MemoryContextDelete(memory);
 	work->spent_ns += cpu_ns() - began;
+	if (failure == MLC_WHY_NONE && refresh->has_cut)
+		return MLC_WHY_DELTA_TIES;
 	return failure;
 }
 
@@ -200,6 +203,13 @@ load_state(MlcMaintenance *work, MlcKeyAccount *account, bool may_list)
 		account->is_list = true;
 	if (refresh.may_aggregate && refresh.is_list)
 		work->obstacle = account->obstacle = refresh.obstacle;
+
+	/* The state is stored, and will serve once the tie is gone. */
+	if (failure == MLC_WHY_DELTA_TIES)
+	{
+		work->obstacle = account->obstacle = failure;
+		return false;
+	}
 	if (failure != MLC_WHY_NONE)
 		give_up(work, account, work->spent_ns, failure);
 	else if (!work->is_refreshed && may_list)
@@ -253,7 +263,7 @@ refresh_from_state(MlcMaintenance *work, MlcKeyAccount *account)
 	/* The state will do once the WAL reader or that session is done. */
 	if (work->obstacle == MLC_WHY_CATCHING_UP || work->obstacle == MLC_WHY_DELTA_BUSY)
 		work->forbids_load = true;
-	else if (!work->is_refreshed)
+	else if (!work->is_refreshed && work->obstacle != MLC_WHY_DELTA_TIES)
 	{
 		why = work->obstacle;
 		if (is_behind(work->entry) ||
@@ -262,9 +272,14 @@ refresh_from_state(MlcMaintenance *work, MlcKeyAccount *account)
 		else
 			give_up(work, account, work->plain_ns / 4, why);
 	}
-	if (!work->is_refreshed)
-		return;
-	if (!mlc_account_book(account, work->plain_ns, work->spent_ns, refresh.has_changed))
+	if (work->obstacle == MLC_WHY_DELTA_TIES)
+	{
+		account->obstacle = MLC_WHY_DELTA_TIES;
+		if (!mlc_account_book_loss(account, work->plain_ns, work->spent_ns))
+			give_up(work, account, work->plain_ns / 2, MLC_WHY_DELTA_TIES);
+	}
+	else if (work->is_refreshed &&
+			 !mlc_account_book(account, work->plain_ns, work->spent_ns, refresh.has_changed))
 		mlc_account_pause(account, work->plain_ns, work->plain_ns / 2, why);
 }
 
@@ -335,7 +350,14 @@ consider_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
 	work->obstacle = account->obstacle;
 	if (mlc_tuples_of(work->entry)->has_span)
 		work->obstacle = MLC_WHY_DELTA_CLOCK;
-	else if (mlc_account_wants(account, work->plain_ns))
+	else if (!mlc_account_wants(account, work->plain_ns))
+		return;
+	else if (account->obstacle == MLC_WHY_DELTA_TIES)
+	{
+		/* A plain load has replaced the result, and left the state. */
+		continue_maintenance(work, account);
+	}
+	else
 		begin_maintenance(work, account);
 }
 
@@ -363,6 +385,19 @@ consider_advice(MlcMaintenance *work)
 	}
 	if (shape->would_help)
 		work->offer = MLC_WHY_OUTDATED_MAINTAINABLE;
+}
+
+static void
+consider_plain_entry(MlcMaintenance *work, MlcKeyAccount *account)
+{
+	if (work->state == MLC_ENTRY_STALE)
+		work->offer = mlc_advice_for_rows(work->entry);
+	if (work->offer == MLC_WHY_OUTDATED_ON_STANDBY)
+		return;
+	if (mlc_result_incremental)
+		consider_maintenance(work, account);
+	else if (work->state == MLC_ENTRY_STALE && work->offer == MLC_WHY_NONE)
+		consider_advice(work);
 }
 
 /* ---- a lookup ---- */
@@ -408,18 +443,9 @@ mlc_maintain(MlcMaintenance *work)
 		account = mlc_account_open(id);
 
 	if (is_maintained)
-	{
 		continue_maintenance(work, account);
-		return;
-	}
-	if (mlc_revalidate_has_max_age())
-		return;
-	if (work->state == MLC_ENTRY_STALE)
-		work->offer = mlc_advice_for_rows(work->entry);
-	if (work->offer == MLC_WHY_OUTDATED_ON_STANDBY)
-		return;
-	if (mlc_result_incremental)
-		consider_maintenance(work, account);
-	else if (work->state == MLC_ENTRY_STALE && work->offer == MLC_WHY_NONE)
-		consider_advice(work);
+	else if (!mlc_revalidate_has_max_age())
+		consider_plain_entry(work, account);
+	if (work->obstacle == MLC_WHY_DELTA_TIES)
+		work->obstacle_names = mlc_sort_keys_advice(work->client.query);
 }

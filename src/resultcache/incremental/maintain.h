@@ -32,6 +32,7 @@ typedef struct MlcMaintenance
 	bool		forbids_load;	/* a load would replace a maintained result */
 	MlcReasonCode offer;		/* a reason with a better cure, or none */
 	MlcReasonCode obstacle;		/* why no delta has served, if known */
+	const char *obstacle_names; /* for the %s of its message, if it has one */
 	int64		spent_ns;		/* CPU time */
 } MlcMaintenance;
 

@@ -8,7 +8,8 @@
  * order that they have always got: they page without an ORDER BY, or sort only in a view.
  * So we follow the order of rows from the partial aggregates up to the client.
  *
- * Ties may still fall otherwise, and so may the rows of a result that nothing sorts.
+ * Ties may still fall otherwise, and so may the rows of a result that nothing sorts.  Whether
+ * a limit cuts through a tie is left to resultcache/incremental/cuts.c.
  *
  *-------------------------------------------------------------------------
  */
@@ -23,6 +24,7 @@
 #include "recording/plan/undetermined.h"
 #include "resultcache/incremental/aggregate.h"
 #include "resultcache/incremental/order.h"
+#include "resultcache/incremental/sort_keys.h"
 #include "resultcache/incremental/tree.h"
 #include "rewrite/rewriteManip.h"
 #include "utils/lsyscache.h"
@@ -40,6 +42,7 @@ typedef struct RowOrder
 {
 	OrderKind	kind;
 	bool		is_new;			/* the split may have changed the plan */
+	bool		may_tie;		/* under the ORDER BY that has sorted them */
 } RowOrder;
 
 /* One level of the query, while it is examined. */
@@ -53,6 +56,7 @@ typedef struct OrderLevel
 	bool		aggregate_needs_order;
 	bool		window_needs_order;
 	bool		matters;		/* here or below */
+	List	   *limits;			/* Queries here or below that may cut a tie */
 } OrderLevel;
 
 static RowOrder order_of_query(OrderLevel *outer, Query *query);
@@ -125,13 +129,15 @@ window_needs_order(const OrderLevel *level, const WindowFunc * call)
 static void
 examine_sublink(OrderLevel *level, const SubLink *link)
 {
-	Query		query = *castNode(Query, link->subselect);
+	Query	   *query = castNode(Query, link->subselect);
+	Query		unlimited = *query;
 	RowOrder	rows;
 
 	/* EXISTS does not show which rows a limit has kept. */
+	unlimited.limitCount = unlimited.limitOffset = NULL;
 	if (link->subLinkType == EXISTS_SUBLINK)
-		query.limitCount = query.limitOffset = NULL;
-	rows = order_of_query(level, &query);
+		query = &unlimited;
+	rows = order_of_query(level, query);
 	if (link->subLinkType == ARRAY_SUBLINK)
 		rely_on(level, rows);
 	else if (link->subLinkType != EXPR_SUBLINK && rows.is_new)
@@ -181,7 +187,7 @@ part_behind(const MlcSplit *split, const RangeTblEntry *tuplestore)
 static RowOrder
 order_of_item(OrderLevel *level, const RangeTblEntry *rte)
 {
-	RowOrder	rows = {ORDER_ARBITRARY, false};
+	RowOrder	rows = {.kind = ORDER_ARBITRARY};
 
 	if (rte->rtekind == RTE_SUBQUERY)
 	{
@@ -222,7 +228,7 @@ order_of_input(OrderLevel *level)
 {
 	bool		is_join = level->query->setOperations == NULL;
 	Node	   *tree = level->query->setOperations;
-	RowOrder	rows = {ORDER_ONE_ROW, level->has_new_sublink};
+	RowOrder	rows = {.kind = ORDER_ONE_ROW,.is_new = level->has_new_sublink};
 	OrderKind	if_shuffled = ORDER_ONE_ROW;
 	int			sets = 0;
 	Bitmapset  *items;
@@ -237,6 +243,7 @@ order_of_input(OrderLevel *level)
 		RowOrder	item = order_of_item(level, rt_fetch(i, level->query->rtable));
 
 		rows.is_new |= item.is_new;
+		rows.may_tie |= item.may_tie && item.kind == ORDER_SORTED;
 		rows.kind = Max(rows.kind, item.kind);
 		if_shuffled = Max(if_shuffled, shuffled(item.kind));
 		sets += item.kind != ORDER_ONE_ROW;
@@ -339,6 +346,34 @@ order_after_windows(OrderLevel *level, RowOrder rows)
 }
 
 static RowOrder
+order_after_sorting(OrderLevel *level, RowOrder rows)
+{
+	Query	   *query = level->query;
+	bool		has_limit = query->limitCount != NULL || query->limitOffset != NULL;
+	bool		sorts;
+
+	/* A limit can find its ties only by an ORDER BY of its own level. */
+	if (has_limit && rows.is_new && rows.kind == ORDER_SORTED && rows.may_tie)
+		mlc_sort_keys_inherit(query);
+	sorts = sorts_rows(level, get_sortgrouplist_exprs(query->sortClause, query->targetList));
+	if (sorts)
+	{
+		rows.kind = Min(rows.kind, ORDER_SORTED);
+		rows.may_tie = mlc_sort_keys_allow_ties(query);
+	}
+	if (!has_limit)
+		return rows;
+	rely_on(level, rows);
+	if (!rows.is_new || rows.kind != ORDER_SORTED || !rows.may_tie)
+		return rows;
+	if (!sorts)
+		level->matters = true;
+	else if (query->limitOption != LIMIT_OPTION_WITH_TIES || query->limitOffset != NULL)
+		level->limits = lappend(level->limits, query);
+	return rows;
+}
+
+static RowOrder
 order_of_query(OrderLevel *outer, Query *query)
 {
 	OrderLevel	level = {.outer = outer,.split = outer->split,.query = query};
@@ -365,11 +400,9 @@ order_of_query(OrderLevel *outer, Query *query)
 	 */
 	if (query->hasDistinctOn && list_length(query->sortClause) <= list_length(query->distinctClause))
 		rely_on(&level, rows);
-	if (sorts_rows(&level, get_sortgrouplist_exprs(query->sortClause, query->targetList)))
-		rows.kind = Min(rows.kind, ORDER_SORTED);
-	if (query->limitCount != NULL || query->limitOffset != NULL)
-		rely_on(&level, rows);
+	rows = order_after_sorting(&level, rows);
 	outer->matters |= level.matters;
+	outer->limits = list_concat_unique_ptr(outer->limits, level.limits);
 	return rows;
 }
 
@@ -384,4 +417,13 @@ mlc_order_matters(const MlcSplit *split)
 		return false;
 	rows = order_of_query(&client, split->final);
 	return client.matters || (rows.is_new && rows.kind == ORDER_LOST);
+}
+
+List *
+mlc_order_limits_among_ties(const MlcSplit *split)
+{
+	OrderLevel	client = {.split = split};
+
+	(void) order_of_query(&client, split->final);
+	return client.limits;
 }

@@ -24,6 +24,7 @@
 #include "recording/depend/observations.h"
 #include "recording/judge/observe.h"
 #include "resultcache/incremental/advice.h"
+#include "resultcache/incremental/cuts.h"
 #include "resultcache/incremental/delta.h"
 #include "resultcache/incremental/partials.h"
 #include "resultcache/incremental/refresh.h"
@@ -75,26 +76,39 @@ store_entry(MlcEntryLoad *load, MlcRefresh *refresh, const StringInfoData *value
 
 /* ---- the result ---- */
 
-/* Makes the rows of a plan the state's result. */
+/* Initializes "out" with the head of the state's result, and no rows. */
 static void
-run_for_result(MlcMaintainedState *state, PlannedStmt *plan)
+begin_result(StringInfo out, const MlcMaintainedState *state)
+{
+	initStringInfo(out);
+	appendBinaryStringInfo(out, (const char *) state->result, state->result->first_row);
+	((MlcTuples *) out->data)->end_of_rows = out->len;
+}
+
+/* Makes the rows of the statement's own plan the state's result. */
+static void
+run_for_list(MlcMaintainedState *state, PlannedStmt *plan)
 {
 	StringInfoData out;
 
-	initStringInfo(&out);
-	appendBinaryStringInfo(&out, (const char *) state->result, state->result->first_row);
-	((MlcTuples *) out.data)->end_of_rows = out.len;
+	begin_result(&out, state);
 	mlc_attempt_run(plan, mlc_attempt_append_row, &out);
 	state->result = (MlcTuples *) out.data;
 	state->head.has_result = true;
 }
 
+/* Gives the state its result, unless that would choose among tied rows. */
 static void
-run_final_query(MlcMaintainedState *state, const MlcSplit *split)
+run_final_query(MlcRefresh *refresh, MlcMaintainedState *state, const MlcSplit *split)
 {
+	StringInfoData out;
+
 	for (int i = 0; i < list_length(split->aggregates); i++)
 		mlc_partials_provide(list_nth(split->aggregates, i), list_nth(state->partials, i));
-	run_for_result(state, mlc_attempt_plan(split->final, 0));
+	begin_result(&out, state);
+	refresh->has_cut = !mlc_cuts_run_final(split, mlc_attempt_append_row, &out);
+	state->result = (MlcTuples *) out.data;
+	state->head.has_result = !refresh->has_cut;
 }
 
 /* Adds the logged rows to the inherited tags.  A maximum age may forgive all but DDL. */
@@ -161,7 +175,12 @@ store_result(MlcRefresh *refresh, MlcMaintainedState *state, const MlcSplit *spl
 	mlc_entry_inherit(&load, &stored->made);
 	depend_on_rows(split);
 	if (!state->head.has_result)
-		run_final_query(state, split);
+		run_final_query(refresh, state, split);
+	if (refresh->has_cut)
+	{
+		mlc_recording_end(load.recording);
+		return;
+	}
 	observe_whole_statement(load.recording, refresh->client.query, stored->made.entry);
 
 	/* A hit would hide the statements of functions from an auditing hook. */
@@ -242,12 +261,13 @@ store_state(MlcRefresh *refresh, MlcMaintainedState *state, const MlcSplit *spli
 	StringInfoData value;
 
 	if (split->is_closed && !state->head.has_result)
-		run_final_query(state, split);
+		run_final_query(refresh, state, split);
 	if (has_hidden_tables(load->recording))
 		mlc_attempt_fail(MLC_WHY_DELTA_FUNCTION);
 	mlc_state_write(&value, state);
 	store_entry(load, refresh, &value);
-	store_result(refresh, state, split, load);
+	if (!refresh->has_cut)
+		store_result(refresh, state, split, load);
 	PopActiveSnapshot();
 }
 
@@ -331,7 +351,7 @@ mlc_refresh_by_load(void *arg)
 								 mlc_partials_load(part, list_nth(chosen.loads, i)));
 	}
 	if (refresh->is_list)
-		run_for_result(&state, chosen.plain);
+		run_for_list(&state, chosen.plain);
 
 	/* The tables may have grown since the last plain run. */
 	state.result->elapsed_ms = Max(mlc_tuples_of(refresh->previous)->elapsed_ms,

@@ -29,9 +29,10 @@ typedef struct MlcRefresh
 	bool		is_private;		/* store nothing; a load may set this too */
 
 	/* Set by the refresh. */
-	MlcEntry   *result;			/* NULL if a load has found no strategy */
+	MlcEntry   *result;			/* NULL after a cut, or without a strategy */
 	MlcHash128	result_key;
 	bool		has_changed;	/* a delta was not empty */
+	bool		has_cut;		/* through a tie, so only the state is stored */
 	bool		is_list;		/* a load has ruled out partial aggregates */
 	bool		has_planned;	/* a load's choice has taken plans */
 	bool		would_help;		/* what a forecast has found */

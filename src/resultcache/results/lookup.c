@@ -118,7 +118,7 @@ maintain(RunningLookup *run)
 	};
 
 	mlc_maintain(&work);
-	lookup->obstacle = work.obstacle;
+	lookup->obstacle = mlc_reason(work.obstacle, work.obstacle_names);
 	lookup->offer = work.offer;
 	lookup->forbids_load = work.forbids_load;
 	if (work.has_loaded)
@@ -139,7 +139,7 @@ maintain(RunningLookup *run)
 	run->is_exact = true;
 	run->is_loaded = work.has_loaded;
 	if (work.has_loaded)
-		mlc_shapes_reloaded(run->shape, work.obstacle);
+		mlc_shapes_reloaded(run->shape, lookup->obstacle);
 	else
 		mlc_shapes_maintained(run->shape, work.spent_ns);
 	return true;

@@ -24,7 +24,7 @@ typedef struct MlcLookup
 	MlcHash128	fingerprint;	/* of the query, with its literals */
 
 	/* What resultcache/incremental/maintain.c has to say about a miss: */
-	MlcReasonCode obstacle;		/* the reason to give, if known */
+	const MlcReason *obstacle;	/* the reason to give, or NULL */
 	MlcReasonCode offer;		/* a reason with a better cure, or none */
 	bool		needs_entry;	/* mlcache.result_incremental is on */
 	bool		forbids_load;

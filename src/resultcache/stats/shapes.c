@@ -420,8 +420,8 @@ explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause,
 		note_unjudged(shape, lookup->query, mlc_key_diff_reason(shape->serial, lookup));
 	else if (cause == MLC_MISS_REFUSED)
 		note_reason(shape, NULL, true);
-	else if (lookup->obstacle != MLC_WHY_NONE)
-		note_reason(shape, mlc_reason(lookup->obstacle), false);
+	else if (lookup->obstacle != NULL)
+		note_reason(shape, lookup->obstacle, false);
 	else if (state == MLC_ENTRY_STALE && mlc_revalidate_usage.failed_before)
 		note_reason(shape, NULL, false);
 	else if (cause == MLC_MISS_SECOND)
@@ -746,11 +746,11 @@ mlc_shapes_maintained(MlcShape *shape, int64 nanoseconds)
 }
 
 void
-mlc_shapes_reloaded(MlcShape *shape, MlcReasonCode why)
+mlc_shapes_reloaded(MlcShape *shape, const MlcReason *why)
 {
 	mlc_shapes_count(shape, MLC_SHAPE_MISSES, 1);
 	mlc_shapes_count(shape, MLC_SHAPE_FILLS, 1);
-	note_reason(shape, mlc_reason(why), false);
+	note_reason(shape, why, false);
 }
 
 void

@@ -79,8 +79,8 @@ extern bool mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128
 /* Counts a delta that took so long.  Its hit earns the shape only the rest of a run. */
 extern void mlc_shapes_maintained(MlcShape *shape, int64 nanoseconds);
 
-/* Counts a miss that has loaded a maintained result.  "why" may be MLC_WHY_NONE. */
-extern void mlc_shapes_reloaded(MlcShape *shape, MlcReasonCode why);
+/* Counts a miss that has loaded a maintained result.  "why" may be NULL. */
+extern void mlc_shapes_reloaded(MlcShape *shape, const MlcReason *why);
 
 /*
  * Counts a run that cannot be looked up, and makes it the session's latest miss.
