@@ -55,17 +55,20 @@ class Setup:
                      OPTIONS (url 'redis://127.0.0.1:{ports[0]}', cluster '{len(ports) > 1}')""")
         self.prepare(table("item", "attach('item', 'item:{id}')"))
         client = redis.RedisCluster if len(ports) > 1 else redis.Redis
-        self.cache = mlcache.Cache(client("127.0.0.1", int(ports[0]), socket_timeout=10), self.connection)
+        given = client("127.0.0.1", int(ports[0]), socket_timeout=10)
+        self.cache = mlcache.Cache(given, self.connection)
 
     def form_cluster(self, ports: list[str]) -> None:
         count = len(ports)
         bus = self.nodes[0].config_get("cluster-port")["cluster-port"]
         for n, node in enumerate(self.nodes):
             node.execute_command("CLUSTER", "SET-CONFIG-EPOCH", n + 1)
-            node.execute_command("CLUSTER", "ADDSLOTSRANGE", SLOTS * n // count, SLOTS * (n + 1) // count - 1)
+            node.execute_command("CLUSTER", "ADDSLOTSRANGE",
+                                 SLOTS * n // count, SLOTS * (n + 1) // count - 1)
         for node in self.nodes[1:]:
             node.execute_command("CLUSTER", "MEET", "127.0.0.1", ports[0], bus)
-        until(lambda: all("cluster_state:ok" in node.execute_command("CLUSTER", "INFO") for node in self.nodes))
+        until(lambda: all("cluster_state:ok" in node.execute_command("CLUSTER", "INFO")
+                          for node in self.nodes))
 
     def sql(self, statement: str) -> Any:
         with self.connection.cursor() as cursor:
@@ -83,12 +86,14 @@ class Setup:
 
     def cpu(self) -> float:
         """Microseconds of all threads of all Redis servers."""
-        files = [file for pid in self.pids for file in Path(f"/proc/{pid}/task").glob("*/schedstat")]
+        files = [file for pid in self.pids
+                 for file in Path(f"/proc/{pid}/task").glob("*/schedstat")]
         return sum(int(file.read_text().split()[0]) for file in files) / 1000
 
     def counts(self) -> list[int]:
         stats = [node.info("stats") for node in self.nodes]
-        return [sum(each[name] for each in stats) for name in ("total_commands_processed", "total_reads_processed")]
+        return [sum(each[name] for each in stats)
+                for name in ("total_commands_processed", "total_reads_processed")]
 
     def cost(self, work: Callable[[], object]) -> Cost:
         """Without the one INFO at each server that falls between the two readings."""
@@ -129,8 +134,10 @@ class Case:
             setup.sql(self.work.replace("$n", str(n)))
 
 
-def commit_under(title: str, name: str, options: str, rows: str = "id = $n", warm_up: float = 0) -> Case:
-    return Case(title, f"UPDATE {name} SET n = n + 1 WHERE {rows}", table(name, f"attach('{name}', {options})"),
+def commit_under(title: str, name: str, options: str, rows: str = "id = $n",
+                 warm_up: float = 0) -> Case:
+    return Case(title, f"UPDATE {name} SET n = n + 1 WHERE {rows}",
+                table(name, f"attach('{name}', {options})"),
                 f"DROP TABLE {name}", warm_up=warm_up)
 
 
@@ -141,20 +148,25 @@ def read(title: str, work: str | Callable[[Setup], object], before: str = "") ->
 OPERATIONS = [
     read("Hit: `get`", "SELECT mlcache.get('item:1')"),
     read("Hit: `fetch`", "SELECT mlcache.fetch('one', 'SELECT 1')"),
-    read("Hit: `query`", "SELECT mlcache.query('SELECT n FROM seen WHERE id = 1')", table("seen", "watch('seen')")),
+    read("Hit: `query`", "SELECT mlcache.query('SELECT n FROM seen WHERE id = 1')",
+         table("seen", "watch('seen')")),
     read("Miss: `get`", "SELECT mlcache.get('item:' || 500 + $n)"),
     read("`mget`, 100 hits", f"SELECT count(value) FROM mlcache.mget({keys('item', 100)})"),
     read("`mget`, 100 misses", "SELECT count(value) FROM mlcache.mget("
          "ARRAY(SELECT 'item:' || 10000 + 100 * $n + generate_series(1, 100)))"),
-    read("`get_many`, 100 hits", lambda setup: setup.cache.get_many([f"item:{n}" for n in range(1, 101)])),
-    read("Lock and release", "SELECT mlcache.lock_acquire('l'); SELECT mlcache.lock_release('l')"),
+    read("`get_many`, 100 hits",
+         lambda setup: setup.cache.get_many([f"item:{n}" for n in range(1, 101)])),
+    read("Lock and release",
+         "SELECT mlcache.lock_acquire('l'); SELECT mlcache.lock_release('l')"),
     Case("Commit: `invalidate`", "UPDATE item SET n = n + 1 WHERE id = $n"),
     Case("Commit: watched table, and a load", lambda setup: (
         setup.commit("UPDATE watched SET n = n + 1 WHERE id = 1"),
-        setup.sql("SELECT mlcache.query('SELECT n FROM watched WHERE id = 1')"), time.sleep(SETTLE)),
+        setup.sql("SELECT mlcache.query('SELECT n FROM watched WHERE id = 1')"),
+        time.sleep(SETTLE)),
          table("watched", "watch('watched')")),
     Case("Commit: document", "UPDATE part SET n = n + 1 WHERE id = $n",
-         table("part", "attach_query('page:{id}', 'SELECT * FROM part WHERE id = {id}')"), "DROP TABLE part CASCADE"),
+         table("part", "attach_query('page:{id}', 'SELECT * FROM part WHERE id = {id}')"),
+         "DROP TABLE part CASCADE"),
     commit_under("Commit: `update`", "upd", "'upd:{id}', action => 'update'"),
     commit_under("Commit: `replicate`", "rep", "'rep:{id}', action => 'replicate'", warm_up=1),
     commit_under("Commit: strong", "one", "'one:{id}', 'strong'"),
@@ -166,15 +178,19 @@ OPERATIONS = [
     Case("`invalidate_pattern`", "SELECT mlcache.invalidate_pattern('free:$n*')"),
     read("Audit, 1,000 keys", "SELECT count(*) FROM mlcache.audit('checked')",
          table("checked", "attach('checked', 'checked:{id}', action => 'replicate')")),
-    Case("`merge`, flushed", lambda setup: (setup.sql("""SELECT mlcache.merge('sum:1', '{"n": 1}')"""),
-                                            setup.commit("SELECT mlcache.flush('sums')"), time.sleep(SETTLE)),
-         table("sums", """attach('sums', 'sum:{id}', merge => '{"n": "sum"}')"""), "DROP TABLE sums"),
+    Case("`merge`, flushed", lambda setup: (
+        setup.sql("""SELECT mlcache.merge('sum:1', '{"n": 1}')"""),
+        setup.commit("SELECT mlcache.flush('sums')"), time.sleep(SETTLE)),
+         table("sums", """attach('sums', 'sum:{id}', merge => '{"n": "sum"}')"""),
+         "DROP TABLE sums"),
     Case("Commit: with the stream", "UPDATE item SET n = n + 1 WHERE id = $n",
-         "ALTER SERVER redis OPTIONS (stream '1000')", "ALTER SERVER redis OPTIONS (DROP stream)", warm_up=1),
+         "ALTER SERVER redis OPTIONS (stream '1000')",
+         "ALTER SERVER redis OPTIONS (DROP stream)", warm_up=1),
     commit_under("Commit: `delete`", "del", "'del:{id}', action => 'delete'"),
     Case("Commit: reach `part`", "UPDATE paged SET n = n + 1 WHERE id = $n",
          table("paged", "attach_query('kind:{k}:{p}', 'SELECT * FROM paged WHERE kind = {k} "
-                        "ORDER BY id LIMIT 2 OFFSET 2 * {p}', 'delete')"), "DROP TABLE paged CASCADE"),
+                        "ORDER BY id LIMIT 2 OFFSET 2 * {p}', 'delete')"),
+         "DROP TABLE paged CASCADE"),
 ]
 
 # The title, the table, the options of its rule, and whether commits wait.
@@ -209,7 +225,8 @@ def measure(case: Case, setups: list[Setup]) -> list[Cost]:
             setup.prepare(case.before)
         case.run(setup, 1)
     time.sleep(case.warm_up + SETTLE)
-    turns = [[setup.cost(lambda: case.run(setup, 2 + n)) for setup in setups] for n in range(REPETITIONS)]
+    turns = [[setup.cost(lambda: case.run(setup, 2 + n)) for setup in setups]
+             for n in range(REPETITIONS)]
     for setup in setups:
         if case.after:
             setup.prepare(case.after)
@@ -221,7 +238,7 @@ def operations(setups: list[Setup]) -> None:
     if CASES.search("Idle second"):
         time.sleep(2)       # for what follows the first arming
         costs = [setup.cost(lambda: time.sleep(IDLE_SECONDS)) for setup in setups]
-        print_row("Idle second", *(cell(figure / IDLE_SECONDS for figure in cost) for cost in costs))
+        print_row("Idle second", *(cell(each / IDLE_SECONDS for each in cost) for cost in costs))
     for case in OPERATIONS:
         if CASES.search(case.title):
             print_row(case.title, *map(cell, measure(case, setups)))
@@ -230,26 +247,32 @@ def operations(setups: list[Setup]) -> None:
 def load(setup: Setup, name: str, waits: bool, seconds: int) -> Cost:
     """What a mean master does in a second.  The commits that were made in it follow."""
     script = f"\\set id random(1, {ROWS})\nUPDATE {name} SET n = n + 1 WHERE id = :id\n"
-    command = [f"{os.environ['MLC_PG_BINDIR']}/pgbench", "-n", "-M", "prepared", "-c", "4", "-R", str(RATE),
-               "-T", str(seconds), "-f", "-", f"{setup.conninfo} options='-c mlcache.synchronous_apply={waits}'"]
+    command = [f"{os.environ['MLC_PG_BINDIR']}/pgbench", "-n", "-M", "prepared", "-c", "4",
+               "-R", str(RATE), "-T", str(seconds), "-f", "-",
+               f"{setup.conninfo} options='-c mlcache.synchronous_apply={waits}'"]
     made = f"SELECT sum(n) FROM {name}"
     before = setup.sql(made)
-    cost = setup.cost(lambda: subprocess.run(command, input=script, text=True, capture_output=True, check=True))
-    return *(figure / seconds / len(setup.nodes) for figure in cost), (setup.sql(made) - before) / seconds
+    cost = setup.cost(lambda: subprocess.run(command, input=script, text=True,
+                                             capture_output=True, check=True))
+    rate = (setup.sql(made) - before) / seconds
+    return *(figure / seconds / len(setup.nodes) for figure in cost), rate
 
 
 def steady(setups: list[Setup]) -> None:
     three, six = setups[1:]
-    print_head(f"A master's second at {RATE:,} commits", three.title, six.title, "Ratio of CPU", "Lowest rate")
+    print_head(f"A master's second at {RATE:,} commits", three.title, six.title,
+               "Ratio of CPU", "Lowest rate")
     for title, name, options, waits in LOADS:
         if not CASES.search(title):
             continue
         for setup in three, six:
             setup.prepare(table(name, f"attach('{name}', '{name}:{{id}}'{options})"))
             load(setup, name, waits, 1)
-        turns = [(load(three, name, waits, TURN_SECONDS), load(six, name, waits, TURN_SECONDS)) for _ in range(TURNS)]
+        turns = [(load(three, name, waits, TURN_SECONDS), load(six, name, waits, TURN_SECONDS))
+                 for _ in range(TURNS)]
         print_row(title, *(cell(medians(runs)[:3]) for runs in zip(*turns)),
-                  f"{median(b[2] / a[2] for a, b in turns):.2f}", f"{min(run[3] for turn in turns for run in turn):,.0f}")
+                  f"{median(b[2] / a[2] for a, b in turns):.2f}",
+                  f"{min(run[3] for turn in turns for run in turn):,.0f}")
 
 
 def main() -> None:
