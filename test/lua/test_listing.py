@@ -29,7 +29,8 @@ class Listing(OwnServer):
 
     def untag(self, token="a", ns=NS):
         """How many members went, the slots that are not here, and how many slots were asked."""
-        _, went, _, asked, missing, _ = self.fcall("mlc_untag_listed", [], ns, "t:t", V(200), 100, token)
+        answer = self.fcall("mlc_untag_listed", [], ns, "t:t", V(200), 100, token)
+        _, went, _, asked, missing, _ = answer
         return went, missing, asked
 
     def test_life_of_an_index(self):
@@ -76,7 +77,9 @@ class Listing(OwnServer):
         def replace(nonce):
             return self.fcall("mlc_replace", [], "db", nonce, "new", "7", "sys", V(100))
 
-        for event, expected in ((lambda: claim("a"), 1), (lambda: claim("a", forget=1), 0), (lambda: claim("b"), 0),
+        for event, expected in ((lambda: claim("a"), 1),
+                                (lambda: claim("a", forget=1), 0),
+                                (lambda: claim("b"), 0),
                                 (lambda: self.fcall("mlc_disarm", [], "db", "n1", "sys"), 0),
                                 (lambda: self.fcall("mlc_evict", [], "db", 0, "heir"), 0)):
             claim("a")
