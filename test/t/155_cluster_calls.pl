@@ -204,10 +204,9 @@ my $new = $cluster->add_node;
 
 $new->command('CLUSTER', 'REPLICATE', $old->{id});
 $cluster->wait_ok(1);
-$t->wait_for('a planned failover', sub {
-	$new->try('CLUSTER', 'FAILOVER');
-	!grep { !MlcCluster::knows_master($_, $new) } $cluster->running;
-});
+$new->command('CLUSTER', 'FAILOVER', 'TAKEOVER');
+$t->wait_for('the failover', sub { !grep { !MlcCluster::knows_master($_, $new) } $cluster->running });
+$t->wait_for('the old master to follow', sub { $old->info('replication', 'role') eq 'slave' });
 $t->wait_for('the new master', sub { $t->sql("SELECT state FROM mlcache.stat_nodes WHERE node LIKE '%:$new->{port}'") eq 'armed' });
 is(during_commit('UPDATE s SET n = 4 WHERE id <= 20', sub { is(marked('s', 20), 20, 'a commit finds the new master') }),
 	'', 'and succeeds');
