@@ -10,7 +10,7 @@
  * set aside, the others are delivered to, but nothing is called applied.
  *
  * A master that comes back may lack the last writes.  If it may have given hash slots away
- * meanwhile, what it lost may be with the others by now, and all go back to where it stands.
+ * before it is caught up, what it lost may be with the others, and all go back to where it stands.
  *
  *-------------------------------------------------------------------------
  */
@@ -344,23 +344,6 @@ redelivery_shows(List *masters)
 	return false;
 }
 
-static void
-rewound(MlcDestination *destination)
-{
-	MlcGroup   *group = (MlcGroup *) destination;
-	bool		shows;
-
-	if (group->failed)
-		mlc_owed_forget(group);
-	shows = group->failed && redelivery_shows(destination->targets);
-	foreach_ptr(MlcTarget, target, destination->targets)
-	{
-		if (shows && is_ahead(target))
-			mlc_arming_go_back(target, target->frontier->applied);
-	}
-	group->failed = false;
-}
-
 /* Is a master away that may yet turn out to have lost something? */
 static bool
 awaits_master(MlcDestination *destination)
@@ -429,6 +412,26 @@ align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 	}
 	if (is_complete(&group->destination) || (purges_all && !awaits_master(&group->destination)))
 		mlc_map_forget_moves(group);
+}
+
+static void
+rewound(MlcDestination *destination)
+{
+	static const MlcVersion no_limit = {PG_UINT32_MAX, PG_UINT64_MAX};
+	MlcGroup   *group = (MlcGroup *) destination;
+	bool		shows;
+
+	if (group->failed)
+		mlc_owed_forget(group);
+	if (group->failed && loss_may_have_moved(group))
+		align_masters(group, no_limit, MLC_NOT_PURGED);
+	shows = group->failed && redelivery_shows(destination->targets);
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (shows && is_ahead(target))
+			mlc_arming_go_back(target, target->frontier->applied);
+	}
+	group->failed = false;
 }
 
 /* The added master is live or given up, or has left the map again. */

@@ -110,6 +110,22 @@ has_moved(MlcClusterMap *old, MlcClusterMap *new)
 	return false;
 }
 
+/* Is it being sent changes again that another master calls applied, and would not be sent? */
+static bool
+is_behind(MlcMaster *master)
+{
+	MlcVersion	applied = master->target.frontier->applied;
+
+	if (!mlc_target_is_live(&master->target) || mlc_version_compare(applied, master->gave_until) >= 0)
+		return false;
+	foreach_ptr(MlcTarget, other, master->group->destination.targets)
+	{
+		if (mlc_target_is_live(other) && mlc_version_compare(applied, other->frontier->applied) < 0)
+			return true;
+	}
+	return false;
+}
+
 /* Notes who has given hash slots away.  One that had no master may bring indexes that no scan could list. */
 static void
 note_moves(MlcGroup *group, const MlcClusterMap *new)
@@ -128,9 +144,14 @@ note_moves(MlcGroup *group, const MlcClusterMap *new)
 		group->listing.token[0] = '\0';
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
-		if (master->group && master->node >= 0 && has_given[master->node])
-			master->gave_until = mlc_version_later(mlc_version_later(master->gave_until, group->owed.sent),
-												   master->target.frontier->applying);
+		if (master->group == NULL || master->node < 0 || !has_given[master->node])
+			continue;
+		master->gave_until = mlc_version_later(mlc_version_later(master->gave_until, group->owed.sent),
+											   master->target.frontier->applying);
+
+		/* The others go back to where it stands (group.c). */
+		if (is_behind(master))
+			master->came_back = group->failed = group->destination.needs_rewind = true;
 	}
 }
 
