@@ -151,6 +151,8 @@ OPERATIONS = [
     read("Hit: `query`", "SELECT mlcache.query('SELECT n FROM seen WHERE id = 1')",
          table("seen", "watch('seen')")),
     read("Miss: `get`", "SELECT mlcache.get('item:' || 500 + $n)"),
+    read("Miss: `get_or_load`", lambda setup: setup.cache.get_or_load(
+        f"loaded:{time.monotonic_ns()}", "SELECT 1")),
     read("`mget`, 100 hits", f"SELECT count(value) FROM mlcache.mget({keys('item', 100)})"),
     read("`mget`, 100 misses", "SELECT count(value) FROM mlcache.mget("
          "ARRAY(SELECT 'item:' || 10000 + 100 * $n + generate_series(1, 100)))"),
@@ -169,6 +171,8 @@ OPERATIONS = [
          "DROP TABLE part CASCADE"),
     commit_under("Commit: `update`", "upd", "'upd:{id}', action => 'update'"),
     commit_under("Commit: `replicate`", "rep", "'rep:{id}', action => 'replicate'", warm_up=1),
+    commit_under("Commit: `refresh`", "ref", "'ref:{id}', action => 'refresh'"),
+    commit_under("Commit: weak", "weak", "'weak:{id}', 'weak'"),
     commit_under("Commit: strong", "one", "'one:{id}', 'strong'"),
     commit_under("Commit: strong, 100 rows", "many", "'many:{id}', 'strong'", "id <= 100"),
     commit_under("Commit: tag `t:{id}`", "tagged", "tag => 't:{id}'", warm_up=3),
