@@ -152,6 +152,28 @@ for my $sql (('SAVEPOINT s; INSERT INTO item VALUES (2)', "SELECT mlcache.set('f
 	$sessions[1]->ask("BEGIN; INSERT INTO item VALUES (1); $sql; COMMIT; DELETE FROM item");
 }
 
+# A table that was plain gets other rules or columns, also while a writer's transaction is open.
+for my $case (
+	[ 'changing', map { "SELECT mlcache.alter_rule('changing', 'changing:{id}', action => '$_')" } qw(update invalidate) ],
+	[
+		'typed',
+		"ALTER TABLE typed ADD late int DEFAULT 7; SELECT mlcache.attach('typed', 'late:{late}', action => 'delete')",
+		"SELECT mlcache.detach('typed', 'late:{late}'); ALTER TABLE typed DROP late"
+	])
+{
+	my ($table, @migrations) = @$case;
+	my $write = "INSERT INTO $table (id, n) VALUES (1, 0); DELETE FROM $table";
+
+	for my $migration (@migrations)
+	{
+		$sessions[1]->ask($write);
+		$sessions[2]->ask('BEGIN; INSERT INTO item VALUES (1); DELETE FROM item');
+		$t->sql($migration);
+		$sessions[2]->ask("$write; COMMIT");
+		$sessions[1]->ask($write);
+	}
+}
+
 for my $step (1 .. $steps)
 {
 	my $writer = 1 + int rand 3;
@@ -251,7 +273,7 @@ for my $name (sort keys %passes)
 
 	is(join("\n", differences($passes{$name})), '', "commits give the same events $name");
 	cmp_ok(scalar @short, '>', keys(%$replayed) / 10, 'and many take the shortcut: ' . @short . ' of ' . keys %$replayed);
-	delete @prefixes{qw(second unruled)};
+	delete @prefixes{qw(late second unruled)};
 	is(join(' ', sort keys %prefixes), 'all_deleted changing deleted item tree typed weak', 'under all plain rules, and no others');
 	is(scalar(grep { /outgrown/ } @short), 0, 'but none that is too large');
 }
