@@ -156,6 +156,7 @@ SQL
 }
 
 # The relay dies after the first batch of a backlog, which it has cut inside one of many commits.
+# Smaller ones would take the shortcut past the replay, and never be cut.
 sub backlog
 {
 	my ($t) = @_;
@@ -167,7 +168,7 @@ sub backlog
 
 	$t->wait_held('relay-turn');
 	$t->sql(<<'SQL');
-DO $$BEGIN FOR i IN 0 .. 99 LOOP UPDATE bulk SET n = n + 1 WHERE (id - 1) / 50 = i; COMMIT; END LOOP; END$$
+DO $$BEGIN FOR i IN 0 .. 49 LOOP UPDATE bulk SET n = n + 1 WHERE (id - 1) / 100 = i; COMMIT; END LOOP; END$$
 SQL
 	my $landing = $t->hold('relay-before-applied');
 
