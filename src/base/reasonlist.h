@@ -345,7 +345,7 @@ MLC_REASON(MLC_WHY_DELTA_CLOCK, CIRCUMSTANCE,
 		   "Round the time, as with date_trunc('hour', now()).")
 MLC_REASON(MLC_WHY_DELTA_COST, CIRCUMSTANCE,
 		   NOT_MAINTAINED("that would cost too much beside a run"),
-		   "If it has joins, index their columns on both sides.")
+		   "If it has joins, index their columns on both sides, and join fewer tables that change.")
 MLC_REASON(MLC_WHY_DELTA_ERROR, CIRCUMSTANCE,
 		   NOT_MAINTAINED("its delta or its load failed or was refused"),
 		   "If this lasts, look for an expression that fails or sends a notice for some rows.")
@@ -359,7 +359,8 @@ MLC_REASON(MLC_WHY_DELTA_GAP, CIRCUMSTANCE,
 		   NOT_MAINTAINED("some written rows were not logged, or DDL has come"),
 		   "Call mlcache.watch() on tables that COPY or logical replication writes to, write in "
 		   "smaller transactions, or raise mlcache.l1_size. Values that the query uses must be "
-		   "under 2 kB, and on a standby under 64 bytes.")
+		   "under 2 kB. A standby needs them under 64 bytes, and transactions that write at most "
+		   "256 rows of a table.")
 MLC_REASON(MLC_WHY_DELTA_GROUPING_SETS, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it has grouping sets"),
 		   "Send one statement for each level, or join them with UNION ALL.")
@@ -402,7 +403,8 @@ MLC_REASON(MLC_WHY_DELTA_TIES, CIRCUMSTANCE,
 MLC_REASON(MLC_WHY_DELTA_TIME, CIRCUMSTANCE,
 		   NOT_MAINTAINED("that would take too long"),
 		   "Raise statement_timeout and transaction_timeout, if they are set, to four times the "
-		   "time of a run.")
+		   "time of a run. Otherwise index the columns of its joins, and join fewer tables that "
+		   "change.")
 MLC_REASON(MLC_WHY_DELTA_UNDETERMINED, CIRCUMSTANCE,
 		   NOT_MAINTAINED("a subquery may give other rows at each run"),
 		   "Give each LIMIT and window in a subquery an ORDER BY without ties.")
