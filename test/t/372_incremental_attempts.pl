@@ -151,9 +151,13 @@ my @unordered = (
 	"SELECT k, row_number() OVER (PARTITION BY n ORDER BY n DESC) FROM $groups",
 	"SELECT array_agg(k ORDER BY 1) FROM $groups",
 	'SELECT id % 9, count(*) FROM sale WHERE id % 2 = 1 GROUP BY 1, id % 2 ORDER BY id % 2 LIMIT 2',
+	'SELECT id % 9, count(*) FROM sale WHERE id % 2 = 1 GROUP BY 1, id % 2 LIMIT 2',
+	'SELECT id, count(*) FROM sale WHERE id = 1 OR id = 2 GROUP BY id LIMIT 1',
 	'SELECT DISTINCT id FROM (TABLE sale ORDER BY id DESC) s');
 my @ordered = (
 	"$count LIMIT 1",
+	'SELECT id, count(kind) FROM sale LEFT JOIN event ON day = id WHERE id = 1 GROUP BY id LIMIT 21',
+	'SELECT id, count(*) FROM sale WHERE id = 1 GROUP BY id ORDER BY id LIMIT 1',
 	"SELECT k, sum(n) OVER (), rank() OVER (ORDER BY n) FROM $groups",
 	"SELECT array_agg(k ORDER BY k), max(n / 7.0) FROM $groups",
 	"SELECT json_agg(g) FROM $ranking",

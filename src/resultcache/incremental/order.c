@@ -298,10 +298,6 @@ is_fixed(const MlcSplit *split, const Query *query, Node *value)
 		return is_fixed(split, query, list_nth(mlc_tree_group_keys(rte), var->varattno - 1));
 	if (rte->rtekind != RTE_NAMEDTUPLESTORE)
 		return false;
-
-	/* If the only key is fixed, there is one group, which needs no order. */
-	if (list_length(query->groupClause) == 1)
-		return false;
 	query = part_behind(split, rte)->rows;
 	return is_fixed(split, query, (Node *) get_tle_by_resno(query->targetList, var->varattno)->expr);
 }
@@ -327,7 +323,10 @@ order_after_grouping(OrderLevel *level, RowOrder rows)
 		rows.kind = shuffled(rows.kind);
 	if (level->aggregate_needs_order)
 		rely_on(level, rows);
-	if (query->hasAggs && query->groupClause == NIL)
+
+	/* If all keys are fixed, there is at most one group. */
+	if ((query->hasAggs || query->groupClause != NIL) &&
+		!sorts_rows(level, get_sortgrouplist_exprs(query->groupClause, query->targetList)))
 		rows.kind = ORDER_ONE_ROW;
 	return rows;
 }
