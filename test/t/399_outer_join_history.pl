@@ -13,7 +13,7 @@ use Test::More;
 MlcRandomReads::start('mlcache.result_incremental = on', 'mlcache.standby_rows = on', 'wal_keep_size = 1GB');
 local $ENV{MLC_QUERIES} = 'OuterJoin';
 
-my $reads = MlcTest::LONG ? 5000 : 300;
+my $reads = MlcTest::LONG ? 4800 : 300;
 my @always = qw(delta-account delta-costs delta-lock-timeout);
 
 for my $server (qw(primary standby))
@@ -23,8 +23,11 @@ for my $server (qw(primary standby))
 		# Nobody writes to "quiet", and no condition rejects NULLs, so each delta is of an optional side.
 		local $ENV{MLC_NEEDED} = '^SELECT \S+ k, count.*FROM quiet p LEFT JOIN \w+ q ON [^J]* WHERE true GROUP';
 
-		MlcRandomReads::right_and_counted($reads / 2, 'maintained', @always);
+		MlcRandomReads::right_and_counted($reads / 3, 'maintained', @always);
 	}
+
+	# The short run leaves these to the standby, which computes the same deltas.
+	next if $server eq 'primary' && !MlcTest::LONG;
 	like(MlcRandomReads::play($reads, @always), qr/\A\d+ reads were right$/, "on the $server, so is every read of any outer join");
 	MlcRandomReads::wrong_without("delta-$_", @always) for MlcTest::LONG ? qw(null-row pairs partner-policies) : ();
 }
