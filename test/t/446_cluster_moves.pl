@@ -10,7 +10,7 @@ use Test::More;
 my $t = MlcListed->new('cluster_moves', patient => 1, cluster => { replicas => 0 }, conf => "mlcache.delete_delays = ''");
 my $cluster = $t->redis;
 my @old = $cluster->masters;
-my @new = $cluster->add_nodes(6);
+my @new = $cluster->add_nodes(MlcTest::LONG ? 6 : 2);
 my $ranges = 0;
 
 $t->apply("CREATE TABLE fence (n int);
@@ -46,10 +46,12 @@ sub armings_of_old
 	return $t->count_log(qr/:(?:$ports)" is armed/, $position);
 }
 
+# The next relay must not deliver the rules' purges again, after which an added master is emptied.
+$t->wait_published;
 $t->restart_relay;
 $t->wait_listed;
 
-for my $skip ('', 'owed-slots')
+for my $skip ($t->with_and_without('owed-slots'))
 {
 	my @range = next_range();
 	my ($changed, @current) = keys_in('page', 10, @range);
@@ -74,7 +76,7 @@ for my $skip ('', 'owed-slots')
 }
 
 # Keys go one by one to a master that owns no hash slot yet, and miss a removal there.
-for my $skip ('', 'added-miss')
+for my $skip ($t->with_and_without('added-miss'))
 {
 	my ($changed, $current) = keys_in('page', 2, next_range());
 	my ($slot, $to) = ($cluster->slot($changed), shift @new);
@@ -89,7 +91,7 @@ for my $skip ('', 'added-miss')
 		$skip ? "...but not without $skip" : 'only the hash slot that has missed a change is purged');
 }
 
-for my $skip ('', 'added-miss-any')
+for my $skip (MlcTest::LONG ? ('', 'added-miss-any') : ())
 {
 	my ($key) = keys_in('free', 1, next_range());
 	my ($slot, $to) = ($cluster->slot($key), shift @new);
@@ -108,6 +110,9 @@ for my $skip ('', 'added-miss-any')
 {
 	my @range = next_range();
 	my @ids = numbers_in('stock', 20, @range);
+
+	# The relay shows a master as armed before it logs that.
+	$t->wait_applied;
 	my $position = $t->log_position;
 
 	$t->behind_relay(sub {
@@ -144,17 +149,17 @@ sub is_left_after
 	return $left;
 }
 
-$t->restart_relay;
+$t->restart_relay if MlcTest::LONG;
 $t->wait_listed;
 ok(!is_left_after("SELECT mlcache.invalidate_tag('tag:t')", 'move_slot'), 'a value that is sent again goes with its tag');
 # The two commits may come in two batches.
 ok((any { is_left_after("SELECT mlcache.invalidate_tag('tag:t')", 'move_slot', 'resend-bulks=skip') } 1 .. 10),
-	'...but not without resend-bulks');
+	'...but not without resend-bulks') if MlcTest::LONG;
 ok(!is_left_after('TRUNCATE page', 'move_slot'), 'and with a purge of tags');
 ok(!is_left_after('TRUNCATE page', 'move_keys'), 'also while its hash slot is on its way');
 
 # A master loses a removal, and gives the key away before it is caught up.
-for my $skip ('', 'relay-loss-moved')
+for my $skip ($t->with_and_without('relay-loss-moved'))
 {
 	my ($key) = keys_in('free', 1, next_range());
 	my $state = 'mlc:state:{' . $old[0]->command('FCALL', 'mlc_placed', 0, $t->ns) . '}' . $t->ns;

@@ -68,6 +68,14 @@ sub skipping
 	return map { "$_=skip" } grep { $_ } @names;
 }
 
+# The turns of a case: with all safeguards, and in the long form also without this one.
+sub with_and_without
+{
+	my ($self, $name) = @_;
+
+	return ('', MlcTest::LONG ? $name : ());
+}
+
 # Runs code while the relay stands still, with these fault points from then on.
 sub behind_relay
 {
