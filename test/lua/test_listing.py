@@ -35,7 +35,7 @@ class Listing(OwnServer):
 
     def test_life_of_an_index(self):
         self.set(1)
-        self.assertEqual(self.open("a"), 0)
+        self.assertEqual(self.open("", "a"), 0)
         self.set(2)
         self.set(3, version=300)
         self.fcall("mlc_enter", [f"mlc:state:{{4}}tag:{NS}:t:t"], "{4}key", 0)
@@ -65,9 +65,14 @@ class Listing(OwnServer):
         # The name of another namespace begins with this one's.
         other = NS + ":t"
         self.begin(ns=other)
-        self.open("c", ns=other)
+        self.open("", "c", ns=other)
         self.set(6, ns=other)
         self.assertEqual((self.untag("b"), self.untag("c", ns=other)), ((0, [], 0), (1, [], 1)))
+
+    def test_a_lost_listing_stays_lost(self):
+        self.set(1)
+        self.assertEqual([self.open("a", "b"), self.open("a")], [0, 0])
+        self.refuses("MLCNONCE", "mlc_untag_listed", [], NS, "t:t", V(200), 100, "a")
 
     def test_a_state_moves_unarmed(self):
         def claim(holder, forget=0):

@@ -4,13 +4,25 @@ use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcListed;
+use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcListed->new('cluster_listing', patient => 1, cluster => { replicas => 0 });
+my $t = MlcListed->new('cluster_listing', patient => 1, cluster => { replicas => 0 }, no_tables => 1);
 my $cluster = $t->redis;
 my $made = 0;
 
-$t->apply("CREATE TABLE product (id int PRIMARY KEY, n int); INSERT INTO product VALUES (1, 0);
+# mlcache has only the rights that the manual gives it.
+my ($rights) = slurp_file("$FindBin::RealBin/../../docs/reference/redis.md") =~ /^ACL SETUSER mlcache (on .*)/m;
+
+sub add_user
+{
+	$_->command(qw(ACL SETUSER mlcache), split(' ', $rights), qw(+asking +cluster|slots ~page:* ~added:* ~*many*)) for @_;
+	return;
+}
+
+add_user($cluster->masters);
+$t->sql("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'mlcache', password 'secret')");
+$t->apply("CREATE TABLE fence (n int); CREATE TABLE product (id int PRIMARY KEY, n int); INSERT INTO product VALUES (1, 0);
 	SELECT mlcache.attach('product', tag => 'product:{id}')");
 
 # A new key, which is its own tag.
@@ -41,7 +53,7 @@ $t->apply("SELECT mlcache.invalidate_tag('many')");
 is(scalar(map { @{ $_->command('KEYS', '*many*') } } $cluster->masters), 0, 'a tag of many keys leaves none');
 $t->ok_soon(sub { $t->cost("SELECT mlcache.invalidate_tag('many')", 'exists') == 0 }, 'and no listed index');
 
-for my $skip ('', 'listing-scans')
+for my $skip ($t->with_and_without('listing-scans'))
 {
 	my $key = tagged();
 
@@ -50,7 +62,7 @@ for my $skip ('', 'listing-scans')
 	goes_unless($skip, $key, 'an index from before the listings is found');
 }
 
-for my $skip ('', 'listing-second-scan')
+for my $skip (MlcTest::LONG ? ('', 'listing-second-scan') : ())
 {
 	my $key = tagged();
 	my $slot = $cluster->slot($key);
@@ -68,7 +80,7 @@ for my $skip ('', 'listing-second-scan')
 	goes_unless($skip, $key, 'so is one that leaves and returns during a scan');
 }
 
-for my $skip ('', 'cluster-settled')
+for my $skip (MlcTest::LONG ? ('', 'cluster-settled') : ())
 {
 	my $key = tagged();
 	my ($slot, $to) = ($cluster->slot($key), $cluster->other_master($key));
@@ -92,7 +104,7 @@ sub keep_listings
 	return $t->set_relay_fault($t->skipping('listing', $skip));
 }
 
-for my $skip ('', 'resend-indexes')
+for my $skip ($t->with_and_without('resend-indexes'))
 {
 	keep_listings($skip);
 	my $key = tagged();
@@ -105,7 +117,7 @@ for my $skip ('', 'resend-indexes')
 	$t->ok_soon(sub { $t->cost("SELECT mlcache.invalidate_tag('$key')", 'exists') == 0 }, 'new listings do not name it');
 }
 
-for my $skip ('', 'listing-lost')
+for my $skip ($t->with_and_without('listing-lost'))
 {
 	keep_listings($skip);
 	my $key = tagged();
@@ -116,17 +128,99 @@ for my $skip ('', 'listing-lost')
 	goes_unless($skip, $key, 'an index is found when its master has lost its listing');
 }
 
-my $added = $cluster->add_node;
+# The library is reloaded just before new listings are opened beside the old ones.
+{
+	$t->restart_relay;
+	$t->wait_listed;
+	my $key = tagged();
+	my ($owner, $other) = ($cluster->owner($cluster->slot($key)), $cluster->other_master($key));
+	my $opening = $t->hold('listing-opening');
 
-for my $skip ('', 'listing-dropped')
+	$t->set_relay_fault('listing-opening=wait');
+	$cluster->move_slot($cluster->slot($key) + 1, $other);
+	$t->wait_held('listing-opening');
+	$owner->command('FUNCTION', 'RESTORE', $owner->command('FUNCTION', 'DUMP'), 'REPLACE');
+	$t->set_fault($t->skipping('listing'));
+	$opening->quit;
+	goes_unless('', $key, 'also if the relay has not noticed that yet');
+}
+
+# Moves a key away from the master that lists its index, and lets the relay know.  Returns both masters.
+sub move_away
+{
+	my ($key) = @_;
+	my ($from, $to) = ($cluster->owner($cluster->slot($key)), $cluster->other_master($key));
+
+	$cluster->move_slot($cluster->slot($key), $to);
+	$t->apply("SELECT mlcache.set('page:{$key}', 'by the new map')");
+	return ($from, $to);
+}
+
+# Until the master of a key has all commits so far, whatever becomes of the others.
+sub wait_delivered
+{
+	my ($key, $master) = @_;
+
+	$t->sql("SELECT mlcache.set('page:{$key}', 'later')");
+	return $t->wait_for('a later commit', sub { ($master->command('GET', "page:{$key}") // '') =~ /later/ });
+}
+
+for my $skip ($t->with_and_without('listing-unanswered'))
+{
+	keep_listings($skip);
+	my $key = tagged();
+	my ($from, $to) = move_away($key);
+	my $batch = $t->hold('relay-before-applying');
+
+	$t->set_relay_fault('relay-before-applying=wait', $t->skipping('listing', $skip));
+	$t->sql("SELECT mlcache.invalidate_tag('$key')");
+	$t->wait_held('relay-before-applying');
+	$from->command(qw(ACL SETUSER mlcache -fcall));
+	$batch->quit;
+	wait_delivered($key, $to);
+	is($to->command('EXISTS', $key), $skip ? 1 : 0, $skip ? "...but not without $skip" : 'a moved index is found when its old master fails over the tag');
+	$from->command(qw(ACL SETUSER mlcache +fcall));
+	$t->wait_applied;
+}
+
+for my $skip (MlcTest::LONG ? ('', 'listing-aside') : ())
+{
+	keep_listings($skip);
+	my $key = tagged();
+	my ($from, $to) = move_away($key);
+
+	# With a new connection the relay forgets the move.
+	my $position = $t->log_position;
+
+	$t->behind_relay(sub { $to->command(qw(CLIENT KILL USER mlcache)) }, $t->skipping('listing', $skip));
+	$t->wait_log(qr/is connected/, $position);
+	$t->wait_applied;
+	local $t->{always} = [];
+	$t->set_relay_fault($t->skipping('listing', $skip));
+	$from->command(qw(CLIENT PAUSE 3600000 WRITE));
+	$t->sql("SELECT mlcache.invalidate_tag('$key')");
+	wait_delivered($key, $to);
+	$t->behind_relay(sub {
+		$from->kill9;
+		$from->start;
+		add_user($from);
+		$cluster->wait_ok(0);
+	}, $t->skipping('listing', $skip));
+	is($to->command('EXISTS', $key), $skip ? 1 : 0, $skip ? "...but not without $skip" : 'or is set aside and then loses its data');
+}
+
+my @added = MlcTest::LONG ? $cluster->add_node : ();
+
+add_user(@added);
+for my $skip (MlcTest::LONG ? ('', 'listing-dropped') : ())
 {
 	keep_listings($skip);
 	my $key = 'added:' . ++$made;
 	my $slot = $cluster->slot($key);
 	my $home = $cluster->owner($slot);
 
-	$added->command('CONFIG', 'SET', 'cluster-allow-replica-migration', 'no');
-	$cluster->move_slot($slot, $added);
+	$added[0]->command('CONFIG', 'SET', 'cluster-allow-replica-migration', 'no');
+	$cluster->move_slot($slot, @added);
 	$t->apply("SELECT mlcache.set('$key', 'old', tags => '{$key}')");
 	$t->wait_listed;
 	$cluster->move_slot($slot, $home);

@@ -200,37 +200,78 @@ may_have_passed(MlcGroup *group)
 }
 
 static bool
-has_pattern(const MlcBatch *batch)
+is_pattern(const MlcBatchEvent *event)
+{
+	return event->op == MLC_OP_PATTERN;
+}
+
+static bool
+is_by_index(const MlcBatchEvent *event)
+{
+	return mlc_event_is_bulk(event->op) && !is_pattern(event);
+}
+
+static bool
+has_bulk(const MlcBatch *batch, bool (*is_meant) (const MlcBatchEvent *))
 {
 	for (int i = 0; batch->nlast > 0 && i < batch->nevents; i++)
 	{
-		if (batch->events[i].op == MLC_OP_PATTERN)
+		if (is_meant(&batch->events[i]))
 			return true;
 	}
 	return false;
+}
+
+static bool
+send_bulks_again(MlcGroup *group, bool (*is_meant) (const MlcBatchEvent *))
+{
+	bool		sent = false;
+
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		if (!mlc_target_is_reached(target))
+			continue;
+		foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, group->batch))
+		{
+			if (is_meant(event))
+				(void) mlc_send_queue(target, list_make1(event), NULL);
+		}
+		sent |= mlc_pipeline_push(target);
+	}
+	return sent;
 }
 
 /* Sends the patterns of the batch once more, if that is needed. */
 static bool
 scan_again(MlcGroup *group)
 {
-	MlcBatch   *batch = group->batch;
-	bool		sent = false;
+	return has_bulk(group->batch, is_pattern) && may_have_passed(group) && send_bulks_again(group, is_pattern);
+}
 
-	if (!has_pattern(batch) || !may_have_passed(group))
+/*
+ * Sends its tags to all hash slots if a listing has dropped out meanwhile.  The batch need not
+ * come again, since that master may be purged instead.
+ */
+static bool
+untag_again(MlcGroup *group)
+{
+	if (group->batch_listing == NULL || !has_bulk(group->batch, is_by_index) || mlc_listing_token(group) != NULL ||
+		MLC_FAULT_SKIP("listing-unanswered"))
 		return false;
-	foreach_ptr(MlcTarget, target, group->destination.targets)
-	{
-		if (!mlc_target_is_reached(target))
-			continue;
-		foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, batch))
-		{
-			if (event->op == MLC_OP_PATTERN)
-				(void) mlc_send_queue(target, list_make1(event), NULL);
-		}
-		sent |= mlc_pipeline_push(target);
-	}
-	return sent;
+	group->batch_listing = NULL;
+	return send_bulks_again(group, is_by_index);
+}
+
+/*
+ * A master that is set aside may list indexes that have moved to the others.  It gets their tags
+ * later.  If it has to be purged instead, so must they be.
+ */
+static void
+note_unread_listings(MlcGroup *group)
+{
+	if (group->batch_listing && mlc_listing_is_renewing(group) && mlc_aside_any(group->destination.targets) &&
+		has_bulk(group->batch, is_by_index) && !MLC_FAULT_SKIP("listing-aside"))
+		group->moved = true;
 }
 
 static bool
@@ -289,13 +330,14 @@ poll_batch(MlcDestination *destination)
 		return true;
 	}
 	mlc_owed_note(group);
-	if (scan_again(group) || mlc_resend(group))
+	if (untag_again(group) || scan_again(group) || mlc_resend(group))
 		return false;
 	if (!mlc_detour_deliver(group))
 		mlc_map_fail_batch(group);
-	if (batch->purges != NIL || has_pattern(batch) || destination->voids)
+	if (batch->purges != NIL || has_bulk(batch, is_pattern) || destination->voids)
 		mlc_added_miss_any(group);
 	group->awaits_added |= group->map && mlc_added_is_awaited(group);
+	note_unread_listings(group);
 	mlc_owed_end_batch(group);
 	group->batch = NULL;
 	return destination->server->stream == 0 || !send_stream(group, batch);

@@ -55,18 +55,27 @@ mlc_listing_token(MlcGroup *group)
 	return group->listing.token[0] != '\0' ? pstrdup(group->listing.token) : NULL;
 }
 
+bool
+mlc_listing_is_renewing(const MlcGroup *group)
+{
+	return group->listing.step < (int) lengthof(steps);
+}
+
 /* An added master has written no index yet, and those that it has received are listed elsewhere. */
 bool
 mlc_listing_connect(MlcTarget *target)
 {
-	MlcListing *listing = &mlc_master(target)->group->listing;
-	MlcReply   *reply = mlc_target_call(target, mlc_call_listing_open(target->server->ns, listing->token, ""));
+	MlcGroup   *group = mlc_master(target)->group;
+	MlcListing *listing = &group->listing;
+	bool		begins_empty = mlc_master(target)->is_added || MLC_FAULT_SKIP("listing-lost");
+	MlcReply   *reply = mlc_target_call(target, mlc_call_listing_open(target->server->ns, listing->token,
+																	  begins_empty ? listing->token : ""));
 
 	if (reply == NULL)
 		return false;
-	if (reply->integer != 1 && !mlc_master(target)->is_added && !MLC_FAULT_SKIP("listing-lost"))
-		listing->token[0] = '\0';
-	if (listing->token[0] == '\0' || listing->step < (int) lengthof(steps))
+	if (reply->integer != 1 && !begins_empty)
+		mlc_map_lose_listings(group);
+	if (mlc_listing_is_renewing(group))
 		listing->step = 0;
 	return true;
 }
@@ -74,6 +83,7 @@ mlc_listing_connect(MlcTarget *target)
 static void
 open_all(MlcGroup *group, const char *next_token)
 {
+	MLC_FAULT("listing-opening");
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
 		mlc_pipeline_ask(target, mlc_call_listing_open(target->server->ns, group->listing.token, next_token), NULL, NULL);
@@ -127,9 +137,9 @@ mlc_listing_step(MlcGroup *group)
 {
 	MlcListing *listing = &group->listing;
 
-	if (listing->step > 0 && listing->step < (int) lengthof(steps) && !group->is_settled)
+	if (listing->step > 0 && mlc_listing_is_renewing(group) && !group->is_settled)
 		mlc_map_renew_listings(group);
-	if (listing->step == (int) lengthof(steps) || mlc_clock_ms() < listing->due || MLC_FAULT_SKIP("listing"))
+	if (!mlc_listing_is_renewing(group) || mlc_clock_ms() < listing->due || MLC_FAULT_SKIP("listing"))
 		return false;
 	if (steps[listing->step] == LISTING_SCAN && scan_on(group))
 		return true;

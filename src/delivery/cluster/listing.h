@@ -15,6 +15,9 @@
 /* The token of the listings that a batch may go by, in the current context; NULL: none. */
 extern char *mlc_listing_token(MlcGroup *group);
 
+/* Until new ones are made, a listing may name indexes that are with another master. */
+extern bool mlc_listing_is_renewing(const MlcGroup *group);
+
 /* First thing on a new connection.  Waits.  False: the target has failed. */
 extern bool mlc_listing_connect(MlcTarget *target);
 

@@ -45,6 +45,12 @@ mlc_map_renew_listings(MlcGroup *group)
 	group->listing.due = mlc_clock_ms() + MLC_CALM;
 }
 
+void
+mlc_map_lose_listings(MlcGroup *group)
+{
+	memset(&group->listing, 0, sizeof(MlcListing));
+}
+
 /* Makes a map from the reply that came over conn, or else by asking. */
 static MlcClusterMap *
 make_map(MlcGroup *group, MlcConn *conn, MlcReply *reply, char **error)
@@ -141,7 +147,7 @@ note_moves(MlcGroup *group, const MlcClusterMap *new)
 	if (memchr(has_given, true, sizeof(has_given)))
 		mlc_map_renew_listings(group);
 	if (has_given[MLC_NO_NODE])
-		group->listing.token[0] = '\0';
+		mlc_map_lose_listings(group);
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
 		if (master->group == NULL || master->node < 0 || !has_given[master->node])
@@ -364,8 +370,7 @@ mlc_map_discover(MlcDestination *destination)
 		 * others now.
 		 */
 		if (!MLC_FAULT_SKIP("listing-dropped"))
-			group->listing.token[0] = '\0';
-		mlc_map_renew_listings(group);
+			mlc_map_lose_listings(group);
 		mlc_destination_drop_target(destination, &master->target);
 	}
 	destination->unsure = destination->targets == NIL;

@@ -140,6 +140,9 @@ extern void mlc_map_check_coverage(MlcTarget *target);
 /* New listings are to be made, once the cluster has been calm for a while (listing.c). */
 extern void mlc_map_renew_listings(MlcGroup *group);
 
+/* The old ones are incomplete, which makes every tag dear.  So new ones are tried at once. */
+extern void mlc_map_lose_listings(MlcGroup *group);
+
 extern bool mlc_map_holds(MlcTarget *target, const char *key, uint32 keylen);
 
 /* A master that has nothing in flight, or NULL. */

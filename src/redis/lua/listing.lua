@@ -81,17 +81,17 @@ do
 		return numbers
 	end
 
-	-- 0 keys; ns, token, token: these listings are open from now on, and no others.  An empty
-	-- token stands for none.  -> 1 if the first was open before, else 0.
+	-- 0 keys; ns, token, next token: keeps the first listing, opens the second, and closes all others.
+	-- An empty token stands for none.  A first one that is lost stays so, since an empty one in its
+	-- place would pass for complete.  -> 1 if the first was open, else 0.
 	local function mlc_listing_open(keys, args)
 		need_keys(keys, 0, 0)
 		need_args(args, 3, 3)
 		local ns = need_name('namespace', args[1])
 		local old, new = listing.open[ns] or NONE, {}
-		for i = 2, 3 do
-			if args[i] ~= '' then
-				new[need_token(args[i])] = old[args[i]] or {}
-			end
+		new[args[2]] = old[args[2]]
+		if args[3] ~= '' then
+			new[need_token(args[3])] = old[args[3]] or {}
 		end
 		listing.open[ns] = next(new) and new or nil
 		return old[args[2]] and 1 or 0
