@@ -62,6 +62,16 @@ for my $skip ($t->with_and_without('listing-scans'))
 	goes_unless($skip, $key, 'an index from before the listings is found');
 }
 
+# The relay takes no step between batches, as if those left it no time.
+for my $skip ($t->with_and_without('listing-hurry'))
+{
+	$t->restart_relay($t->skipping('cluster-step', $skip));
+	my $is_cheap = sub { $t->cost("SELECT mlcache.invalidate_tag('none')", 'exists') < 100 };
+
+	$skip ? ok(!grep({ $is_cheap->() } 1 .. 10), "...but not without $skip") :
+	  $t->ok_soon($is_cheap, 'tags that lack listings have them made');
+}
+
 for my $skip (MlcTest::LONG ? ('', 'listing-second-scan') : ())
 {
 	my $key = tagged();

@@ -43,6 +43,28 @@
 /* ---- sending ---- */
 
 static bool
+is_pattern(const MlcBatchEvent *event)
+{
+	return event->op == MLC_OP_PATTERN;
+}
+
+static bool
+is_by_index(const MlcBatchEvent *event)
+{
+	return mlc_event_is_bulk(event->op) && !is_pattern(event);
+}
+
+static int
+count_bulks(const MlcBatch *batch, bool (*is_meant) (const MlcBatchEvent *))
+{
+	int			count = 0;
+
+	for (int i = 0; batch->nlast > 0 && i < batch->nevents; i++)
+		count += is_meant(&batch->events[i]);
+	return count;
+}
+
+static bool
 is_untold(MlcTarget *target)
 {
 	return mlc_target_is_reached(target) && target->frontier->unanswered > 0 && !mlc_waiver_stands(target);
@@ -144,6 +166,7 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 	MlcGroup   *group = (MlcGroup *) destination;
 	bool		told = batch->purges != NIL;
 
+	mlc_listing_hurry(group, count_bulks(batch, is_by_index));
 	group->batch = batch;
 	group->batch_listing = mlc_listing_token(group);
 	group->rounds = 0;
@@ -200,29 +223,6 @@ may_have_passed(MlcGroup *group)
 }
 
 static bool
-is_pattern(const MlcBatchEvent *event)
-{
-	return event->op == MLC_OP_PATTERN;
-}
-
-static bool
-is_by_index(const MlcBatchEvent *event)
-{
-	return mlc_event_is_bulk(event->op) && !is_pattern(event);
-}
-
-static bool
-has_bulk(const MlcBatch *batch, bool (*is_meant) (const MlcBatchEvent *))
-{
-	for (int i = 0; batch->nlast > 0 && i < batch->nevents; i++)
-	{
-		if (is_meant(&batch->events[i]))
-			return true;
-	}
-	return false;
-}
-
-static bool
 send_bulks_again(MlcGroup *group, bool (*is_meant) (const MlcBatchEvent *))
 {
 	bool		sent = false;
@@ -245,7 +245,7 @@ send_bulks_again(MlcGroup *group, bool (*is_meant) (const MlcBatchEvent *))
 static bool
 scan_again(MlcGroup *group)
 {
-	return has_bulk(group->batch, is_pattern) && may_have_passed(group) && send_bulks_again(group, is_pattern);
+	return count_bulks(group->batch, is_pattern) > 0 && may_have_passed(group) && send_bulks_again(group, is_pattern);
 }
 
 /*
@@ -255,7 +255,7 @@ scan_again(MlcGroup *group)
 static bool
 untag_again(MlcGroup *group)
 {
-	if (group->batch_listing == NULL || !has_bulk(group->batch, is_by_index) || mlc_listing_token(group) != NULL ||
+	if (group->batch_listing == NULL || count_bulks(group->batch, is_by_index) == 0 || mlc_listing_token(group) != NULL ||
 		MLC_FAULT_SKIP("listing-unanswered"))
 		return false;
 	group->batch_listing = NULL;
@@ -270,7 +270,7 @@ static void
 note_unread_listings(MlcGroup *group)
 {
 	if (group->batch_listing && mlc_listing_is_renewing(group) && mlc_aside_any(group->destination.targets) &&
-		has_bulk(group->batch, is_by_index) && !MLC_FAULT_SKIP("listing-aside"))
+		count_bulks(group->batch, is_by_index) > 0 && !MLC_FAULT_SKIP("listing-aside"))
 		group->moved = true;
 }
 
@@ -334,7 +334,7 @@ poll_batch(MlcDestination *destination)
 		return false;
 	if (!mlc_detour_deliver(group))
 		mlc_map_fail_batch(group);
-	if (batch->purges != NIL || has_bulk(batch, is_pattern) || destination->voids)
+	if (batch->purges != NIL || count_bulks(batch, is_pattern) > 0 || destination->voids)
 		mlc_added_miss_any(group);
 	group->awaits_added |= group->map && mlc_added_is_awaited(group);
 	note_unread_listings(group);
@@ -536,7 +536,7 @@ step(MlcDestination *destination)
 {
 	MlcGroup   *group = (MlcGroup *) destination;
 
-	if (!mlc_settled_all_answered(group))
+	if (!mlc_settled_all_answered(group) || MLC_FAULT_SKIP("cluster-step"))
 		return;
 	mlc_added_review(group);
 	if (!mlc_listing_step(group))

@@ -25,12 +25,17 @@
 #include "base/list.h"
 #include "delivery/cluster/listing.h"
 #include "delivery/cluster/settled.h"
+#include "delivery/deliver/aside.h"
 #include "delivery/deliver/bulk.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/pipeline.h"
+#include "delivery/deliver/term.h"
 #include "miscadmin.h"
 #include "redis/calls_listing.h"
 #include "storage/latch.h"
+
+#define HURRY_A_TAG 50			/* ms */
+#define LONGEST_HURRY 1000
 
 typedef enum ListingStep
 {
@@ -169,4 +174,31 @@ mlc_listing_step(MlcGroup *group)
 			break;
 	}
 	return true;
+}
+
+static bool
+drain_all(MlcGroup *group)
+{
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		if (!mlc_target_is_reached(target) || !mlc_aside_drain(target))
+			return false;
+	}
+	return mlc_settled_all_answered(group);
+}
+
+/*
+ * Without listings, batches with tags may take so long that one step between them never gets
+ * there.  So the listings get about as much time as those tags are going to take.
+ */
+void
+mlc_listing_hurry(MlcGroup *group, int ntags)
+{
+	int64		now = mlc_clock_ms();
+	int64		deadline = now + Min((int64) ntags * HURRY_A_TAG, LONGEST_HURRY);
+
+	if (now < group->listing.due || MLC_FAULT_SKIP("listing-hurry"))
+		return;
+	while (group->listing.token[0] == '\0' && mlc_clock_ms() < deadline && drain_all(group) && mlc_listing_step(group))
+		mlc_term_prolong();
 }

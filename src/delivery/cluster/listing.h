@@ -24,4 +24,7 @@ extern bool mlc_listing_connect(MlcTarget *target);
 /* Queues the next step of making new listings, once all was answered.  False: none is due. */
 extern bool mlc_listing_step(MlcGroup *group);
 
+/* Before a batch with so many tags: takes more steps, if there are no listings.  Waits. */
+extern void mlc_listing_hurry(MlcGroup *group, int ntags);
+
 #endif							/* MLC_CLUSTER_LISTING_H */

@@ -145,7 +145,11 @@ note_moves(MlcGroup *group, const MlcClusterMap *new)
 	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
 		has_given[old->owner[hash_slot]] |= now_at[old->owner[hash_slot]] != new->owner[hash_slot];
 	if (memchr(has_given, true, sizeof(has_given)))
-		mlc_map_renew_listings(group);
+	{
+		group->listing.step = 0;
+		if (group->listing.token[0] != '\0')
+			mlc_map_renew_listings(group);
+	}
 	if (has_given[MLC_NO_NODE])
 		mlc_map_lose_listings(group);
 	foreach_ptr(MlcMaster, master, group->destination.targets)
