@@ -158,6 +158,29 @@ ok((any { is_left_after("SELECT mlcache.invalidate_tag('tag:t')", 'move_slot', '
 ok(!is_left_after('TRUNCATE page', 'move_slot'), 'and with a purge of tags');
 ok(!is_left_after('TRUNCATE page', 'move_keys'), 'also while its hash slot is on its way');
 
+# One master is slow, and set aside, at the moment when another is connected anew.
+{
+	local $t->{always} = [];
+	my ($slow, $other, $killed) = @old;
+	my $key = 'free:' . $cluster->key_in($cluster->first_slot($other));
+	my $holder = $t->hold('relay-slow-master');
+	my $position = $t->log_position;
+
+	$t->set_relay_fault('relay-slow-master=wait', 'relay-slow-deadline=skip');
+	$slow->command(qw(CLIENT PAUSE 3600000 WRITE));
+	for my $value (qw(first second))
+	{
+		$t->sql("SELECT mlcache.invalidate_tag('any'), mlcache.set('$key', '$value')");
+		$t->wait_for('the others to go on', sub { ($other->command('GET', $key) // '') =~ /$value/ });
+	}
+	$killed->command(qw(CLIENT KILL TYPE normal));
+	$t->wait_held('relay-slow-master');
+	$slow->command(qw(CLIENT UNPAUSE));
+	$holder->quit;
+	$t->wait_applied;
+	is($t->count_log(qr/delivered once more/, $position), 0, 'a slow master is not taken down by another that connects');
+}
+
 # A master loses a removal, and gives the key away before it is caught up.
 for my $skip ($t->with_and_without('relay-loss-moved'))
 {

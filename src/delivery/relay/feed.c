@@ -445,7 +445,7 @@ mlc_feed_needs_rewind(void)
 void
 mlc_feed_rewind(void)
 {
-	mlc_flow_finish();
+	mlc_flow_settle();
 	mlc_flow_covers(0);
 	goal_at = 0;
 	mlc_aside_drop(mlc_targets);

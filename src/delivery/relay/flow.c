@@ -13,6 +13,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "delivery/deliver/aside.h"
@@ -38,6 +39,7 @@
 #define FULL_PAUSE 20			/* ms */
 #define LOG_PAUSE 60000			/* ms */
 #define HEARTBEAT 1000			/* ms */
+#define SLOW_PATIENCE 500		/* ms; see mlc_flow_settle() */
 
 static bool in_flight = false;
 static MlcBatch *flight = NULL; /* empty unless in_flight */
@@ -288,6 +290,41 @@ mlc_flow_finish(void)
 		mlc_flow_poll();
 		if (in_flight && (awaited = first_awaited()) != NULL)
 			mlc_pipeline_wait(awaited, MLC_PATIENCE);
+	}
+}
+
+/* A master of a cluster that is set aside, and may answer soon; or NULL. */
+static MlcTarget *
+find_slow_master(int64 deadline)
+{
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (target->server->options.nseeds == 0 || !target->aside || mlc_pipeline_is_idle(target))
+			continue;
+		if ((mlc_clock_ms() < deadline && !mlc_pipeline_is_silent(target, SLOW_PATIENCE)) ||
+			MLC_FAULT_SKIP("relay-slow-deadline"))
+			return target;
+	}
+	return NULL;
+}
+
+/*
+ * Whoever is set aside when batches come again must connect anew, and then they come again once
+ * more.  The masters of a busy cluster would take each other down in turn.
+ */
+void
+mlc_flow_settle(void)
+{
+	int64		deadline = mlc_clock_ms() + SLOW_PATIENCE;
+	MlcTarget  *slow;
+
+	mlc_flow_finish();
+	while ((slow = find_slow_master(deadline)) != NULL)
+	{
+		MLC_FAULT("relay-slow-master");
+		mlc_pipeline_wait(slow, MLC_PATIENCE);
+		mlc_flow_poll();
+		mlc_flow_finish();
 	}
 }
 

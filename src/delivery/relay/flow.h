@@ -28,6 +28,9 @@ extern bool mlc_flow_may_overlap(const MlcBatch *batch);
 /* Reads the replies that have come.  finish waits until no batch is in flight. */
 extern void mlc_flow_poll(void);
 extern void mlc_flow_finish(void);
+
+/* Finishes, and gives the masters of a cluster that are set aside a moment to be taken back. */
+extern void mlc_flow_settle(void);
 extern bool mlc_flow_in_flight(void);
 
 /* Would a poll get on without waiting for a socket? */

@@ -334,7 +334,7 @@ make_live(MlcDestination *destination, MlcTarget *target)
 	 * It may have to be purged, which takes time, so the batch in flight
 	 * comes first.
 	 */
-	mlc_flow_finish();
+	mlc_flow_settle();
 	return mlc_target_load_library(target) && mlc_probe_identify(target) &&
 		(!plain || mlc_term_may_connect(target)) && destination->kind->connect(destination, target);
 }
