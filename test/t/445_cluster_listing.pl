@@ -3,6 +3,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use List::Util qw(any);
 use MlcListed;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -219,23 +220,34 @@ for my $skip (MlcTest::LONG ? ('', 'listing-aside') : ())
 	is($to->command('EXISTS', $key), $skip ? 1 : 0, $skip ? "...but not without $skip" : 'or is set aside and then loses its data');
 }
 
-my @added = MlcTest::LONG ? $cluster->add_node : ();
-
-add_user(@added);
-for my $skip (MlcTest::LONG ? ('', 'listing-dropped') : ())
+# Is a key left after its tag, if the master that has listed it is removed?
+sub outlives_master
 {
+	my ($added, $skip) = @_;
+
 	keep_listings($skip);
 	my $key = 'added:' . ++$made;
 	my $slot = $cluster->slot($key);
 	my $home = $cluster->owner($slot);
 
-	$added[0]->command('CONFIG', 'SET', 'cluster-allow-replica-migration', 'no');
-	$cluster->move_slot($slot, @added);
+	$cluster->move_slot($slot, $added);
 	$t->apply("SELECT mlcache.set('$key', 'old', tags => '{$key}')");
 	$t->wait_listed;
 	$cluster->move_slot($slot, $home);
 	$t->wait_for('three masters', sub { $t->sql('SELECT count(*) FROM mlcache.stat_nodes') == 3 });
-	goes_unless($skip, $key, 'and when the master that has listed it is removed');
+	$t->apply("SELECT mlcache.invalidate_tag('$key')");
+	return scalar $cluster->copies($key);
+}
+
+if (MlcTest::LONG)
+{
+	my $added = $cluster->add_node;
+
+	add_user($added);
+	$added->command('CONFIG', 'SET', 'cluster-allow-replica-migration', 'no');
+	ok(!outlives_master($added, ''), 'and when the master that has listed it is removed');
+	# Other safeguards may ask all hash slots while a master leaves.
+	ok((any { outlives_master($added, 'listing-dropped') } 1 .. 10), '...but not without listing-dropped');
 }
 
 $t->stop;
