@@ -19,6 +19,7 @@
 
 #include "base/clock.h"
 #include "base/list.h"
+#include "port/pg_bitutils.h"
 #include "writeback/site/apply.h"
 #include "writeback/site/bytes.h"
 #include "writeback/site/contention.h"
@@ -33,9 +34,6 @@
 
 /* With more entries in the outbox, the rows are given up while it is sealed. */
 #define FEW_ENTRIES 5000
-
-/* The batches that write_last_part() seals. */
-#define LAST_PART_SEALS 2
 
 /* Which changes of a part to take. */
 typedef enum ApplyPass
@@ -338,12 +336,16 @@ lock_last_part(void *work)
 	lock_arrivals(work);
 }
 
-/* Its rows have been written here all the while, so most of that is sealed before they are locked. */
+/*
+ * This site has been written to all the while, so that is sealed before the rows are locked.
+ * Each seal leaves what was written during it, so a longer batch needs more of them.
+ */
 static void
 write_last_part(Applying *work, MlcSiteBatch *batch, int64 began)
 {
 	mlc_site_fault("site-before-last-part");
-	mlc_seal_while_merging(work->self, &batch->source, MLC_SEAL_ALL);
+	while (work->self->next < work->number - 1)
+		mlc_seal_while_merging(work->self, &batch->source, MLC_SEAL_ALL);
 	read_part(work, batch, 0, APPLY_ALL);
 	list_strays(batch);
 	mlc_site_table_become(NULL);
@@ -360,7 +362,11 @@ apply_in_parts(Applying *work, MlcSiteBatch *batch)
 	int64		began = mlc_clock_ms();
 	Bitmapset  *deleting = lock_bulk(work, batch, scratch);
 
-	work->number = work->self->next + LAST_PART_SEALS;
+	/*
+	 * The stamps need this number now, so it fixes how often
+	 * write_last_part() seals.
+	 */
+	work->number = work->self->next + pg_ceil_log2_32(batch->parts) + 1;
 	for (int part = -1; (part = bms_next_member(deleting, part)) >= 0;)
 		write_bulk(work, batch, part, APPLY_DELETES, scratch);
 	for (int part = 1; part < batch->parts; part++)

@@ -223,6 +223,24 @@ def test_a_missing_row_that_appears_between_the_parts():
     agreed(ALL, "SELECT id FROM log WHERE id > 4400")
 
 
+def test_a_large_batch_outlasts_the_writes_that_come_while_it_seals():
+    def first_attempt_commits():
+        settle(ALL)
+        with stop_at(ams, "site-before-last-part", "site-sealed") as reached:
+            fra("UPDATE item SET note = repeat(md5(now()::text), 33000) WHERE id BETWEEN 20 AND 22")
+            reached()
+            change(ams, 23, "n = n + 1")
+            reached(past="site-before-last-part")
+            attempt = ams("SELECT backend_xid FROM pg_stat_activity WHERE pid = %s", ams.flusher())
+            ams("INSERT INTO log SELECT generate_series(-2600, -1); DELETE FROM log WHERE id < 0")
+        settle(ALL)
+        return ams("SELECT pg_xact_status(%s)", attempt) == "committed"
+
+    until("a batch that is written only once", first_attempt_commits)
+    fra("UPDATE item SET note = NULL WHERE id BETWEEN 20 AND 22")
+    settle(ALL)
+
+
 def test_a_flusher_that_dies_counts_once():
     for site, point in (ams, "site-sealed"), (fra, "site-applied"):
         with stop_at(site, point) as reached:

@@ -252,18 +252,23 @@ def apart(group):
 
 
 @contextmanager
-def stop_at(site, point):
-    """Holds the flusher at a fault point; gives a function that waits until it is there."""
-    def reached():
-        until(point, lambda: site(
+def stop_at(site, *points):
+    """Holds the flusher at fault points; gives a function that waits until it is at one.
+
+    That function first lets it pass the point that it is given."""
+    def reached(past=None):
+        if past:
+            holder(call.format("unlock", past))
+        until(" or ".join(points), lambda: site(
             "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"))
 
     call = "SELECT pg_advisory_{}(classid, objid) FROM mlcache.fault_lock('{}')"
     with closing(Session(site.dsn)) as holder:
-        for name in "site-turn", point:
+        names = "site-turn", *points
+        for name in names:
             holder(call.format("lock", name))
         site.server.configure("mlcache.fault_points",
-                              f"site-turn=wait, {point}=wait, site-pause=skip")
+                              "".join(f"{name}=wait, " for name in names) + "site-pause=skip")
         reached()       # So it knows the setting.
         holder(call.format("unlock", "site-turn"))
         yield reached
