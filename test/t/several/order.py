@@ -89,6 +89,26 @@ def test_refused_changes_rest_until_an_older_one_ends() -> None:
         arrives("SELECT n FROM visit", 1)
 
 
+def test_a_batch_that_failed_is_forgotten_with_its_change() -> None:
+    """The first try is refused, and the second fails.  After an attach, a first one follows."""
+    db("""CREATE TABLE jam (id int PRIMARY KEY, n int); CREATE SEQUENCE first_try;
+        CREATE FUNCTION jam() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            IF (SELECT NOT is_called OR last_value = txid_current() FROM first_try) THEN
+                PERFORM setval('first_try', txid_current());
+                RAISE check_violation;
+            END IF;
+            RAISE query_canceled; END $$;
+        CREATE TRIGGER jam BEFORE INSERT ON jam FOR EACH ROW EXECUTE FUNCTION jam();"""
+       + attach("jam", n="sum"))
+    rounds(2)
+    db(merge("jam:1", n=1))
+    until("the finding", lambda: db.finding("batch fails"))
+    db("DROP TRIGGER jam ON jam; CREATE TABLE spare (LIKE jam INCLUDING ALL);" + attach("spare"))
+    arrives("SELECT n FROM jam", 1)
+    rounds(2)
+    same(db.finding("batch fails"), None)
+
+
 def test_flush_brings_the_parents_of_its_own_transaction() -> None:
     same(db(family(201) + "SELECT mlcache.flush('annex'); SELECT n FROM annex WHERE id = 201"), 1)
 
