@@ -14,7 +14,7 @@
 
 /* In place of the outbox in a FROM clause.  $1 is the result of mlc_pages_in_use(). */
 #define MLC_OUTBOX_IN_USE \
-	"(SELECT o.* FROM string_to_table($1, ' ') r, LATERAL (SELECT ctid, * FROM mlcache.site_outbox" \
+	"(SELECT o.* FROM string_to_table($1, ' ') r, LATERAL (SELECT ctid, xmin, * FROM mlcache.site_outbox" \
 	" WHERE ctid >= split_part(r, '-', 1)::tid AND ctid < split_part(r, '-', 2)::tid OFFSET 0) o) outbox"
 
 /* From _PG_init. */

@@ -41,8 +41,8 @@
 #define PART_ROWS 5000
 #define PART_BYTES (1024 * 1024)
 
-/* A batch of so many rows is not split, whoever has written them. */
-#define FEW_ROWS 500
+/* See modest_transactions(). */
+#define MODEST_ENTRIES 500
 
 /* A site that only confirms seals once a second, so this outlasts mlcache.site_grace. */
 #define SKIPPED_BATCHES 1000
@@ -82,6 +82,7 @@ typedef struct Sealing
 {
 	MlcSiteSource source;
 	const MlcSiteSource *incoming;	/* see mlc_seal_while_merging() */
+	List	   *modest;			/* large transactions that count as small */
 	SealPart	last;			/* part 0, whose directory is the batch's */
 	SealPart	other;
 	SealPart   *part;			/* the one that takes the present row */
@@ -260,7 +261,8 @@ take_entry(OutboxWalk *walk, SPITupleTable *entries, uint64 i)
 		walk->summary->columns = palloc0(table->ncolumns * sizeof(ColumnSummary));
 		MemoryContextSwitchTo(old);
 	}
-	walk->summary->small += mlc_outbox_event(event) == DatumGetChar(event);
+	walk->summary->small += mlc_outbox_event(event) == DatumGetChar(event) ||
+		(walk->sealing && list_member_int(walk->sealing->modest, DatumGetInt32(mlc_site_field(entries, i, 6))));
 	add_entry(walk->summary, mlc_outbox_event(event),
 			  DatumGetInt64(mlc_site_field(entries, i, 4)), mlc_bytes_of(mlc_site_field(entries, i, 5)));
 }
@@ -280,7 +282,7 @@ drain(const char *condition, RowVisitor visit, Sealing *sealing)
 
 	walk.row_context = AllocSetContextCreate(outer, "mlcache outbox row", ALLOCSET_DEFAULT_SIZES);
 	ranges = CStringGetTextDatum(mlc_pages_in_use());
-	cursor = SPI_cursor_open_with_args(NULL, psprintf("SELECT ctid, relation, key, event, stamp, detail"
+	cursor = SPI_cursor_open_with_args(NULL, psprintf("SELECT ctid, relation, key, event, stamp, detail, xmin"
 													  " FROM " MLC_OUTBOX_IN_USE " WHERE %s ORDER BY 2, 3", condition),
 									   1, &type, &ranges, NULL, true, CURSOR_OPT_NO_SCROLL);
 	do
@@ -598,7 +600,7 @@ static bool
 belongs_in_last_part(const RowSummary *summary, const SealPart *last)
 {
 	if (summary->small == 0)
-		return last->rows < FEW_ROWS && last->wire.part.len < PART_BYTES / 4;
+		return false;
 	if (summary->small == 1)
 		return last->rows < PART_ROWS / 2 && last->wire.part.len < PART_BYTES / 2;
 	return last->rows < PART_ROWS && last->wire.part.len < PART_BYTES;
@@ -661,9 +663,28 @@ mlc_seal_refuse_merge(void)
 }
 
 static bool
-has_more_entries_than(int64 count)
+has_more_entries_than(int64 count, bool with_restatements)
 {
-	return mlc_site_query("SELECT FROM " MLC_OUTBOX_IN_USE " OFFSET $2 LIMIT 1", "ti", mlc_pages_in_use(), count)->numvals > 0;
+	return mlc_site_query("SELECT FROM " MLC_OUTBOX_IN_USE " WHERE event <> 'r' OR $3 = 1 OFFSET $2 LIMIT 1",
+						  "tii", mlc_pages_in_use(), count, (int64) with_restatements)->numvals > 0;
+}
+
+/*
+ * The smallest of the large transactions, as far as they have MODEST_ENTRIES together.  Each has
+ * letters of both cases, unlike the later subtransactions of an import.
+ */
+static List *
+modest_transactions(void)
+{
+	SPITupleTable *found = mlc_site_query("SELECT xmin FROM (SELECT xmin, sum(count(*)) OVER (ORDER BY count(*) ROWS UNBOUNDED PRECEDING)"
+										  " FROM " MLC_OUTBOX_IN_USE " GROUP BY xmin"
+										  " HAVING bool_or(event < 'a') AND bool_or(event >= 'a')) t WHERE sum <= $2",
+										  "ti", mlc_pages_in_use(), (int64) MODEST_ENTRIES);
+	List	   *xids = NIL;
+
+	for (uint64 i = 0; i < found->numvals; i++)
+		xids = lappend_int(xids, DatumGetInt32(mlc_site_field(found, i, 0)));
+	return xids;
 }
 
 static int64
@@ -672,20 +693,19 @@ seal(MlcSiteSelf *self, const MlcSiteSource *incoming, int64 most)
 	static bool failed = false; /* an error leaves it true */
 	Sealing		sealing = {.source = {self->id, self->next, NIL, true},.incoming = incoming,.parts = 1,.careful = failed};
 
+	/* A restatement would tell of changes that the vector does not name yet. */
+	bool		restates = incoming == NULL;
+
 	sealing.last.wire.context = sealing.other.wire.context = CurrentMemoryContext;
-	if (has_more_entries_than(0))
+	if (has_more_entries_than(0, restates))
 	{
 		/* Count after the snapshot, or a large commit could slip in between. */
 		push_snapshot(&sealing);
-		if (most != MLC_SEAL_ALL && has_more_entries_than(most))
+		if (most != MLC_SEAL_ALL && has_more_entries_than(most, restates))
 			mlc_seal_refuse_merge();
-
-		/*
-		 * A restatement would tell of changes that the vector does not name
-		 * yet.
-		 */
+		sealing.modest = modest_transactions();
 		failed = true;
-		drain(incoming ? "event <> 'r'" : "true", seal_row, &sealing);
+		drain(restates ? "true" : "event <> 'r'", seal_row, &sealing);
 	}
 	failed = false;
 	if (sealing.rows == 0 && !self->must_speak)

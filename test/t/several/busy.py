@@ -57,6 +57,7 @@ def test_writers_that_only_lock_the_row() -> None:
 
 def test_an_import_is_written_before_the_rows_of_other_transactions_are_locked() -> None:
     share("event", after="CREATE SEQUENCE tries")
+    share("line", after="INSERT INTO line SELECT generate_series(1, 200)")
     ams("ALTER TABLE event ADD CHECK (id <> 999 OR nextval('tries') > 0),"
         " ADD CHECK (id <> 1000 OR pg_advisory_xact_lock_shared(1)::text = '')")
     with open_transaction(ams, "SELECT pg_advisory_xact_lock(1)"):
@@ -65,11 +66,25 @@ def test_an_import_is_written_before_the_rows_of_other_transactions_are_locked()
             fra("DO $$ BEGIN FOR i IN 1..1000 LOOP BEGIN INSERT INTO event VALUES (i);"
                 " EXCEPTION WHEN unique_violation THEN END; END LOOP; END $$")
             fra("UPDATE post SET n = n + 1, note = 'after' WHERE id = 80")
+            fra("UPDATE line SET n = 1")
         until("the import to be written", lambda: ams("SELECT is_called FROM tries"))
         same(ams.rows("SELECT xmax::text, n FROM post WHERE id = 80"), [("0", 0)])
+        same(ams.rows("SELECT DISTINCT xmax::text FROM line"), [("0",)])
         ams("UPDATE post SET n = n + 10 WHERE id = 80")
     same(agreed(BOTH, "SELECT n, note::text, (SELECT count(*) FROM event) FROM post WHERE id = 80"),
          [(12, "after", 1000)])
+
+
+def test_both_sites_backfill_columns_whose_merges_they_restate() -> None:
+    names = "abcdefghij"
+    for site in BOTH:
+        site(f"CREATE TABLE sheet (id int PRIMARY KEY, {' jsonb, '.join(names)} jsonb);"
+             "INSERT INTO sheet SELECT generate_series(1, 600);"
+             + attach("sheet", **dict.fromkeys(names, "union")))
+    with apart(BOTH):
+        for site in BOTH:
+            site("UPDATE sheet SET " + ", ".join(f"{name} = '[\"{site.name}\"]'" for name in names))
+    same(agreed(BOTH, "SELECT DISTINCT a, j FROM sheet"), [(["ams", "fra"],) * 2])
 
 
 def test_a_pause_spares_inserts_and_the_writers_of_other_rows() -> None:

@@ -205,6 +205,7 @@ def test_writes_between_the_parts_of_a_batch():
             "DELETE FROM log WHERE id <= 600")
         reached()
         ams("SELECT FROM item WHERE id = 19 FOR UPDATE NOWAIT")
+        assert ams("SELECT count(*) FROM log WHERE id <= 600 AND xmax = 0") < 50
         change(ams, 19, "n = n + 10, title = 'late'")
     same(item(19, "n, title"), (111, "late"))
     same([losers(site, 19) for site in ALL], [[("site fra", "title", "early")]] * 3)
