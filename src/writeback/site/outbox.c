@@ -312,6 +312,8 @@ note_update(OutboxSource *source, MlcSiteRow *old, MlcSiteRow *new, const Bitmap
 	{
 		note_row(source, old, MLC_OUTBOX_DELETE);
 		note_row(source, new, MLC_OUTBOX_INSERT);
+		if (old && !source->detached)
+			mlc_rewrite_note(source->table->relid, MLC_REWRITE_UPDATED);
 		return;
 	}
 	for (int i = source->table->nkeys; i < source->table->ncolumns; i++)
@@ -351,7 +353,10 @@ note_update(OutboxSource *source, MlcSiteRow *old, MlcSiteRow *new, const Bitmap
 	if (detail->len > 0)
 		note(source->outbox, new, MLC_OUTBOX_UPDATE, detail);
 	if (filled && filled->len > 0)
+	{
+		mlc_rewrite_note(source->table->relid, MLC_REWRITE_FILLED);
 		note(source->outbox, new, MLC_OUTBOX_FILL, filled);
+	}
 }
 
 int64

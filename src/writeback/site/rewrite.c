@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * writeback/site/rewrite.c
- *	  Warns of a transaction that alters a shared table and rewrites its old values.
+ *	  Warns of a transaction that alters a shared table and rewrites the old values of any.
  *
  * Its DDL must run at every site, but its UPDATE is sent like any write.  So each site would
  * rewrite what the one before has rewritten.  The sites then agree on a wrong value, which
@@ -26,12 +26,14 @@
 
 #define DETAIL "The new values are sent to all sites. If the same migration runs there too, they are rewritten once more."
 #define ADVICE "Put the UPDATE into a migration of its own, and run that at one site only, once all sites have the DDL. " \
-	"In Django and Rails, have that migration return early at the other sites."
+	"In Django and Rails, have that migration return early at the other sites. " \
+	"If this one has committed, the other sites already get the new values, and must not rewrite them."
 
 typedef struct RewriteNote
 {
 	Oid			relid;
 	int			steps;
+	bool		warned;
 } RewriteNote;
 
 static const MlcTroubleKind rewritten = {.name = "migration rewrites shared rows",.lifetime = 3600};
@@ -74,7 +76,7 @@ warn(Oid relid)
 
 	ereport(WARNING,
 			(errcode(ERRCODE_WARNING),
-			 errmsg("this transaction alters shared table \"%s\" and rewrites its old values", get_rel_name(relid)),
+			 errmsg("this transaction alters a shared table and rewrites the old values of \"%s\"", get_rel_name(relid)),
 			 errdetail(DETAIL),
 			 errhint(ADVICE)));
 	if (!mlc_site_knows_definitions())
@@ -87,21 +89,33 @@ warn(Oid relid)
 	mlc_disguise_take_off(&disguise);
 }
 
+/* A table that the transaction has begun to share has no old values at other sites. */
+static bool
+is_rewritten(const RewriteNote *note)
+{
+	bool		replaced = (note->steps & MLC_REWRITE_FILLED) && (note->steps & MLC_REWRITE_NAME_REUSED);
+
+	return (replaced || (note->steps & MLC_REWRITE_UPDATED)) && !bms_is_member(0, mlc_migration_columns(note->relid));
+}
+
 void
 mlc_rewrite_note(Oid relid, MlcRewriteStep step)
 {
-	RewriteNote *note = note_of(relid);
+	RewriteNote *own = note_of(relid);
+	bool		altered = false;
 
-	if (note->steps & step)
+	if (own->steps & step)
 		return;
-	note->steps |= step;
-
-	/*
-	 * A table that the transaction has begun to share has no old values at
-	 * other sites.
-	 */
-	if (note->steps == (MLC_REWRITE_ALTERED | MLC_REWRITE_UPDATED) && !bms_is_member(0, mlc_migration_columns(relid)))
-		warn(relid);
+	own->steps |= step;
+	foreach_ptr(RewriteNote, note, notes)
+		altered |= (note->steps & MLC_REWRITE_ALTERED) != 0;
+	foreach_ptr(RewriteNote, note, notes)
+	{
+		if (!altered || note->warned || !is_rewritten(note) || get_rel_name(note->relid) == NULL)
+			continue;
+		note->warned = true;
+		warn(note->relid);
+	}
 }
 
 void
@@ -112,5 +126,5 @@ mlc_rewrite_report(void)
 
 	for (uint64 i = 0; i < found->numvals; i++)
 		(void) mlc_trouble_report(MyDatabaseId, &rewritten, mlc_site_text(found, i, 0),
-								  "A transaction has altered the table and rewritten its old values. " DETAIL, ADVICE);
+								  "A transaction has altered a shared table and rewritten the old values of this one. " DETAIL, ADVICE);
 }

@@ -9,6 +9,7 @@
 
 #include "access/xact.h"
 #include "catalog/dependency.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_trigger.h"
 #include "commands/trigger.h"
 #include "writeback/merge/flush.h"
@@ -41,6 +42,22 @@ make_trigger(Oid relid, char *name)
 
 static void fit_triggers(void);
 
+/*
+ * Sites match columns by name, so a column that replaces another fills that one elsewhere.  A
+ * column that was dropped before this transaction does not count.  Call it before the names are noted.
+ */
+static void
+note_reused_names(void)
+{
+	SPITupleTable *found = mlc_site_query("SELECT relation::oid FROM mlcache.site_name n"
+										  " JOIN pg_attribute former ON (former.attrelid, former.attnum) = (relation, n.attnum)"
+										  " JOIN pg_attribute a ON a.attrelid = relation AND a.attname = n.name::name"
+										  " WHERE a.attnum <> n.attnum AND (NOT former.attisdropped OR age(former.xmin) <= 0)", "");
+
+	for (uint64 i = 0; i < found->numvals; i++)
+		mlc_rewrite_note(DatumGetObjectId(mlc_site_field(found, i, 0)), MLC_REWRITE_NAME_REUSED);
+}
+
 static void
 follow_tables(Node *statement, const List *altered)
 {
@@ -54,11 +71,10 @@ follow_tables(Node *statement, const List *altered)
 						   " SELECT attnum FROM pg_attribute WHERE attrelid = relation AND attnum > 0 AND NOT attisdropped) a (attnum)"
 						   " WHERE EXISTS (SELECT FROM mlcache.site_self WHERE state = 'member' AND place = mlcache.site_place())"
 						   " EXCEPT SELECT relation, attnum FROM mlcache.site_name ORDER BY 1", "");
+	note_reused_names();
 	fit_triggers();
 	mlc_disguise_take_off(&disguise);
 	mlc_definition_note(statement, altered);
-	for (int i = 0; i < list_length(altered) && (IsA(statement, AlterTableStmt) || IsA(statement, RenameStmt)); i++)
-		mlc_rewrite_note(list_nth_oid(altered, i), MLC_REWRITE_ALTERED);
 	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
 	for (uint64 i = 0; i < added->numvals; i++)
 	{
@@ -113,11 +129,28 @@ run_as_extension_owner(const char *query)
 	mlc_disguise_take_off(&disguise);
 }
 
+/* Other DDL may be that of an application, which has only locked the table. */
+static void
+note_migration(const Node *statement, const List *altered)
+{
+	if (IsA(statement, IndexStmt))
+	{
+		Oid			relid = RangeVarGetRelid(((const IndexStmt *) statement)->relation, NoLock, true);
+
+		if (OidIsValid(relid) && mlc_merge_table_of_relation(relid))
+			mlc_rewrite_note(relid, MLC_REWRITE_ALTERED);
+	}
+	else if (altered != NIL && (IsA(statement, AlterTableStmt) || IsA(statement, RenameStmt)))
+		mlc_rewrite_note(linitial_oid(altered), MLC_REWRITE_ALTERED);
+}
+
 void
 mlc_site_after_ddl(Node *statement)
 {
 	List	   *altered = statement ? mlc_altered_tables(statement) : NIL;
 
+	if (statement)
+		note_migration(statement, altered);
 	if (statement == NULL || altered != NIL || renames_without_lock(statement))
 		follow_tables(statement, altered);
 	else if (changes_privileges(statement) && mlc_site_is_current())

@@ -143,13 +143,26 @@ def test_a_migration_that_rewrites_old_values() -> None:
     def warnings(statements: str) -> list[str]:
         del ams.connection.notices[:]
         ams(statements)
-        return [notice for notice in ams.connection.notices if "rewrites its old" in notice]
+        return [notice for notice in ams.connection.notices if "rewrites the old" in notice]
 
     for table in "price", "safe":
         share(table, "n int, m int", "(1, 5, NULL)")
     same(warnings("ALTER TABLE safe ADD cents int; UPDATE safe SET cents = n * 100, m = 0;"
-                  "ALTER TABLE safe ALTER m SET NOT NULL; UPDATE price SET n = 6"), [])
-    same(len(warnings("BEGIN; UPDATE safe SET n = 1; ALTER TABLE safe RENAME n TO o; ROLLBACK")), 1)
+                  "ALTER TABLE safe ALTER m SET NOT NULL"), [])
+    same(warnings("UPDATE price SET n = 6; CREATE TEMP TABLE t (id int) ON COMMIT DROP;"
+                  "CREATE INDEX ON t (id)"), [])
+    ams("ALTER TABLE price DROP m")
+    fill = "ALTER TABLE price ADD {0} int; UPDATE price SET {0} = {1} * 100;".format
+    for count, migration in [
+            (1, "UPDATE safe SET n = 1; ALTER TABLE safe RENAME n TO o"),
+            (1, "ALTER TABLE safe ALTER id TYPE bigint; UPDATE safe SET id = id + 1000"),
+            (1, "UPDATE safe SET n = 1; ALTER TABLE price ADD o int"),
+            (1, "CREATE INDEX ON safe (n); UPDATE safe SET n = 1"),
+            (1, fill("o", "n") + "ALTER TABLE price DROP n; ALTER TABLE price RENAME o TO n"),
+            (1, "ALTER TABLE price RENAME n TO o;" + fill("n", "o")),
+            (0, fill("o", "n") + "ALTER TABLE price DROP n"),
+            (0, fill("m", "n"))]:
+        same((migration, len(warnings(f"BEGIN; {migration}; ROLLBACK"))), (migration, count))
     warning, = warnings("ALTER TABLE price ALTER n TYPE bigint; UPDATE price SET n = n * 10;"
                         "UPDATE price SET n = n * 10")
     assert "at one site only" in warning
@@ -161,11 +174,11 @@ def test_a_migration_that_rewrites_old_values() -> None:
 def test_an_audit_that_cannot_compare_says_so() -> None:
     query = ("SELECT detail FROM mlcache.health()"
              " WHERE finding = 'sites not compared' AND subject = 'public.safe at fra'")
-    assert '"cents" is missing' in until("the finding", lambda: ams(query), 0.2)
+    until("the reason", lambda: '"cents" is missing' in (ams(query) or ""), 0.2)
     fra("ALTER TABLE safe ADD cents int")
     settle(BOTH)
     same(ams.rows("SELECT mlcache.site_audit('safe')"), [])
-    fra("ALTER TABLE price ALTER n TYPE bigint")
+    fra("ALTER TABLE price ALTER n TYPE bigint, DROP m")
     until("its end", lambda: not ams(query), 0.2)
 
 
