@@ -95,7 +95,7 @@ def test_the_advice_for_refused_changes():
         fra(f"ALTER TABLE {table} ADD CONSTRAINT silent CHECK (note IS NULL)")
     write(ams, "UPDATE kept SET note = 'x'; UPDATE deleted SET note = 'x'")
     fra("DELETE FROM mlcache.rejected WHERE key = 'deleted:1'")
-    repair = fra.advice("sites differ", "SELECT .*site_audit.*")
+    repair = fra.advice("sites differ", r"SELECT .*site_audit.*repair => true\);")
     again = fra.advice("sites differ", "SELECT .*retry.*")
     fra("ALTER TABLE kept DROP CONSTRAINT silent; ALTER TABLE deleted DROP CONSTRAINT silent")
     fra(again)
