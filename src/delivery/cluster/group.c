@@ -147,8 +147,13 @@ queue_share(MlcTarget *target, MlcBatch *batch)
 
 	foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, batch))
 	{
-		if (event->op == MLC_OP_TRUNCATE || mlc_event_is_bulk(event->op) ||
-			(mlc_map_owns(target, mlc_map_hash_slot(event)) && !mlc_owed_is_delivered(mlc_master(target)->group, event)))
+		bool		has_key = event->op != MLC_OP_TRUNCATE && !mlc_event_is_bulk(event->op);
+
+		if (has_key && !mlc_map_owns(target, mlc_map_hash_slot(event)))
+			continue;
+		if (has_key && mlc_owed_is_delivered(mlc_master(target)->group, event))
+			mlc_send_pass_over(target, event);
+		else
 			share = lappend(share, event);
 	}
 	mlc_map_check_coverage(target);

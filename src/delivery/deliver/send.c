@@ -62,6 +62,12 @@ fit(MlcTarget *target, MlcBatchEvent *event, bool oom, bool streamed)
 	return removal;
 }
 
+void
+mlc_send_pass_over(MlcTarget *target, MlcBatchEvent *event)
+{
+	(void) fit(target, event, true, false);
+}
+
 static List *
 fit_all(MlcTarget *target, List *events, bool oom, bool streamed)
 {

@@ -23,6 +23,12 @@ extern List *mlc_send_select(MlcTarget *target, const MlcBatch *batch);
  */
 extern bool mlc_send_queue(MlcTarget *target, List *events, const MlcBatch *batch);
 
+/*
+ * For an event that is decoded again, and that the target has had.  Decoding has cleared the
+ * finding of a value that is too large, so this reports it again.
+ */
+extern void mlc_send_pass_over(MlcTarget *target, MlcBatchEvent *event);
+
 /* Lets the commands go.  complete is what mlc_send_queue() has returned. */
 extern void mlc_send_flush(MlcTarget *target, bool complete);
 
