@@ -21,6 +21,7 @@
 #include "port/atomics.h"
 #include "read/flight.h"
 #include "storage/spin.h"
+#include "utils/timestamp.h"
 
 #define SETS 2048
 #define WAYS 4
@@ -108,8 +109,15 @@ make_room(uint64 key)
 	return victim;
 }
 
+static bool
+is_forestalled(const MlcFlight *flight, uint64 ticket, TimestampTz missed_at)
+{
+	return (flight->pid != 0 && flight->ticket == ticket) ||
+		(flight->stored_at > missed_at && flight->stored_by != MyProcPid);
+}
+
 bool
-mlc_flight_begin(uint64 key, uint64 ticket, bool yields)
+mlc_flight_begin(uint64 key, uint64 ticket, bool yields, TimestampTz missed_at)
 {
 	int64		now = mlc_clock_coarse_ms();
 	MlcFlight  *flight;
@@ -119,7 +127,7 @@ mlc_flight_begin(uint64 key, uint64 ticket, bool yields)
 	flight = find(key);
 	if (flight == NULL)
 		flight = make_room(key);
-	is_taken = flight && yields && flight->pid != 0 && flight->ticket == ticket;
+	is_taken = flight && yields && is_forestalled(flight, ticket, missed_at);
 	if (flight && !is_taken)
 	{
 		if (flight->pid == 0 && now - flight->since > STREAK_GAP)
@@ -136,6 +144,7 @@ void
 mlc_flight_end(uint64 key, MlcFlightEnd end, int32 took)
 {
 	int64		now = mlc_clock_coarse_ms();
+	TimestampTz stored_at = end == MLC_FLIGHT_STORED ? GetCurrentTimestamp() : 0;
 	MlcFlight  *flight;
 
 	SpinLockAcquire(lock_of(key));
@@ -144,6 +153,11 @@ mlc_flight_end(uint64 key, MlcFlightEnd end, int32 took)
 	{
 		flight->pid = 0;
 		flight->since = now;
+	}
+	if (flight && end == MLC_FLIGHT_STORED)
+	{
+		flight->stored_at = stored_at;
+		flight->stored_by = MyProcPid;
 	}
 	if (flight && took != MLC_FLIGHT_UNKNOWN)
 		flight->took = blend(flight->took, took);

@@ -13,6 +13,7 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -106,6 +107,18 @@ end_all(int code, Datum arg)
 		mlc_lease_end(dlist_head_element(MlcRead, lease.node, &held), 1);
 }
 
+/*
+ * The earliest time at which the read may have missed.  Another session can load and cache the key
+ * between that look and now, which is worth one more look.
+ */
+static TimestampTz
+missed_at(const MlcRead *read)
+{
+	if (read->impatient || read->lease.has_yielded || MLC_FAULT_SKIP("lease-second-look"))
+		return DT_NOEND;
+	return GetCurrentStatementStartTimestamp();
+}
+
 static bool
 begin(MlcRead *read, bool yields)
 {
@@ -117,7 +130,7 @@ begin(MlcRead *read, bool yields)
 	if (read->lease.is_held)
 		return true;
 	read->lease.key = key_of(read);
-	if (!mlc_flight_begin(read->lease.key, read->ticket.token, yields))
+	if (!mlc_flight_begin(read->lease.key, read->ticket.token, yields, missed_at(read)))
 		return false;
 	read->lease.is_held = true;
 	read->lease.began = 0;
@@ -135,8 +148,12 @@ mlc_lease_begin(MlcRead *read)
 bool
 mlc_lease_try(MlcRead *read)
 {
+	MLC_FAULT("lease-before-try");
 	if (!begin(read, true))
+	{
+		read->lease.has_yielded = true;
 		return read->impatient;
+	}
 	mlc_l1_keep(&read->ticket, !MLC_FAULT_SKIP("lease-keep-ticket"));
 	return true;
 }
@@ -245,6 +262,8 @@ patience(MlcRead *read, int64 since)
 		return least;
 	if (flight.pid == MyProcPid || flight.unstored >= MOST_UNSTORED)
 		return read->link ? least : since;
+	if (MLC_FAULT_SKIP("lease-clock"))
+		return PG_INT64_MAX;
 
 	/*
 	 * A load in flight is given twice the usual time.  If it fails, so is its

@@ -27,8 +27,8 @@ extern int	mlc_lease_length(const MlcRead *read);
 extern void mlc_lease_begin(MlcRead *read);
 
 /*
- * The same where there is no Redis.  False: another session loads the key, and the caller is to
- * call mlc_lease_await() and then look again.  An impatient read always gets true.
+ * The same where there is no Redis.  False: another session loads the key or has just done so, and the
+ * caller is to call mlc_lease_await() and then look again.  An impatient read always gets true.
  */
 extern bool mlc_lease_try(MlcRead *read);
 

@@ -51,6 +51,7 @@ typedef enum MlcReadState
 typedef struct MlcReadLease
 {
 	bool		is_held;
+	bool		has_yielded;	/* to another session, and has looked again */
 	dlist_node	node;			/* among those that the session holds */
 	uint64		key;			/* its hash */
 	int64		began;			/* ms; 0: the loader has not run */

@@ -24,6 +24,7 @@ WAYS = {
 if CACHE == "stamps":
     del WAYS["get"], WAYS["mget"]
 GATES = "SET mlcache.fault_points = 'get-snapshot=wait, fetch-before-run=wait'"
+STOPPED_CLOCK = "SET mlcache.fault_points = 'lease-clock=skip'"
 GATE_LOCKS = ("SELECT pg_advisory_lock(classid, objid) FROM unnest("
               "'{get-snapshot, fetch-before-run}'::text[]) name, mlcache.fault_lock(name)")
 pool = ThreadPoolExecutor(64)
@@ -94,9 +95,9 @@ def set_up():
 
 
 def stampedes(seconds):
-    """All ways at once, each on a row of its own."""
+    """All ways at once, each on a row of its own.  With a clock, a stall would end the waiting."""
     rows = {way: new_row(seconds) for way in WAYS}
-    readers = {way: [Session() for _ in range(16)] for way in WAYS}
+    readers = {way: [Session(STOPPED_CLOCK) for _ in range(16)] for way in WAYS}
     first = {way: pool.submit(readers[way][0].read, way, rows[way]) for way in WAYS}
     for way in WAYS:
         source = first[way].result()[1]
@@ -109,6 +110,41 @@ def stampedes(seconds):
         check(f"16 readers by {way} cause at most two loads of {seconds} s",
               {value for value, _ in seen} == {1}
               and sum(source not in HITS for _, source in seen) <= 2, seen)
+    return rows
+
+
+def waits_follow_loads(rows):
+    """The rows' loads have taken a second.  Now they take no time, but one hangs."""
+    keeper, reads = Session(GATE_LOCKS), {}
+    for row in rows.values():
+        change(row, "seconds = 0")
+    for way, row in rows.items():
+        loading = Session(GATES).start(way, row, "Lock")
+        reads[way] = loading, pool.submit(Session("SET statement_timeout = '1 s'").read, way, row)
+    for way, (_, waiting) in reads.items():
+        seen = waiting.exception()
+        check(f"{way}: a reader waits for as long as loads have taken",
+              isinstance(seen, psycopg2.errors.QueryCanceled), seen)
+    keeper.connection.close()
+    for loading, _ in reads.values():
+        loading.result()
+
+
+def overtaken(way):
+    """Without Redis.  One reader has missed, and another loads the key before it goes on."""
+    def source(*switches):
+        row = new_row()
+        keeper = Session("SELECT pg_advisory_lock(classid, objid)"
+                         " FROM mlcache.fault_lock('lease-before-try')")
+        points = ", ".join(("lease-before-try=wait", *switches))
+        late = Session(f"SET mlcache.fault_points = '{points}'").start(way, row, "Lock")
+        until(lambda: keeper.read(way, row)[1] in HITS, "a hit of the other reader")
+        keeper.connection.close()
+        return late.result()[1]
+
+    seen = source(), source("lease-second-look=skip")
+    check(f"{way}: a reader takes what came after its miss, by a second look",
+          seen[0] in HITS and seen[1] not in HITS, seen)
 
 
 def gated(way, *settings):
@@ -255,7 +291,7 @@ def crossed_mgets():
         keys = [f"report:{row}" for row in random.sample(rows, len(rows))]
         return session(f"SELECT count(value) FROM mlcache.mget(ARRAY{keys})")
 
-    seen = list(pool.map(read, [Session() for _ in range(8)])), admin(misses) - before
+    seen = list(pool.map(read, [Session(STOPPED_CLOCK) for _ in range(8)])), admin(misses) - before
     check("mgets of the same keys in any order share their loads",
           seen[0] == [4] * 8 and 4 <= seen[1] <= 8, seen)
 
@@ -313,8 +349,13 @@ for each_way in WAYS:
     endings(each_way)
 endings_without_safeguards()
 history()
-for duration in (0.03, 1, 10) if LONG else (0.03, 1):
-    stampedes(duration)
+stampedes(0.03)
+waits_follow_loads(stampedes(1))
+if LONG:
+    stampedes(10)
+if CACHE in ("l1", "stamps"):
+    for each_way in WAYS:
+        overtaken(each_way)
 if CACHE != "stamps":
     change_ends_lease()
     crossed_mgets()
