@@ -41,8 +41,8 @@ mlc_tier_first()
 }
 
 # Costly variants of what other files test.  Only the third tier runs them, some in their long form.
-MLC_LATE_TAP=(tap:{213,092,162,212,260,323})
-MLC_ONLY_LONG_TAP=(tap:{214,036,091,265,093,094,035,082,345,362,395})
+MLC_LATE_TAP=(tap:{213,092,162,212,260,323,473})
+MLC_ONLY_LONG_TAP=(tap:{214,036,091,265,093,094,035,082,345,362,395,398,399,170,230,423})
 
 # The other variants and faults.  A TAP file is here unless it is listed above.
 # Those from 500 to 599 run on the plain build.
@@ -50,7 +50,7 @@ mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; s/^/plain:/'
-	echo sidecar:{scenes,start} tap:080 history shop plain:installcheck clients:examples tap:{044,410,473,276,010}
+	echo sidecar:{scenes,start} tap:080 history shop plain:installcheck tap:{044,410,276,010}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,spans,events}
 	echo django:{commands,sharing,tasks,many_to_many}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
@@ -86,7 +86,7 @@ mlc_tier_third-releases()
 {
 	local release
 
-	echo django:{suite,crawl,frameworks,migrators} clients:{prisma,jest,debian-pg,cluster}
+	echo django:{suite,crawl,frameworks,migrators} clients:{examples,prisma,jest,debian-pg,cluster}
 	echo "long:sites:${MLC_RELEASES[-1]}"
 	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"
 
@@ -154,7 +154,7 @@ mlc_matrix_jobs()				# VERSION|SUITE
 
 	# The second tier runs the others on PostgreSQL 18.
 	if [ "$1" = forky ]; then
-		echo tap:{322,362}
+		echo tap:{322,362,398,399}
 	else
 		mlc_result_cache_jobs
 	fi
