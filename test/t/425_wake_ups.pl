@@ -132,7 +132,18 @@ for my $table (qw(rule secret_mask))
 	$other->ask('ROLLBACK');
 }
 
-$t->set_relay_fault;
+# Two more turns, so that no reply of Redis is left to wake it.
+$t->set_relay_fault('relay-sleep-clock=skip') for 1 .. 2;
+
+# The timer returns with a reload, although the wait at this point has used up the signal.
+my $turn = $t->hold('relay-turn');
+
+$t->set_fault('relay-sleep-clock=skip', 'relay-turn=wait');
+$t->wait_held('relay-turn');
+$t->clear_fault;
+$t->wait_for('the reload', sub { $t->sql('SHOW mlcache.fault_points') eq '' });
+$turn->quit;
+sleeps();
 wakes('its timer');
 $_->quit for $writer, $other;
 

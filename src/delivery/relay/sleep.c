@@ -29,6 +29,7 @@
 #include "delivery/relay/feed.h"
 #include "delivery/relay/flow.h"
 #include "delivery/relay/sleep.h"
+#include "postmaster/interrupt.h"
 #include "storage/latch.h"
 
 #define NAP 2					/* ms, once woken by what is in no hurry */
@@ -190,6 +191,9 @@ wait_at_most(long timeout)
 {
 	WaitEvent	event;
 
+	/* A wait earlier in this turn may have reset the latch of that signal. */
+	if (ConfigReloadPending)
+		return;
 	if (MLC_FAULT_SKIP("relay-sleep-clock"))
 		timeout = -1;
 	if (WaitEventSetWait(wait_event_set(), timeout, &event, 1, PG_WAIT_EXTENSION) > 0 &&
