@@ -12,6 +12,7 @@
 
 #include "audit/keyspace.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "ddl/ready.h"
 #include "foreign/foreign.h"
@@ -28,7 +29,7 @@ mlc_keyspace_open(Oid serverid, int patience)
 	MlcServer  *server = mlc_server_load(serverid);
 	List	   *keyspaces = NIL;
 
-	if (patience > 0)
+	if (patience > 0 && !MLC_FAULT_SKIP("sample-scan-clock"))
 	{
 		server->options.connect_timeout = Min(server->options.connect_timeout, patience);
 		server->options.timeout = Min(server->options.timeout, patience);
@@ -78,7 +79,7 @@ mlc_keyspace_scan(const MlcKeyspace *keyspace, const char *glob, int timeout, Ml
 				go_on &= visit(name->str, arg);
 		}
 		MemoryContextSwitchTo(walk.context);
-		go_on &= mlc_clock_ms() < deadline;
+		go_on &= mlc_clock_ms() < deadline || MLC_FAULT_SKIP("sample-scan-clock");
 	}
 	return walk.cursor.done;
 }

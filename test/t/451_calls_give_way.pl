@@ -105,6 +105,7 @@ for my $call (q{attach('doomed', 'd:{id}')}, q{attach('doomed', tag => 'd')}, q{
 
 # ---------- Redis is sampled while writers go on ----------
 
+$t->untime_samples;
 $t->sql(<<'SQL');
 CREATE FUNCTION gated(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
 BEGIN
@@ -118,7 +119,7 @@ SELECT mlcache.attach_query(name || ':{id}', 'SELECT * FROM product WHERE id = {
 SQL
 my ($url) = $t->sql('SELECT srvoptions FROM pg_foreign_server') =~ /url=([^,}"]*)/;
 
-$t->sql("CREATE SERVER two FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=1', namespace 'two');"
+$t->sql("CREATE SERVER two FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=1', namespace 'two', $TIMEOUTS);"
 	  . " SELECT mlcache.set_servers('rule:{id}', '{redis}')");
 $t->wait_applied;
 $admin->run(q{SET mlcache.fault_points = 'takeover-sample=wait'});
@@ -140,7 +141,9 @@ for my $call (
 	$application->run("SELECT pg_advisory_unlock$gate");
 	is($admin->finish, '', '...and succeeds');
 }
-$admin->run('RESET mlcache.fault_points');
+
+# This session's lookups keep their time limit.
+$admin->run(q{SET mlcache.fault_points = 'sample-scan-clock=skip'});
 
 my $slow = q{SELECT mlcache.attach_query('slow:{id}', 'SELECT gated(id) FROM product WHERE id = {id}', 'delete', servers => '{redis}')};
 my $held = q{SELECT reason ~ 'cut short' FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule WHERE key = 'slow:{id}'};
@@ -188,7 +191,7 @@ $t->redis->command('DEL', map { "filler:$_" } 1 .. 5000);
 $t->sql(q{SELECT mlcache.attach('word', 'login:{name}', servers => '{redis}')});
 $t->wait_applied;
 $t->redis->command('MSET', map { ("login:$_", 1) } 'a' .. 'e');
-like($admin->error_of(q{BEGIN; LOCK product; SET LOCAL mlcache.fault_points = 'takeover-haste=error';}
+like($admin->error_of(q{BEGIN; LOCK product; SET LOCAL mlcache.fault_points = 'takeover-haste=error,sample-lookup-clock=skip';}
 		  . q{ SELECT mlcache.alter_rule('word', 'login:{name}', action => 'delete')}),
 	qr/most keys/, 'a rule that is altered under a lock gets the full sample');
 $admin->run('ROLLBACK');

@@ -43,12 +43,14 @@ ROWS
 }
 
 $t = MlcKeys->new('coverage', conf => "mlcache.delete_delays = ''", redis => [ '--enable-debug-command', 'yes' ]);
+$t->untime_samples;
 fill_shop('rows cover their keys and a cached "not found", but no login or lock');
 is(coverage('example, keys', "family = 'shop:user:*' AND status = 'unknown'"), 'shop:user:x9f8e|1', 'an example has the answer of its row');
 
-my $report = $t->sql('SELECT mlcache.report()');
+my $report;
 
-like($report, qr/"family": "shop:session:\*"/, 'the report has the families');
+# It has only a second for them.
+$t->ok_soon(sub { ($report = $t->sql('SELECT mlcache.report()')) =~ /"family": "shop:session:\*"/ }, 'the report has the families');
 unlike($report, qr/shop:session:t\dk/, '...but no key');
 
 # ---------- who sees what ----------
@@ -82,15 +84,19 @@ is(coverage('family, keys', "family ~ '^of:'"), "of:*:cart|512\nof:*:feed|512\no
 $t->sql('CREATE DOMAIN slow AS int; CREATE TABLE tardy (id slow)');
 $t->apply("SELECT mlcache.attach('tardy', 'tardy:{id}', action => 'delete'); ALTER DOMAIN slow ADD CHECK (pg_sleep(600) IS NOT NULL)");
 $t->put('tardy:1');
-is($t->sql("SELECT status, complete FROM mlcache.coverage(timeout => '300 ms') WHERE example = 'tardy:1' OR template ~ 'tardy'"),
-	'unknown|f', 'the timeout ends a lookup, and blames no rule');
+is($t->sql(<<'SQL'), '0|f', 'the timeout ends a lookup, and the rule is neither blamed nor credited');
+SET mlcache.fault_points = 'sample-scan-clock=skip';
+SELECT count(*) FILTER (WHERE template ~ 'tardy'), bool_or(complete) FROM mlcache.coverage(timeout => '300 ms')
+SQL
 $t->apply("SELECT mlcache.detach('tardy')");
 
 $t->redis->command('DEBUG', 'POPULATE', 60_000, 'filler');
 is(coverage('bool_or(complete), string_agg(template, NULL) FILTER (WHERE keys = 0)', "template ~ 'shop:prod'"),
 	'f|shop:prodcut/{id}/price', 'a large Redis is sampled');
+
+# The purge that this causes must not take the keys below.
 $t->redis->command('FLUSHDB');
-$t->wait_armed;
+$t->apply("SELECT mlcache.invalidate('fence')");
 
 $t->sql("CREATE SERVER gone FOREIGN DATA WRAPPER mlcache OPTIONS (url '${\ $t->redis->url}.gone')");
 like($t->messages('SELECT 1 / count(*) FROM mlcache.coverage()'), qr/\A[^\n]*WARNING: [^\n]*"gone"(?!.*ERROR)/s, 'a server that is down costs only its rows');

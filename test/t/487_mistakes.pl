@@ -16,6 +16,7 @@ sub says { return like($t->messages("BEGIN; $_[0]; ROLLBACK"), $_[1], $_[2] // $
 sub findings { return $t->sql("SELECT string_agg(finding || ': ' || subject, ', ' ORDER BY subject) FROM mlcache.health() WHERE finding ~ '^rule'") }
 sub fill { return $t->put(map { "shop:product/$_" } 1 .. 5) }
 
+$t->untime_samples;
 $t->sql(<<'SQL');
 CREATE TABLE product (id int PRIMARY KEY, category_id int, name text, code uuid, sold boolean);
 INSERT INTO product SELECT g, g, 'n' || g FROM generate_series(1, 5) g;
@@ -104,7 +105,7 @@ says(attach('page:{1 | 2}'), qr/cannot begin or end with a blank/);
 $t->apply(attach('shop:product/*') . '; ' . attach('product/{id}') . '; ' . attach('shop:review/{id}'));
 $t->is_soon(\&findings, 'rule matches nothing: product/{id}, rule matches nothing: shop:product/*', 'wrong templates are findings, and an empty cache is none');
 $t->put('product/1');
-is(findings(), 'rule matches nothing: shop:product/*', '...until a key matches');
+$t->is_soon(\&findings, 'rule matches nothing: shop:product/*', '...until a key matches');
 $t->apply("SELECT mlcache.detach('product')");
 
 # ---------- the other arguments ----------
