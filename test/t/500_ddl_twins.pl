@@ -102,7 +102,8 @@ my %rules = (
 	loader => q{loader => $$SELECT json_build_object('n', n, 'name', name) FROM TABLE LEFT JOIN listed USING (id), summary WHERE id = $1$$});
 my $document = 'SELECT t.*, place, wanted(t.id) FROM TABLE t LEFT JOIN listed l ON l.id = t.id WHERE t.id = {id}';
 
-my $t = MlcTest->new('ddl_twins', no_tables => 1, conf => "client_min_messages = error\nmlcache.result_cache = on");
+my $t = MlcTest->new('ddl_twins', no_tables => 1, server => $PATIENT,
+	conf => "client_min_messages = error\nmlcache.result_cache = on");
 my ($migration, $blocker, $observer, $pauser) = map { MlcJob->new($t) } 1 .. 4;
 
 $t->sql(<<'SQL');

@@ -7,7 +7,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('lock_endings', no_tables => 1,
+my $t = MlcTest->new('lock_endings', no_tables => 1, server => $PATIENT,
 	conf => "mlcache.max_locks = 16\nmlcache.lock_escalation_threshold = 3");
 my ($holder, $waiter) = map { MlcSession->new($t) } 1, 2;
 my $pid = $waiter->ask('SELECT pg_backend_pid()');
@@ -50,24 +50,36 @@ sub all_is_free
 
 $t->sql(<<'SQL');
 CREATE TABLE done (job int);
-CREATE PROCEDURE work(take text, INOUT growth bigint DEFAULT 0) LANGUAGE plpgsql AS $$
-DECLARE
-	used bigint := 0;
+CREATE TABLE memory (job int, used bigint);
+CREATE PROCEDURE work(take text) LANGUAGE plpgsql AS $$
 BEGIN
-	FOR job IN 1 .. 300 LOOP
+	DELETE FROM memory;
+	FOR job IN 1 .. 320 LOOP
 		EXECUTE take USING 'job' || job;
 		INSERT INTO done VALUES (job);
 		IF job % 4 = 0 THEN ROLLBACK; ELSE COMMIT; END IF;
-		IF job % 100 = 0 THEN
-			SELECT sum(used_bytes) - used, sum(used_bytes) INTO growth, used
+		IF job % 40 = 0 THEN
+			INSERT INTO memory SELECT job, sum(used_bytes)
 			FROM pg_backend_memory_contexts WHERE name IN ('SPI Proc', 'TopMemoryContext', 'PortalContext');
 		END IF;
 	END LOOP;
 END $$;
 SQL
-my $own_growth = $t->sql(q{CALL work('SELECT pg_advisory_xact_lock(length($1))')});
 
-is($t->sql("CALL work('SELECT mlcache.$_')"), $own_growth, "a procedure keeps no memory of $_")
+# A leak shows between all samples.  What is allocated only once, as in a first wait, may come at any time.
+sub usual_growth
+{
+	my ($call) = @_;
+
+	return $t->sql(<<"SQL");
+CALL work('SELECT $call');
+SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY growth) FROM (SELECT used - lag(used) OVER (ORDER BY job) FROM memory) s (growth)
+SQL
+}
+
+my $own_growth = usual_growth('pg_advisory_xact_lock(length($1))');
+
+is(usual_growth("mlcache.$_"), $own_growth, "a procedure keeps no memory of $_")
   for 'fence_check($1, mlcache.lock_acquire_xact($1))', 'lock_acquire(left($1, 3))';
 
 # ---------- a grant at the end of a wait ----------

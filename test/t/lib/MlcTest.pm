@@ -28,7 +28,7 @@ use MlcNode;
 use MlcRedis;
 use MlcWait;
 
-our @EXPORT = qw($PATIENCE $TIMEOUTS);
+our @EXPORT = qw($PATIENCE $PATIENT $TIMEOUTS);
 
 # MLC_LONG=1 asks for heavier loads and longer random runs.
 use constant LONG => !!$ENV{MLC_LONG};

@@ -7,10 +7,11 @@ use warnings;
 use Exporter qw(import);
 use Time::HiRes qw(usleep time);
 
-our @EXPORT = qw($PATIENCE $TIMEOUTS);
+our @EXPORT = qw($PATIENCE $PATIENT $TIMEOUTS);
 
 our $PATIENCE = $ENV{MLC_PATIENCE};	# seconds for any condition
 our $TIMEOUTS = $ENV{MLC_TIMEOUTS};	# the options of CREATE SERVER in the profile
+our $PATIENT = "connect_timeout '${PATIENCE}000', timeout '${PATIENCE}000'";	# such options for a test without it
 
 # Whether the condition comes to hold in time.  Long waits are noted in the log.
 sub comes_true
