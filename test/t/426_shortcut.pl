@@ -223,12 +223,12 @@ sub commits
 	return \%commits;
 }
 
-# The same for a further pass over the WAL, with these switches.
+# The same for a further pass over the WAL, with these switches.  A server that was set aside would cause another.
 sub decode_again
 {
 	my $server = shift @spares;
 
-	$t->set_relay_fault(map { "$_=skip" } 'intake-trace', @_);
+	$t->set_relay_fault(map { "$_=skip" } 'intake-trace', 'relay-aside', @_);
 	$log = $t->log_position;
 	$t->sql("SELECT mlcache.resume('$server')");
 	$t->wait_for("the WAL again for $server",

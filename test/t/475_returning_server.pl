@@ -26,6 +26,9 @@ SELECT mlcache.attach('item', 'item:{id}', action => 'delete'), mlcache.attach('
 SQL
 $t->wait_armed($_) for qw(redis single cluster);
 
+# No server is set aside, so what the first has applied, the others have too.
+$t->set_relay_fault('relay-aside=skip');
+
 # Rows 1 and 3 change while both are away; a transaction that spans the absence writes row 3.
 sub absence
 {
@@ -92,7 +95,7 @@ for my $name (sort keys %redis)
 	my $position = $t->log_position;
 	my $holder = $t->hold('relay-purge');
 
-	$t->set_relay_fault('relay-purge=wait', 'relay-before-applied=wait');
+	$t->set_relay_fault('relay-aside=skip', 'relay-purge=wait', 'relay-before-applied=wait');
 	$t->sql("SELECT mlcache.resume('$name')");
 	$t->wait_held('relay-purge');
 	$t->put('item:1');
