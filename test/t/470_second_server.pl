@@ -152,7 +152,7 @@ apply("SELECT mlcache.attach('item', 'row:{n}', servers => '{redis}')");
 is(leases('row:1'), 'lease quarantined', '...and of a rule that gives its keys again');
 apply("SELECT mlcache.detach('item', 'row:{n}')");
 apply('DELETE FROM mlcache.detached');
-is(leases('row:1'), 'lease lease', '...or once they are free keys');
+$t->is_soon(sub { leases('row:1') }, 'lease lease', '...or once they are free keys');
 
 my $early = $t->lease('away:1');
 
