@@ -89,6 +89,33 @@ sub refused_removal
 	return is(story($t), 'a:1 * a:1', 'an event that came before its removal comes again, behind one gap');
 }
 
+# Lets the changes pile up, and returns a session that holds the relay when Redis has answered their first batch.
+sub hold_first_batch
+{
+	my ($t, $change) = @_;
+
+	$t->set_relay_fault('relay-before-applied=wait');
+	my $turn = $t->hold('relay-turn');
+
+	$t->wait_held('relay-turn');
+	$change->();
+	my $landing = $t->hold('relay-before-applied');
+
+	$turn->quit;
+	$t->wait_held('relay-before-applied');
+	return $landing;
+}
+
+# Only this one ends.  If the next ended within the same commit, that would be given up.
+sub end_relay
+{
+	my ($t, $holder) = @_;
+
+	$t->sql('SELECT pg_terminate_backend(' . $t->running_relay . ')');
+	$holder->quit;
+	return $t->clear_fault;
+}
+
 # Pending deletions take a relay that connects back by a minute here.
 sub enters_once
 {
@@ -109,17 +136,9 @@ SQL
 		$master->command('CLIENT', 'KILL', 'ID', $_) for $master->command('CLIENT', 'LIST') =~ /^id=(\d+) .*:relay:/mg;
 		$t->wait_for('a new connection', sub { $t->sql('SELECT sum(reconnects) FROM mlcache.stat_servers') > $before });
 	};
-	my $interrupt = sub {
-		my $position = $t->log_position;
-
-		$t->set_relay_fault('relay-before-applied=exit');
-		$change->();
-		$t->wait_log(qr/fault point "relay-before-applied" reached/, $position);
-		$t->clear_fault;
-	};
 	my @cases = (
 		[ 'a reconnection', sub { $change->(); $t->wait_applied; $reconnect->() } ],
-		[ 'a relay that dies within a batch', $interrupt ],
+		[ 'a relay that dies within a batch', sub { end_relay($t, hold_first_batch($t, $change)) } ],
 		[ 'a crash', sub { $change->(); $t->wait_applied; $t->node->stop('immediate'); $t->node->start } ]);
 
 	$t->clear_fault;
@@ -151,7 +170,8 @@ SQL
 	$t->set_relay_fault('relay-stream-once=skip');
 	$reconnect->();
 	isnt(scalar news($t), 0, "$kind: without the safeguard they come again");
-	$t->clear_fault;
+	$t->set_relay_fault;
+	news($t);
 	return $kind eq 'cluster' ? hold_back($t) : ();
 }
 
@@ -163,24 +183,14 @@ sub backlog
 
 	$t->wait_applied;
 	news($t);
-	$t->set_relay_fault('relay-before-applied=wait');
-	my $turn = $t->hold('relay-turn');
-
-	$t->wait_held('relay-turn');
-	$t->sql(<<'SQL');
+	my $landing = hold_first_batch($t, sub { $t->sql(<<'SQL') });
 DO $$BEGIN FOR i IN 0 .. 49 LOOP UPDATE bulk SET n = n + 1 WHERE (id - 1) / 100 = i; COMMIT; END LOOP; END$$
 SQL
-	my $landing = $t->hold('relay-before-applied');
-
-	$turn->quit;
-	$t->wait_held('relay-before-applied');
 	my %state = @{ $t->redis->command('HGETALL', 'mlc:state:' . $t->ns) };
 
 	cmp_ok(length(join '', @state{ grep { /^streamed \d/ } keys %state }), '<', 100 * 32,
 		'the journal has only the events of the commit that was cut');
-	$t->sql('SELECT pg_terminate_backend(' . $t->running_relay . ')');
-	$landing->quit;
-	$t->clear_fault;
+	end_relay($t, $landing);
 	return is_deeply(faults_and_keys(news($t)), [ 0, 5000 ], 'and each key of the backlog is told once');
 }
 
