@@ -99,7 +99,9 @@ SQL
 	$t->sql("SELECT mlcache.get('p:1') FROM generate_series(1, 3); SELECT mlcache.audit('p')");
 	start_prometheus($t->node);
 	$t->wait_for('two scrapes', sub { series('count_over_time(mlcache_server_armed[1h]) > 1') });
-	is(series('ALERTS'), 0, 'all is quiet at first');
+
+	# A scrape that takes over a second starts an alert, and the next ends it.
+	$t->is_soon(sub { series('ALERTS') }, 0, 'all is quiet at first');
 
 	$t->redis->kill9;
 	$t->sql('UPDATE p SET n = 1');

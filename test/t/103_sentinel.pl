@@ -57,8 +57,12 @@ $locker->ask("SET mlcache.fault_points = ''");
 is($locker->ask($try), 't', 'a session locks');
 $t->is_soon(sub { scalar @{ $t->redis->command('KEYS', 'mlc:lock:*') } }, 0, 'and the keeper releases');
 $old = $set->master;
+
+# Sentinel would give up a promotion that it has not seen within its timeout.
+$leader->command(qw(SENTINEL SET mymaster failover-timeout), 1000 * $PATIENCE);
 $t->wait_for('the failover to begin', sub { eval { $leader->command(qw(SENTINEL FAILOVER mymaster)) } });
 $t->wait_for('the promotion', sub { $leader->command(qw(SENTINEL GET-MASTER-ADDR-BY-NAME mymaster))->[1] != $old->{port} });
+$leader->command(qw(SENTINEL SET mymaster failover-timeout), $MlcSentinel::failover_timeout);
 $new = $t->{redis} = $set->wait_master_is_not($old);
 $new->command('FCALL', 'mlc_lock', 0, $locker->ask('SELECT mlcache.lock_namespace()'), 'planned', 'program', 'X', 3_600_000, 0);
 is($locker->ask($try), 'f', 'a program in the new master excludes a session at once');

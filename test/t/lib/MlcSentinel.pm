@@ -21,6 +21,7 @@ sub new
 }
 
 our $down_after = 4000;			# ms: a busy machine's master is not down
+our $failover_timeout = 2000;	# ms
 
 # Has all sentinels wait for so long until the master counts as down.
 sub set_down_after
@@ -64,7 +65,7 @@ unixsocket @{[$sentinel->socket]}
 dir $sentinel->{dir}
 sentinel monitor mymaster 127.0.0.1 $first->{port} 2
 sentinel down-after-milliseconds mymaster $down_after
-sentinel failover-timeout mymaster 2000
+sentinel failover-timeout mymaster $failover_timeout
 sentinel parallel-syncs mymaster 9
 CONF
 		$sentinel->start;
