@@ -29,6 +29,9 @@
 	"In Django and Rails, have that migration return early at the other sites. " \
 	"If this one has committed, the other sites already get the new values, and must not rewrite them."
 
+/* The attnum of a row of mlcache.site_definition that asks for the finding. */
+#define ASKS_FOR_FINDING INT64CONST(-2)
+
 typedef struct RewriteNote
 {
 	Oid			relid;
@@ -49,7 +52,7 @@ forget(void *unused)
 static RewriteNote *
 note_of(Oid relid)
 {
-	MemoryContextCallback *callback;
+	static MemoryContextCallback callback = {.func = forget};
 	MemoryContext old;
 	RewriteNote *added;
 
@@ -59,12 +62,11 @@ note_of(Oid relid)
 			return note;
 	}
 	old = MemoryContextSwitchTo(TopTransactionContext);
-	callback = palloc0(sizeof(MemoryContextCallback));
-	callback->func = forget;
-	MemoryContextRegisterResetCallback(TopTransactionContext, callback);
 	added = palloc0(sizeof(RewriteNote));
 	added->relid = relid;
 	notes = lappend(notes, added);
+	if (list_length(notes) == 1)
+		MemoryContextRegisterResetCallback(TopTransactionContext, &callback);
 	MemoryContextSwitchTo(old);
 	return added;
 }
@@ -84,7 +86,7 @@ warn(Oid relid)
 	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
 	SPI_connect();
 	(void) mlc_site_query("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
-						  " VALUES ($1::oid, -2, $2, '', true, false)", "ii", (int64) relid, mlc_flush_stamp());
+						  " VALUES ($1::oid, $2, $3, '', true, false)", "iii", (int64) relid, ASKS_FOR_FINDING, mlc_flush_stamp());
 	SPI_finish();
 	mlc_disguise_take_off(&disguise);
 }
@@ -121,8 +123,8 @@ mlc_rewrite_note(Oid relid, MlcRewriteStep step)
 void
 mlc_rewrite_report(void)
 {
-	SPITupleTable *found = mlc_site_query("DELETE FROM mlcache.site_definition WHERE to_retry AND attnum = -2"
-										  " RETURNING relation::text", "");
+	SPITupleTable *found = mlc_site_query("DELETE FROM mlcache.site_definition WHERE to_retry AND attnum = $1"
+										  " RETURNING relation::text", "i", ASKS_FOR_FINDING);
 
 	for (uint64 i = 0; i < found->numvals; i++)
 		(void) mlc_trouble_report(MyDatabaseId, &rewritten, mlc_site_text(found, i, 0),
