@@ -104,7 +104,10 @@ wait_in_queue(void *arg)
 	error_context_stack = context.previous;
 }
 
-/* Waits for one lock until the given time; false: not had. */
+/*
+ * Waits for one lock until the given time; false: not had.  It enters the queue even if that
+ * time has passed, since only there does a holder pass those who wait for it.
+ */
 static bool
 wait_for(const char *name, LOCKTAG *tag, LOCKMODE mode, TimestampTz until)
 {
@@ -112,8 +115,6 @@ wait_for(const char *name, LOCKTAG *tag, LOCKMODE mode, TimestampTz until)
 	MlcTimeLimit limit = {.deadline = until,.is_pure = true};
 	ErrorData  *error;
 
-	if (until <= GetCurrentTimestamp())
-		return false;
 	error = mlc_timelimit_catch(&limit, wait_in_queue, &wait);
 	if (error && !limit.has_expired)
 		ReThrowError(error);
@@ -126,6 +127,7 @@ bool
 mlc_manager_lock(const char *name, bool shared, TimestampTz until,
 				 void (*before_wait) (void *arg), void *arg)
 {
+	bool		may_wait = until > GetCurrentTimestamp();
 	bool		waited = false;
 	int			n = 0;
 
@@ -137,10 +139,10 @@ mlc_manager_lock(const char *name, bool shared, TimestampTz until,
 		set_tag(&tag, name, len);
 		if (LockAcquire(&tag, mode, false, true) != LOCKACQUIRE_NOT_AVAIL)
 			continue;
-		if (!waited && until > GetCurrentTimestamp())
+		if (may_wait && !waited)
 			before_wait(arg);
 		waited = true;
-		if (!wait_for(name, &tag, mode, until))
+		if (!may_wait || !wait_for(name, &tag, mode, until))
 		{
 			unlock(name, shared, true, n);
 			return false;

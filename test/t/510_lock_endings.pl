@@ -156,8 +156,9 @@ $t->redis->command(qw(ACL SETUSER default -exists));
 is($holder->ask("SELECT count(mlcache.lock_release('job:' || i)) FROM generate_series(2, 3) i; SELECT name FROM mlcache.locks"),
 	"2\njob", 'the path stays if Redis refuses its members');
 $t->redis->command(qw(ACL SETUSER default +exists));
+$t->redis->command(qw(CLIENT PAUSE 1000));
 is($holder->ask("SELECT count(mlcache.lock_release('job:4')); SELECT name FROM mlcache.locks"), "1\njob:1",
-	'a later release gives it back, also while somebody waits for it');
+	'a later release gives it back, also while somebody waits for it and Redis is slow');
 is($holder->ask("SELECT mlcache.fence_check('job:1', $tokens[3]), mlcache.fence_check('job:1', $tokens[0])"), 't|t',
 	'the tokens of a member stay good');
 is($holder->ask("SELECT count(mlcache.lock_release('job'))") . $waiter->ask(''), '1t', 'and releasing the path still releases it');
