@@ -147,7 +147,7 @@ queue_share(MlcTarget *target, MlcBatch *batch)
 
 	foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, batch))
 	{
-		bool		has_key = event->op != MLC_OP_TRUNCATE && !mlc_event_is_bulk(event->op);
+		bool		has_key = !mlc_map_is_for_all(event);
 
 		if (has_key && !mlc_map_owns(target, mlc_map_hash_slot(event)))
 			continue;

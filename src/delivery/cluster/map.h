@@ -116,6 +116,13 @@ mlc_map_owns(MlcTarget *target, int hash_slot)
 	return mlc_master(target)->group->map->owner[hash_slot] == mlc_master(target)->node;
 }
 
+/* Purges, tags and patterns have no key of their own, and concern every master. */
+static inline bool
+mlc_map_is_for_all(const MlcBatchEvent *event)
+{
+	return event->op == MLC_OP_TRUNCATE || mlc_event_is_bulk(event->op);
+}
+
 static inline int
 mlc_map_hash_slot(MlcBatchEvent *event)
 {

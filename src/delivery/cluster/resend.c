@@ -85,7 +85,7 @@ queue_events(MlcTarget *target, MlcDetours *detours)
 	detours->touches = take_events(target, detours->touches, taken);
 	foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, mlc_master(target)->group->batch))
 	{
-		if (mlc_event_is_bulk(event->op) || event->op == MLC_OP_TRUNCATE)
+		if (mlc_map_is_for_all(event))
 			with_bulks = lappend(with_bulks, event);
 		else if (taken[mlc_map_hash_slot(event)])
 		{

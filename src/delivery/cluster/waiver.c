@@ -123,8 +123,7 @@ concerns(MlcTarget *target, MlcBatch *batch)
 {
 	foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, batch))
 	{
-		if (event->op == MLC_OP_TRUNCATE || mlc_event_is_bulk(event->op) ||
-			mlc_map_owns(target, mlc_map_hash_slot(event)))
+		if (mlc_map_is_for_all(event) || mlc_map_owns(target, mlc_map_hash_slot(event)))
 			return true;
 	}
 	return false;
