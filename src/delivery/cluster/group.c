@@ -11,6 +11,7 @@
  *
  * A master that comes back may lack the last writes.  If it may have given hash slots away
  * before it is caught up, what it lost may be with the others, and all go back to where it stands.
+ * That is always assumed if it has lost a pattern or a purge.
  *
  *-------------------------------------------------------------------------
  */
@@ -149,6 +150,8 @@ queue_share(MlcTarget *target, MlcBatch *batch)
 	{
 		bool		has_key = !mlc_map_is_for_all(event);
 
+		if (is_pattern(event) || event->op == MLC_OP_TRUNCATE)
+			mlc_map_note_scan(mlc_master(target), event->version);
 		if (has_key && !mlc_map_owns(target, mlc_map_hash_slot(event)))
 			continue;
 		if (has_key && mlc_owed_is_delivered(mlc_master(target)->group, event))

@@ -132,6 +132,31 @@ is_behind(MlcMaster *master)
 	return false;
 }
 
+static void
+note_giver(MlcMaster *master)
+{
+	MlcGroup   *group = master->group;
+
+	master->gave_until = mlc_version_later(mlc_version_later(master->gave_until, group->owed.sent),
+										   master->target.frontier->applying);
+
+	/* The others go back to where it stands (group.c). */
+	if (is_behind(master))
+		master->came_back = group->failed = group->destination.needs_rewind = true;
+}
+
+void
+mlc_map_note_scan(MlcMaster *master, MlcVersion version)
+{
+	foreach_ptr(MlcTarget, other, master->group->destination.targets)
+	{
+		if (mlc_version_compare(version, other->frontier->applied) > 0 || MLC_FAULT_SKIP("relay-loss-scanned"))
+			continue;
+		master->came_back = master->group->moved = true;
+		note_giver(master);
+	}
+}
+
 /* Notes who has given hash slots away.  One that had no master may bring indexes that no scan could list. */
 static void
 note_moves(MlcGroup *group, const MlcClusterMap *new)
@@ -154,14 +179,8 @@ note_moves(MlcGroup *group, const MlcClusterMap *new)
 		mlc_map_lose_listings(group);
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
-		if (master->group == NULL || master->node < 0 || !has_given[master->node])
-			continue;
-		master->gave_until = mlc_version_later(mlc_version_later(master->gave_until, group->owed.sent),
-											   master->target.frontier->applying);
-
-		/* The others go back to where it stands (group.c). */
-		if (is_behind(master))
-			master->came_back = group->failed = group->destination.needs_rewind = true;
+		if (master->group && master->node >= 0 && has_given[master->node])
+			note_giver(master);
 	}
 }
 

@@ -164,6 +164,13 @@ extern MlcClusterMap *mlc_map_ask(MlcGroup *group, char **error);
  */
 extern bool mlc_map_take(MlcGroup *group, MlcClusterMap *map);
 
+/*
+ * The master is sent a pattern or a purge.  Its scan cannot tell whether keys have left, and no map
+ * shows those that go one by one.  So if another master calls it applied, this one counts as having
+ * given hash slots away.
+ */
+extern void mlc_map_note_scan(MlcMaster *master, MlcVersion version);
+
 /* All masters are here, and none has anything to do with what another has lost. */
 extern void mlc_map_forget_moves(MlcGroup *group);
 
