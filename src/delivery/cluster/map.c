@@ -171,6 +171,7 @@ note_moves(MlcGroup *group, const MlcClusterMap *new)
 		has_given[old->owner[hash_slot]] |= now_at[old->owner[hash_slot]] != new->owner[hash_slot];
 	if (memchr(has_given, true, sizeof(has_given)))
 	{
+		group->destination.moved_at = mlc_clock_ms();
 		group->listing.step = 0;
 		if (group->listing.token[0] != '\0')
 			mlc_map_renew_listings(group);

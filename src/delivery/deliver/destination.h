@@ -83,6 +83,7 @@ struct MlcDestination
 	MlcRedisError error_kind;	/* of the last attempt to discover them */
 	bool		needs_rewind;	/* it lacks changes that were decoded */
 	uint64		moves;			/* how often keys were seen to change targets */
+	int64		moved_at;		/* mlc_clock_ms() of the last move; 0: none */
 	MemoryContext login;		/* of login.c; NULL: it has not changed */
 	struct MlcVoids *voids;		/* of void.c */
 	int64		rests_until;	/* likewise: see is_resting() */

@@ -39,6 +39,8 @@
 #define FULL_PAUSE 20			/* ms */
 #define LOG_PAUSE 60000			/* ms */
 #define HEARTBEAT 1000			/* ms */
+#define QUICK_HEARTBEAT 100		/* ms, */
+#define RESHARDING 60000		/* for so long after a hash slot has moved */
 #define SLOW_PATIENCE 500		/* ms; see mlc_flow_settle() */
 
 static bool in_flight = false;
@@ -357,6 +359,13 @@ has_progress(const MlcTarget *target, TimestampTz now)
 		TimestampDifferenceExceeds(frontier->published_at, now, frontier->pause);
 }
 
+/* A master may lose its state with a hash slot.  Without batches, only a heartbeat notices that. */
+static int
+heartbeat(const MlcDestination *destination)
+{
+	return destination->moved_at != 0 && mlc_clock_ms() - destination->moved_at < RESHARDING ? QUICK_HEARTBEAT : HEARTBEAT;
+}
+
 void
 mlc_flow_publish(MlcDestination *destination, bool progress)
 {
@@ -366,7 +375,7 @@ mlc_flow_publish(MlcDestination *destination, bool progress)
 	{
 		if (!mlc_target_is_reached(target) || target->frontier->unanswered > 0)
 			continue;
-		if (TimestampDifferenceExceeds(target->frontier->published_at, now, HEARTBEAT) ||
+		if (TimestampDifferenceExceeds(target->frontier->published_at, now, heartbeat(destination)) ||
 			(progress && (has_progress(target, now) || mlc_frontier_should_vouch(target))))
 		{
 			mlc_frontier_publish(target, target->frontier->applied);
