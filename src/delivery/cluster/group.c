@@ -419,6 +419,19 @@ loss_may_have_moved(MlcGroup *group)
 	return false;
 }
 
+/* They may only have been slow for want of the one that has joined, so they are tried again at once. */
+static void
+drop_slow_masters(List *masters)
+{
+	foreach_ptr(MlcTarget, target, masters)
+	{
+		if (!target->aside)
+			continue;
+		mlc_aside_drop(list_make1(target));
+		target->retry_at = 0;
+	}
+}
+
 /* A master has joined that has applied so much.  Takes the others back where needed. */
 static void
 align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
@@ -428,7 +441,7 @@ align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 	bool		shows;
 	bool		purges_all;
 
-	mlc_aside_drop(masters);
+	drop_slow_masters(masters);
 	if (has_spread)
 		mlc_owed_forget(group);
 

@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "delivery/cluster/group.h"
@@ -39,6 +40,9 @@
 #include "rule/watched.h"
 #include "utils/acl.h"
 #include "utils/memutils.h"
+
+#define GATHERING 250			/* ms; see mlc_upkeep_connect() */
+#define GATHERING_POLL 2000		/* us */
 
 /* What the relay needs to know of the row that stands for free keys. */
 static const MlcRule free_rule = {
@@ -362,31 +366,72 @@ connect_target(MlcDestination *destination, MlcTarget *target)
 		destination->needs_rewind = true;
 }
 
-void
-mlc_upkeep_connect(void)
+/* Returns whether a target has gone live. */
+static bool
+connect_due(MlcDestination *destination)
 {
 	/* A target that falls due later than this has not been watched yet. */
 	TimestampTz began = GetCurrentTimestamp();
+	bool		is_scanned = true;
+	bool		any = false;
 
+	if (destination->kind->watch && destination->kind->watch(destination, false))
+		discover(destination);
+	foreach_ptr(MlcTarget, target, destination->targets)
+		is_scanned &= !mlc_arming_is_scanning(target);
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		check_target(target);
+		if (mlc_spare_run(target))
+			mlc_readers_forget();
+
+		/* A master that got a batch early would be purged again. */
+		if (!is_scanned && target->emptying.keys.done)
+			continue;
+		if (mlc_target_is_due(target) && target->retry_at <= began && !destination->unsure)
+		{
+			connect_target(destination, target);
+			any |= mlc_target_is_live(target);
+		}
+	}
+	return any;
+}
+
+/* Is a target about to be connected, with none being purged in slices? */
+static bool
+expects_more(MlcDestination *destination)
+{
+	bool		any = false;
+
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (mlc_target_is_emptying(target))
+			return false;
+		any |= mlc_target_is_due(target);
+	}
+	return any;
+}
+
+/*
+ * While a master of a cluster is missing, tags ask all hash slots.  That can make the others so
+ * slow that they must connect anew when it comes, and then they are missing.  So the masters that
+ * are due get a moment to come together, before decoding goes back.
+ */
+void
+mlc_upkeep_connect(void)
+{
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
-		bool		is_scanned = true;
+		int64		deadline;
 
-		if (destination->kind->watch && destination->kind->watch(destination, false))
-			discover(destination);
-		foreach_ptr(MlcTarget, target, destination->targets)
-			is_scanned &= !mlc_arming_is_scanning(target);
-		foreach_ptr(MlcTarget, target, destination->targets)
+		if (!connect_due(destination))
+			continue;
+		deadline = mlc_clock_ms() + GATHERING;
+		while (expects_more(destination) && (mlc_clock_ms() < deadline || MLC_FAULT_SKIP("relay-gathering-deadline")))
 		{
-			check_target(target);
-			if (mlc_spare_run(target))
-				mlc_readers_forget();
-
-			/* A master that got a batch early would be purged again. */
-			if (!is_scanned && target->emptying.keys.done)
-				continue;
-			if (mlc_target_is_due(target) && target->retry_at <= began && !destination->unsure)
-				connect_target(destination, target);
+			pg_usleep(GATHERING_POLL);
+			CHECK_FOR_INTERRUPTS();
+			(void) connect_due(destination);
 		}
 	}
 }
