@@ -31,6 +31,8 @@
 #define QUIET 1000				/* ms after a scan until a survey */
 #define SURVEY_PAUSE INT64CONST(30000)	/* ms between surveys on average, */
 #define SURVEY_BURST 4			/* of which so many may be saved up */
+#define LONGEST_WAIT 500		/* ms for another master that is down */
+#define LOOK_AGAIN 50			/* ms, meanwhile */
 
 bool
 mlc_added_is_awaited(MlcGroup *group)
@@ -68,6 +70,8 @@ mlc_added_review(MlcGroup *group)
 {
 	if (group->destination.voids)
 		mlc_added_miss_any(group);
+	if (group->knows_missed)
+		MLC_FAULT("added-known");
 	if (!group->is_settled || group->misses != group->misses_at_survey)
 		return;
 	memset(group->missed, 0, sizeof(group->missed));
@@ -103,6 +107,24 @@ applied_by_others(MlcGroup *group, MlcVersion *applied)
 		any = true;
 	}
 	return any;
+}
+
+bool
+mlc_added_put_off(MlcTarget *target)
+{
+	MlcMaster  *master = mlc_master(target);
+	MlcVersion	applied;
+
+	if (!master->is_added || !master->group->knows_missed || mlc_target_is_emptying(target) ||
+		applied_by_others(master->group, &applied))
+		return false;
+	if (master->waits_until == 0)
+		master->waits_until = mlc_clock_ms() + LONGEST_WAIT;
+	if (mlc_clock_ms() >= master->waits_until && !MLC_FAULT_SKIP("added-deadline"))
+		return false;
+	MLC_FAULT("added-waits");
+	mlc_target_put_off(target, LOOK_AGAIN, NULL);
+	return true;
 }
 
 bool

@@ -25,6 +25,12 @@ extern void mlc_added_review(MlcGroup *group);
 /* Then asks whether it is settled, if that is due. */
 extern void mlc_added_step(MlcGroup *group);
 
+/*
+ * The master that has given it hash slots may be down for a moment, since its state has gone along.
+ * An added master waits for that rather than be purged.  True: it is to be connected later.
+ */
+extern bool mlc_added_put_off(MlcTarget *target);
+
 /* Can the target go on where the others stand?  If so, join makes it live, and waits. */
 extern bool mlc_added_may_join(MlcTarget *target);
 extern bool mlc_added_join(MlcTarget *target);

@@ -511,24 +511,26 @@ static bool
 make_live(MlcTarget *target, bool replaced, MlcPurgeKind *purged)
 {
 	MlcMaster  *master = mlc_master(target);
+	bool		is_same;
+	bool		is_live;
 
 	if (replaced)
 		return mlc_arming_continue(target);
+	is_same = mlc_place_is_same_process(target);
 	master->run_id[0] = '\0';
-	if (mlc_added_may_join(target))
-		return mlc_added_join(target);
+	if (master->is_added)
+		return mlc_added_may_join(target) ? mlc_added_join(target) : mlc_arming_connect(target, true, purged);
+	master->came_back = true;
+	mlc_owed_add_master(target);
+	is_live = mlc_arming_connect(target, false, purged);
 
 	/*
 	 * It may have lost changes, and have given their keys to a master that no
 	 * map has yet.
 	 */
-	if (!master->is_added)
-	{
-		master->came_back = true;
-		mlc_owed_add_master(target);
+	if (!is_same || *purged != MLC_NOT_PURGED)
 		mlc_added_miss_any(master->group);
-	}
-	return mlc_arming_connect(target, master->is_added, purged);
+	return is_live;
 }
 
 static bool
@@ -538,6 +540,9 @@ connect_master(MlcDestination *destination, MlcTarget *target)
 	MlcMaster  *master = mlc_master(target);
 	bool		replaced;
 	MlcPurgeKind purged = MLC_NOT_PURGED;
+
+	if (mlc_added_put_off(target))
+		return false;
 
 	/* Its answers to a survey may have been lost. */
 	group->is_settled = false;

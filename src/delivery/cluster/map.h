@@ -98,7 +98,10 @@ typedef struct MlcMaster
 
 	uint64		answers_due;	/* of settled.c */
 	MlcCursor	listing_cursor; /* of listing.c */
-	bool		is_joining;		/* of added.c: it is being purged in part */
+
+	/* added.c */
+	int64		waits_until;	/* for the others; 0: it has not begun to */
+	bool		is_joining;		/* it is being purged in part */
 
 	/* group.c */
 	bool		fresh;			/* purged, and nothing sent since */

@@ -211,6 +211,14 @@ mlc_place_note_process(MlcTarget *target)
 	strlcpy(master->run_id, ask_run_id(target), sizeof(master->run_id));
 }
 
+bool
+mlc_place_is_same_process(MlcTarget *target)
+{
+	MlcMaster  *master = mlc_master(target);
+
+	return master->run_id[0] != '\0' && strcmp(master->run_id, ask_run_id(target)) == 0;
+}
+
 /*
  * Redis 8 reloads the function library of a master that receives hash slots atomically.  The
  * library then knows of no nonce, but the process has kept its data.
@@ -218,11 +226,9 @@ mlc_place_note_process(MlcTarget *target)
 static bool
 has_only_lost_library(MlcTarget *target)
 {
-	MlcMaster  *master = mlc_master(target);
 	MlcReply   *tag = mlc_call_ask(target->conn, mlc_call_placed(target->server->ns));
 
-	return tag && tag->type == MLC_REPLY_STRING && tag->len == 0 && master->run_id[0] != '\0' &&
-		strcmp(master->run_id, ask_run_id(target)) == 0;
+	return tag && tag->type == MLC_REPLY_STRING && tag->len == 0 && mlc_place_is_same_process(target);
 }
 
 /* Goes on in another hash slot, if this very process still serves for us. */
