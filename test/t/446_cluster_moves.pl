@@ -10,7 +10,7 @@ use Test::More;
 my $t = MlcListed->new('cluster_moves', patient => 1, cluster => { replicas => 0 }, conf => "mlcache.delete_delays = ''");
 my $cluster = $t->redis;
 my @old = $cluster->masters;
-my @new = $cluster->add_nodes(MlcTest::LONG ? 6 : 2);
+my @new = $cluster->add_nodes(MlcTest::LONG ? 7 : 3);
 my $ranges = 0;
 
 $t->apply("CREATE TABLE fence (n int);
@@ -46,10 +46,22 @@ sub armings_of_old
 	return $t->count_log(qr/:(?:$ports)" is armed/, $position);
 }
 
-# The next relay must not deliver the rules' purges again, after which an added master is emptied.
-$t->wait_published;
-$t->restart_relay;
+sub state_of { return $t->sql("SELECT state FROM mlcache.stat_nodes WHERE node ~ ':$_[0]{port}\$'") }
+sub state_key { return 'mlc:state:{' . $_[0]->command('FCALL', 'mlc_placed', 0, $t->ns) . '}' . $t->ns }
+
+# Until the relay has found the cluster settled since its last pattern or purge.  Before, an added master is emptied.
+sub wait_settled
+{
+	$t->wait_applied;
+	$t->set_relay_fault('added-known=wait', @_);
+	my $holder = $t->hold('added-known');
+
+	$t->wait_held('added-known');
+	return $holder->quit;
+}
+
 $t->wait_listed;
+wait_settled();
 
 for my $skip ($t->with_and_without('owed-slots'))
 {
@@ -75,6 +87,32 @@ for my $skip ($t->with_and_without('owed-slots'))
 	is(armings_of_old($position), 0, 'the other masters stay armed');
 }
 
+# One master has had its library reloaded.  Another gives the hash slot of its state to a new
+# one, and is still to be connected anew when that is found.
+{
+	my ($giver, $reloaded, $to) = (@old[ 1, 2 ], shift @new);
+	my $slot = $cluster->slot(state_key($giver));
+	my $key = 'page:' . $cluster->key_in($slot);
+	my @faults = qw(cluster-step=skip added-deadline=skip added-waits=wait);
+
+	$t->behind_relay(sub { $reloaded->command('FUNCTION', 'FLUSH') }, @faults);
+	$t->put($key);
+	my $turn = $t->hold('relay-turn');
+
+	$t->wait_held('relay-turn');
+	my $waits = $t->hold('added-waits');
+
+	$cluster->move_slot($slot, $to);
+	$giver->command(qw(ACL SETUSER default -fcall));
+	$t->sql("SELECT mlcache.invalidate_tag('any')");
+	$turn->quit;
+	$t->wait_for('the relay to find the new master', sub { $t->is_held('added-waits') || state_of($to) =~ /armed|catch/ });
+	$giver->command(qw(ACL SETUSER default +fcall));
+	$waits->quit;
+	$t->wait_applied;
+	is($t->present($key), $key, 'an added master keeps its entries while others are connected anew');
+}
+
 # Keys go one by one to a master that owns no hash slot yet, and miss a removal there.
 for my $skip ($t->with_and_without('added-miss'))
 {
@@ -86,7 +124,7 @@ for my $skip ($t->with_and_without('added-miss'))
 	$t->set_relay_fault($t->skipping($skip));
 	$t->apply("INSERT INTO page VALUES (substr('$changed', 6)); SELECT mlcache.set('{$changed}free', 'new')");
 	$t->behind_relay(sub { $cluster->move_slot($_, $to) for $slot, $cluster->slot($current) }, $t->skipping($skip));
-	$t->wait_for('the new master', sub { $t->sql("SELECT state FROM mlcache.stat_nodes WHERE node ~ ':$to->{port}\$'") eq 'armed' });
+	$t->wait_for('the new master', sub { state_of($to) eq 'armed' });
 	is($t->present($changed, $current), $skip ? "$changed,$current" : $current,
 		$skip ? "...but not without $skip" : 'only the hash slot that has missed a change is purged');
 }
@@ -97,12 +135,12 @@ for my $skip (MlcTest::LONG ? ('', 'added-miss-any') : ())
 	my ($slot, $to) = ($cluster->slot($key), shift @new);
 
 	$t->restart_relay($t->skipping($skip));
-	$t->wait_listed;
+	wait_settled($t->skipping($skip));
 	$t->apply("SELECT mlcache.set('$key', 'old')");
 	$cluster->move_keys($slot, $to);
 	$t->apply("SELECT mlcache.invalidate_pattern('$key*')");
 	$cluster->move_slot($slot, $to);
-	$t->wait_for('the new master', sub { $t->sql("SELECT state FROM mlcache.stat_nodes WHERE node ~ ':$to->{port}\$'") eq 'armed' });
+	$t->wait_for('the new master', sub { state_of($to) eq 'armed' });
 	is($t->present($key), $skip ? $key : '', $skip ? "...but not without $skip" : 'what a pattern has missed there is purged');
 }
 
@@ -158,15 +196,18 @@ ok((any { is_left_after("SELECT mlcache.invalidate_tag('tag:t')", 'move_slot', '
 ok(!is_left_after('TRUNCATE page', 'move_slot'), 'and with a purge of tags');
 ok(!is_left_after('TRUNCATE page', 'move_keys'), 'also while its hash slot is on its way');
 
-# One master is slow, and set aside, at the moment when another is connected anew.
+# One master is slow, and set aside, at the moment when another is connected anew.  Returns the log.
+sub connect_beside_slow_master
 {
+	my ($until, @faults) = @_;
 	local $t->{always} = [];
 	my ($slow, $other, $killed) = @old;
 	my $key = 'free:' . $cluster->key_in($cluster->first_slot($other));
+
+	$t->set_relay_fault(@faults);
 	my $holder = $t->hold('relay-slow-master');
 	my $position = $t->log_position;
 
-	$t->set_relay_fault('relay-slow-master=wait', 'relay-slow-deadline=skip');
 	$slow->command(qw(CLIENT PAUSE 3600000 WRITE));
 	for my $value (qw(first second))
 	{
@@ -174,36 +215,70 @@ ok(!is_left_after('TRUNCATE page', 'move_keys'), 'also while its hash slot is on
 		$t->wait_for('the others to go on', sub { ($other->command('GET', $key) // '') =~ /$value/ });
 	}
 	$killed->command(qw(CLIENT KILL TYPE normal));
-	$t->wait_held('relay-slow-master');
+	$until->($position);
 	$slow->command(qw(CLIENT UNPAUSE));
 	$holder->quit;
 	$t->wait_applied;
-	is($t->count_log(qr/delivered once more/, $position), 0, 'a slow master is not taken down by another that connects');
+	return PostgreSQL::Test::Utils::slurp_file($t->node->logfile, $position);
 }
 
+unlike(connect_beside_slow_master(sub { $t->wait_held('relay-slow-master') }, 'relay-slow-master=wait', 'relay-slow-deadline=skip'),
+	qr/delivered once more/, 'a slow master is not taken down by another that connects');
+like(connect_beside_slow_master(sub { $t->wait_log(qr/delivered once more/, @_) }, 'relay-gathering-deadline=skip'),
+	qr/delivered once more(?:(?!starting logical decoding).)*:$old[0]{port}" is connected/s,
+	'one that is too slow is connected anew before changes come again');
+
 # A master loses a removal, and gives the key away before it is caught up.
-for my $skip ($t->with_and_without('relay-loss-moved'))
+sub is_left_after_loss
 {
-	my ($key) = keys_in('free', 1, next_range());
-	my $state = 'mlc:state:{' . $old[0]->command('FCALL', 'mlc_placed', 0, $t->ns) . '}' . $t->ns;
+	my ($key, $removal, $move, $skip) = @_;
+	my $slot = $cluster->slot($key);
 
-	$t->apply("SELECT mlcache.set('$key', 'old')");
-	my @before = map { [ $_, 0, $old[0]->command('DUMP', $_), 'REPLACE' ] } $state, $key, "mlc:{$key}";
+	$t->wait_for('the entry', sub { $t->present($key) });
+	$t->wait_published;
+	my @before = map { [ $_, 0, $old[0]->command('DUMP', $_), 'REPLACE' ] } state_key($old[0]), $key, "mlc:{$key}";
 
-	$t->apply("SELECT mlcache.delete('$key')");
+	$t->apply($removal);
 	$t->behind_relay(sub {
 		$old[0]->command('RESTORE', @$_) for @before;
 		$old[0]->command('FUNCTION', 'FLUSH');
-		$cluster->move_slot($cluster->slot($key), $old[2]);
+		$cluster->$move($slot, $old[2]);
 	}, $t->skipping($skip));
-	is($t->present($key), $skip ? $key : '', $skip ? "...but not without $skip" : 'a removal that a master has lost follows its key');
+	$cluster->move_slot($slot, $old[2]);
+
+	# This shows the relay the move, which would otherwise count for the next loss.
+	$t->apply("SELECT mlcache.delete('{$key}other')");
+	return $cluster->command('EXISTS', $key);
+}
+
+for my $skip ($t->with_and_without('relay-loss-moved'))
+{
+	my ($key) = keys_in('free', 1, next_range());
+
+	$t->apply("SELECT mlcache.set('$key', 'old')");
+	is(is_left_after_loss($key, "SELECT mlcache.delete('$key')", 'move_slot', $skip), $skip ? 1 : 0,
+		$skip ? "...but not without $skip" : 'a removal that a master has lost follows its key');
+}
+
+# No map shows this move, and no scan notices it.
+for my $skip ($t->with_and_without('relay-loss-scanned'))
+{
+	my ($free) = keys_in('free', 1, next_range());
+	my ($id) = numbers_in('stock', 1, next_range());
+
+	$t->apply("SELECT mlcache.set('$free', 'old')");
+	is(is_left_after_loss($free, "SELECT mlcache.invalidate_pattern('$free*')", 'move_keys', $skip), $skip ? 1 : 0,
+		$skip ? "...but not without $skip" : 'so does a pattern, while the hash slot is on its way');
+	$t->apply("INSERT INTO stock VALUES ($id, 3)");
+	is(is_left_after_loss("stock:$id", 'TRUNCATE stock', 'move_keys', $skip), $skip ? 1 : 0,
+		$skip ? "...but not without $skip" : 'and a purge');
 }
 
 # The hash slot of a state leaves, and so does the next one before its master is armed again.
 {
 	my @current = map { "page:current$_" } 1 .. 30;
 	my $purges = $t->stat('purges');
-	my $state_slot = sub { $cluster->slot($old[0]->command('FCALL', 'mlc_placed', 0, $t->ns)) };
+	my $state_slot = sub { $cluster->slot(state_key($old[0])) };
 	my $holder = $t->hold('relay-before-arm');
 
 	$t->put(@current);
