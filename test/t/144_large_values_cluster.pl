@@ -30,5 +30,18 @@ is(join('', map { $redis->command('EXISTS', "doc:$_") } 1 .. 8), '01010101', 'on
 is($t->sql("SELECT string_agg(subject, ' ' ORDER BY subject) FROM mlcache.health() WHERE finding = 'value not cached'"),
 	'doc:1 doc:3 doc:5 doc:7', 'health() names them');
 
+# The batch is decoded again for a master that fails over it.  The others are not sent it again.
+my ($id) = grep { $redis->owner($redis->slot("doc:$_")) != $redis->owner($redis->slot('doc:1')) } 11 .. 30;
+my $holder = $t->hold('relay-before-applying');
+
+$t->set_relay_fault('relay-aside=skip', 'relay-before-applying=wait');
+$t->sql("BEGIN; DELETE FROM doc WHERE id = 1; INSERT INTO doc VALUES ($id, repeat('x', 2000000)); COMMIT");
+$t->wait_held('relay-before-applying');
+$redis->owner($redis->slot('doc:1'))->command(qw(CLIENT KILL TYPE normal));
+$holder->quit;
+$t->wait_applied;
+is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'value not cached' AND subject = 'doc:$id'"), 1,
+	'also after their batch has come again for another master');
+
 $t->stop;
 done_testing();
