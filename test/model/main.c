@@ -3,12 +3,14 @@
  *		Explores what is asked for and reports it as TAP.
  *
  * usage: model [-av] [-s scenario [-o name=number]...] [-w safeguard] [-x safeguard]...
+ *		  model -m name
  *		-a	the spare safeguards, too
  *		-v	print the counterexample of a safeguard taken out as well
  *		-s	only this scenario
  *		-w	only without this safeguard ("none": only intact)
  *		-x	without this safeguard in all that is explored
  *		-o	change what the scenario of -s chooses
+ *		-m	only this one of the smaller models
  */
 #include <stddef.h>
 #include <stdio.h>
@@ -20,7 +22,8 @@
 #include "model.h"
 
 #define USAGE \
-	"usage: model [-av] [-s scenario [-o name=number]...] [-w safeguard] [-x safeguard]...\n"
+	"usage: model [-av] [-s scenario [-o name=number]...] [-w safeguard] [-x safeguard]...\n" \
+	"       model -m deposed|void|waiver|near\n"
 
 static const char *const safeguard_words[] = {
 #define X(name, words) words,
@@ -32,6 +35,14 @@ static const char *const safeguard_names[] = {
 #define X(name, words) #name,
 	SAFEGUARDS(X)
 #undef X
+};
+
+static const struct
+{
+	const char *name;
+	int			(*check) (int *tests);
+}			small_models[] = {
+	{"deposed", check_deposed}, {"void", check_void}, {"waiver", check_waiver}, {"near", check_near}
 };
 
 static uint64_t also_out;		/* -x */
@@ -192,10 +203,11 @@ main(int argc, char **argv)
 	const char *only_scenario = NULL;
 	const char *only_without = NULL;
 	bool		spare = false;
+	const char *only_model = NULL;
 	bool		all;
 	int			option;
 
-	while ((option = getopt(argc, argv, "avs:w:o:x:")) != -1)
+	while ((option = getopt(argc, argv, "avm:s:w:o:x:")) != -1)
 		switch (option)
 		{
 			case 'a':
@@ -203,6 +215,10 @@ main(int argc, char **argv)
 				break;
 			case 'v':
 				verbose = true;
+				break;
+			case 'm':
+				/* No scenario has such a name. */
+				only_scenario = only_model = optarg;
 				break;
 			case 's':
 				only_scenario = find_scenario(optarg)->name;
@@ -242,14 +258,9 @@ main(int argc, char **argv)
 	for (const Mutation *m = spares; m->scenario; m++)
 		if (only_without ? strcmp(only_without, safeguard_names[m->safeguard]) == 0 : spare)
 			run_without(m, true);
-	if (all)
-		failures += check_deposed(&tests);
-	if (all)
-		failures += check_void(&tests);
-	if (all)
-		failures += check_waiver(&tests);
-	if (all)
-		failures += check_near(&tests);
+	for (size_t i = 0; i < sizeof(small_models) / sizeof(small_models[0]); i++)
+		if (all || (only_model && strcmp(only_model, small_models[i].name) == 0))
+			failures += small_models[i].check(&tests);
 	printf("1..%d\n", tests);
 	printf("%d passed, %d failed\n", tests - failures, failures);
 	return failures || !tests ? 1 : 0;
