@@ -3,7 +3,6 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
-use List::Util qw(any);
 use MlcListed;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -17,7 +16,7 @@ my ($rights) = slurp_file("$FindBin::RealBin/../../docs/reference/redis.md") =~ 
 
 sub add_user
 {
-	$_->command(qw(ACL SETUSER mlcache), split(' ', $rights), qw(+asking +cluster|slots ~page:* ~added:* ~*many*)) for @_;
+	$_->command(qw(ACL SETUSER mlcache), split(' ', $rights), qw(+asking +cluster|slots +zcard ~page:* ~added:* ~*many*)) for @_;
 	return;
 }
 
@@ -26,12 +25,17 @@ $t->sql("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'mlcache'
 $t->apply("CREATE TABLE fence (n int); CREATE TABLE product (id int PRIMARY KEY, n int); INSERT INTO product VALUES (1, 0);
 	SELECT mlcache.attach('product', tag => 'product:{id}')");
 
-# A new key, which is its own tag.
+# Sets a key, by default a new one, with itself as its tag.  A next relay would set it again, and
+# so list it, unless the masters know that it is applied.
 sub tagged
 {
-	my $key = 'page:' . ++$made;
+	my ($key) = (@_, 'page:' . ++$made);
+	my $version = $t->sql("SELECT mlcache.set('$key', 'old', tags => '{$key}'); SELECT mlcache.last_commit_version()") =~ s/.*\n//sr;
 
-	$t->apply("SELECT mlcache.set('$key', 'old', tags => '{$key}')");
+	for my $master (grep { MlcCluster::knows_master($_, $_) } $cluster->masters)
+	{
+		$t->wait_for('the key', sub { $master->command('FCALL', 'mlc_state', 0, $t->ns)->[1] ge $version });
+	}
 	return $key;
 }
 
@@ -40,6 +44,7 @@ sub goes_unless
 	my ($skip, $key, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 
+	$cluster->copies($key) or die "$key is gone before its tag";
 	$t->apply("SELECT mlcache.invalidate_tag('$key')");
 	return is(scalar $cluster->copies($key), $skip ? 1 : 0, $skip ? "...but not without $skip" : $name);
 }
@@ -63,6 +68,17 @@ for my $skip ($t->with_and_without('listing-scans'))
 	goes_unless($skip, $key, 'an index from before the listings is found');
 }
 
+# The survey after a pattern asks one hash slot of each master.
+{
+	$t->wait_listed;
+	my $asked = $cluster->calls('exists');
+
+	$t->apply("SELECT mlcache.invalidate_pattern('page:none*')");
+	$t->wait_for('a survey', sub { $cluster->calls('exists') > $asked });
+	$t->apply("SELECT mlcache.invalidate_tag('none')");
+	cmp_ok($cluster->calls('exists') - $asked, '<', 100, 'a cluster that stays settled is not asked for all hash slots again');
+}
+
 # The relay takes no step between batches, as if those left it no time.
 for my $skip ($t->with_and_without('listing-hurry'))
 {
@@ -73,7 +89,7 @@ for my $skip ($t->with_and_without('listing-hurry'))
 	  $t->ok_soon($is_cheap, 'tags that lack listings have them made');
 }
 
-for my $skip (MlcTest::LONG ? ('', 'listing-second-scan') : ())
+for my $skip ($t->with_and_without('cluster-counted'))
 {
 	my $key = tagged();
 	my $slot = $cluster->slot($key);
@@ -88,7 +104,23 @@ for my $skip (MlcTest::LONG ? ('', 'listing-second-scan') : ())
 	$cluster->move_slot($slot, $_) for $away, $home;
 	$scanned->quit;
 	$t->wait_listed;
-	goes_unless($skip, $key, 'so is one that leaves and returns during a scan');
+	goes_unless($skip, $key, 'so is one that leaves and returns during the scan');
+}
+
+if ($cluster->migrates_atomically)
+{
+	my $slot = $cluster->slot('page:0');
+	my @masters = ($cluster->other_master('page:0'), $cluster->owner($slot));
+	my $scanned = $t->hold('listing-scanned');
+
+	$t->restart_relay('listing-scanning=wait', 'listing-scanned=wait');
+	$t->wait_held('listing-scanned');
+	$cluster->move_range($slot, $slot, $_) for @masters;
+	my $scanning = $t->hold('listing-scanning');
+
+	$scanned->quit;
+	$t->ok_soon(sub { $t->is_held('listing-scanning') }, 'a scan is also repeated after atomic migrations there and back');
+	$scanning->quit;
 }
 
 for my $skip (MlcTest::LONG ? ('', 'cluster-settled') : ())
@@ -99,10 +131,22 @@ for my $skip (MlcTest::LONG ? ('', 'cluster-settled') : ())
 
 	$cluster->move_keys($slot, $to);
 	$t->restart_relay($t->skipping($skip));
-	$t->wait_for('three surveys', sub { $cluster->calls('exists') - $asked >= 3 * 16_383 });
+	$t->wait_for('three surveys', sub { $cluster->calls('exists') - $asked >= 3 * 16_383 }) unless $skip;
 	$t->wait_listed if $skip;
-	goes_unless($skip, $key, 'and one that is on its way during both');
+	goes_unless($skip, $key, 'and one that is on its way all the time');
 	$cluster->move_slot($slot, $to);
+}
+
+if (MlcTest::LONG)
+{
+	my $key = tagged();
+	my ($master) = $cluster->masters;
+
+	$master->command(qw(ACL SETUSER mlcache -info));
+	$t->restart_relay;
+	goes_unless('', $key, 'tags work if a master does not count moves');
+	ok(!grep({ $t->cost("SELECT mlcache.invalidate_tag('none')", 'exists') < 16_384 } 1 .. 5), 'by asking all hash slots');
+	$master->command(qw(ACL SETUSER mlcache +info));
 }
 
 # Without new listings, which would mend what follows.
@@ -220,34 +264,26 @@ for my $skip (MlcTest::LONG ? ('', 'listing-aside') : ())
 	is($to->command('EXISTS', $key), $skip ? 1 : 0, $skip ? "...but not without $skip" : 'or is set aside and then loses its data');
 }
 
-# Is a key left after its tag, if the master that has listed it is removed?
-sub outlives_master
-{
-	my ($added, $skip) = @_;
+my $added = MlcTest::LONG && $cluster->add_node;
 
-	keep_listings($skip);
+for my $skip ($added ? ('', 'listing-dropped') : ())
+{
 	my $key = 'added:' . ++$made;
 	my $slot = $cluster->slot($key);
 	my $home = $cluster->owner($slot);
 
-	$cluster->move_slot($slot, $added);
-	$t->apply("SELECT mlcache.set('$key', 'old', tags => '{$key}')");
-	$t->wait_listed;
-	$cluster->move_slot($slot, $home);
-	$t->wait_for('three masters', sub { $t->sql('SELECT count(*) FROM mlcache.stat_nodes') == 3 });
-	$t->apply("SELECT mlcache.invalidate_tag('$key')");
-	return scalar $cluster->copies($key);
-}
-
-if (MlcTest::LONG)
-{
-	my $added = $cluster->add_node;
-
 	add_user($added);
 	$added->command('CONFIG', 'SET', 'cluster-allow-replica-migration', 'no');
-	ok(!outlives_master($added, ''), 'and when the master that has listed it is removed');
-	# Other safeguards may ask all hash slots while a master leaves.
-	ok((any { outlives_master($added, 'listing-dropped') } 1 .. 10), '...but not without listing-dropped');
+	keep_listings($skip);
+	$cluster->move_slot($slot, $added);
+
+	# It may be purged when it joins, and would lose a key that was set before.
+	$t->wait_for('four masters', sub { $t->sql("SELECT count(*) FROM mlcache.stat_nodes WHERE state = 'armed'") == 4 });
+	tagged($key);
+	$t->wait_listed;
+	$t->behind_relay(sub { $cluster->move_slot($slot, $home) }, $t->skipping('listing', $skip));
+	$t->wait_for('three masters', sub { $t->sql('SELECT count(*) FROM mlcache.stat_nodes') == 3 });
+	goes_unless($skip, $key, 'and when the master that has listed it is removed');
 }
 
 $t->stop;

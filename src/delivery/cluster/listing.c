@@ -9,9 +9,9 @@
  * complete, and a batch goes by all or by none.  They stay complete while hash slots move and
  * masters are added, but not when a master is replaced, removed or restarted.
  *
- * New listings are opened on all masters, and two scans add the indexes that were there before,
- * such as those of an older release.  The cluster must be settled before, between and after the
- * scans.  To pass both by, an index would have to leave and return during each of them.
+ * New listings are opened on all masters, and a scan adds the indexes that were there before,
+ * such as those of an older release.  A scan may miss a key that is away for a moment.  So the
+ * listings are used only if the cluster was settled before it, and nothing has moved since (settled.c).
  *
  * That is also done after hash slots have moved, to be rid of what has left.  Batches go by the
  * old listings meanwhile.
@@ -30,23 +30,18 @@
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/term.h"
-#include "miscadmin.h"
 #include "redis/calls_listing.h"
-#include "storage/latch.h"
 
 #define HURRY_A_TAG 50			/* ms */
 #define LONGEST_HURRY 1000
-
-typedef enum ListingStep
-{
-	LISTING_SURVEY, LISTING_OPEN, LISTING_SCAN, LISTING_SWITCH, LISTING_CLOSE_OLD
-} ListingStep;
+#define UNCOUNTED_PAUSE 60000	/* ms until masters are asked again that do
+								 * not count moves */
 
 /* Each ends on all masters before the next begins. */
-static const ListingStep steps[] = {
-	LISTING_SURVEY, LISTING_OPEN, LISTING_SCAN, LISTING_SURVEY, LISTING_SCAN, LISTING_SURVEY,
-	LISTING_SWITCH, LISTING_CLOSE_OLD
-};
+typedef enum ListingStep
+{
+	LISTING_SURVEY, LISTING_OPEN, LISTING_SCAN, LISTING_SWITCH, LISTING_CLOSE_OLD, LISTING_DONE
+} ListingStep;
 
 /* The listing of a master that is down may be the only one to name an index of another. */
 char *
@@ -63,7 +58,7 @@ mlc_listing_token(MlcGroup *group)
 bool
 mlc_listing_is_renewing(const MlcGroup *group)
 {
-	return group->listing.step < (int) lengthof(steps);
+	return group->listing.step < LISTING_DONE;
 }
 
 /* An added master has written no index yet, and those that it has received are listed elsewhere. */
@@ -110,11 +105,10 @@ read_scan(MlcTarget *target, MlcReply *reply, void *arg)
 static bool
 scan_on(MlcGroup *group)
 {
-	bool		is_first = steps[group->listing.step - 1] == LISTING_OPEN;
 	bool		any = false;
 
 	MLC_FAULT("listing-scanning");
-	if (MLC_FAULT_SKIP("listing-scans") || (!is_first && MLC_FAULT_SKIP("listing-second-scan")))
+	if (MLC_FAULT_SKIP("listing-scans"))
 		return false;
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
@@ -134,6 +128,9 @@ survey(MlcGroup *group)
 {
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 		memset(&master->listing_cursor, 0, sizeof(MlcCursor));
+
+	/* What has moved up to now does not matter. */
+	group->is_settled = false;
 	mlc_settled_ask(group);
 }
 
@@ -142,13 +139,17 @@ mlc_listing_step(MlcGroup *group)
 {
 	MlcListing *listing = &group->listing;
 
-	if (listing->step > 0 && mlc_listing_is_renewing(group) && !group->is_settled)
+	if (listing->step > 0 && mlc_listing_is_renewing(group) && !(group->is_settled && mlc_settled_is_counted(group)))
+	{
 		mlc_map_renew_listings(group);
+		if (!mlc_settled_is_counted(group))
+			listing->due += UNCOUNTED_PAUSE;
+	}
 	if (!mlc_listing_is_renewing(group) || mlc_clock_ms() < listing->due || MLC_FAULT_SKIP("listing"))
 		return false;
-	if (steps[listing->step] == LISTING_SCAN && scan_on(group))
+	if (listing->step == LISTING_SCAN && scan_on(group))
 		return true;
-	switch (steps[listing->step++])
+	switch (listing->step++)
 	{
 		case LISTING_SURVEY:
 			survey(group);
@@ -159,7 +160,7 @@ mlc_listing_step(MlcGroup *group)
 			break;
 		case LISTING_SCAN:
 			MLC_FAULT("listing-scanned");
-			SetLatch(MyLatch);
+			mlc_settled_ask(group);
 			break;
 		case LISTING_SWITCH:
 			strlcpy(listing->token, listing->next_token, sizeof(listing->token));

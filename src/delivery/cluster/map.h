@@ -26,6 +26,13 @@ typedef struct MlcListing
 	int64		due;			/* by mlc_clock_ms() */
 } MlcListing;
 
+/* By a master's INFO commandstats. */
+typedef struct MlcMoveCount
+{
+	uint64		moves;			/* calls that move hash slots or their keys */
+	uint64		fcalls;			/* 0: it does not tell; falls with a reset */
+} MlcMoveCount;
+
 typedef struct MlcOwedKeys
 {
 	MlcVersion	sent;			/* no batch has had a later event */
@@ -97,6 +104,7 @@ typedef struct MlcMaster
 									 * lies there */
 
 	uint64		answers_due;	/* of settled.c */
+	MlcMoveCount count;			/* of settled.c */
 	MlcCursor	listing_cursor; /* of listing.c */
 
 	/* added.c */

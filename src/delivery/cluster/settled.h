@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * delivery/cluster/settled.h
- *	  Whether all keys of a Redis Cluster are where the map says.
+ *	  Whether all keys of a Redis Cluster are where the map says, and have stayed there.
  *
  *-------------------------------------------------------------------------
  */
@@ -12,8 +12,14 @@
 
 #include "delivery/cluster/map.h"
 
-/* Queues the question on all masters, which must be reached.  group->is_settled has their answer. */
+/*
+ * Queues the question on all masters, which must be reached.  group->is_settled has their answer.
+ * If that was true before and moves are counted, it stays so only if nothing has moved since.
+ */
 extern void mlc_settled_ask(MlcGroup *group);
+
+/* Have all masters told the last survey their count of moves? */
+extern bool mlc_settled_is_counted(const MlcGroup *group);
 
 /* Sends what has been queued in the background, and notes that its answers are due. */
 extern void mlc_settled_push(MlcTarget *target);
