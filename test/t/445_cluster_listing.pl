@@ -68,6 +68,21 @@ for my $skip ($t->with_and_without('listing-scans'))
 	goes_unless($skip, $key, 'an index from before the listings is found');
 }
 
+# A new relay decodes the commits of mlcache.redelivery_window once more.
+{
+	my $began = $t->sql('SELECT now()');
+
+	tagged();
+	my $turn = $t->hold('relay-turn');
+
+	$t->restart_relay('relay-turn=wait');
+	$t->sql('UPDATE product SET n = n + 1');
+	$turn->quit;
+	$t->apply('UPDATE product SET n = n + 1');
+	is($t->stat("lag_ms_max <= 1000 * extract(epoch FROM clock_timestamp() - '$began')"), 't',
+		'commits that were applied before do not count as lag');
+}
+
 # The survey after a pattern asks one hash slot of each master.
 {
 	$t->wait_listed;

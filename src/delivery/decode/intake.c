@@ -33,6 +33,7 @@
 #include "delivery/decode/slot.h"
 #include "miscadmin.h"
 #include "model/keytype.h"
+#include "shm/segment.h"
 #include "shm/uncached.h"
 #include "storage/lmgr.h"
 #include "storage/procarray.h"
@@ -171,6 +172,14 @@ mlc_intake_committed(void)
 	return xact.committed;
 }
 
+/* A new relay may decode what its predecessor has applied.  That is no lag. */
+static void
+note_commit_time(MlcBatch *batch)
+{
+	if (xact.version.lsn > pg_atomic_read_u64(&mlc_relay->applied_lsn))
+		mlc_batch_committed(batch, xact.committed);
+}
+
 static void
 add_to(MlcBatch *batch, MlcRelayRule *rule, const MlcEvent *event)
 {
@@ -181,7 +190,7 @@ add_to(MlcBatch *batch, MlcRelayRule *rule, const MlcEvent *event)
 						  event->payload, event->payloadlen, xact.version);
 	if (added)
 		added->committed = xact.committed;
-	mlc_batch_committed(batch, xact.committed);
+	note_commit_time(batch);
 }
 
 /* A purge is never held back, but it overtakes the events that are. */
@@ -420,7 +429,7 @@ mlc_intake_commit(void)
 	if (!xact.had_events)
 		return;
 	current->transactions++;
-	mlc_batch_committed(current, xact.committed);
+	note_commit_time(current);
 	current->applying = xact.version;
 }
 
