@@ -6,6 +6,16 @@ from mlctest import until
 from test_server import OwnServer
 
 NS = "db{tag}"
+FILL = """
+for first = 1, 250000, 1000 do
+    local pairs = {}
+    for i = first, first + 999 do
+        pairs[#pairs + 1] = string.format('%d', 1e15 - i)
+        pairs[#pairs + 1] = string.format('{1}%d', i)
+    end
+    redis.call('ZADD', KEYS[1], unpack(pairs))
+end
+"""
 
 
 class Listing(OwnServer):
@@ -22,7 +32,7 @@ class Listing(OwnServer):
 
     def set(self, number, version=120, ttl=0, ns=NS):
         indexes = [f"mlc:state:{{{number}}}tag:{ns}:{what}" for what in ("f", "t:t")]
-        self.fcall("mlc_set", [f"{{{number}}}key", *indexes], ns, "n1", V(version), ttl, "x")
+        return self.fcall("mlc_set", [f"{{{number}}}key", *indexes], ns, "n1", V(version), ttl, "x")
 
     def open(self, token, next_token="", ns=NS):
         return self.fcall("mlc_listing_open", [], ns, token, next_token)
@@ -73,6 +83,28 @@ class Listing(OwnServer):
         self.set(1)
         self.assertEqual([self.open("a", "b"), self.open("a")], [0, 0])
         self.refuses("MLCNONCE", "mlc_untag_listed", [], NS, "t:t", V(200), 100, "a")
+
+    def test_a_full_index(self):
+        index = f"mlc:state:{{1}}tag:{NS}:t:t"
+
+        def get(key):
+            return self.fcall("mlc_get_tagged", [key, index], "token", 60000, NS, 0)[0]
+
+        self.r.eval(FILL, 1, index)
+        self.r.zrem(index, "{1}2")
+        self.assertEqual(self.set(1), [1, 0, 0])
+        self.assertEqual([get("{1}key"), get("{1}new")], ["hit", "quarantined"])
+        self.assertEqual(self.set(1, version=130), [0, 0, 1])
+        self.assertEqual((self.r.zcard(index), self.r.exists("{1}key")), (250000, 0))
+
+        # A member whose entry has expired makes room.
+        self.r.zadd(index, {"{1}1": 1})
+        self.assertEqual([get("{1}new"), get("{1}newer")], ["lease", "quarantined"])
+
+        # The ACL of an older release goes on working.
+        self.r.execute_command("ACL", "SETUSER", "default", "-zcard")
+        self.assertEqual(get("{1}newer"), "lease")
+        self.assertEqual(self.r.execute_command("ACL", "LOG"), [])
 
     def test_a_state_moves_unarmed(self):
         def claim(holder, forget=0):

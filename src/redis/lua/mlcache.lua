@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3712
+local VERSION = 3713
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -1032,7 +1032,7 @@ end
 -- ---------- reading ----------
 
 -- What a reader is told of one key, whose entry and guard have been read.  With a
--- lease, its guard says of tags what tags() returns.
+-- lease, its guard says of tags what tags() returns.  If that is false, there is no lease.
 local function look(ns, key, name, payload, text, token, lease_ms, nonce, applied, applying, stale,
 	tags, committed)
 	if byte(key) == HASH and read_sets.has_lapsed(ns, key) then
@@ -1090,8 +1090,11 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 	end
 	local floor = guard and not guard.taint and guard.floor or ''
 	floor = purged and latest(floor, purged) or floor
-	tags = tags and tags() or ''
-	keyspace.give_lease(name, guard, floor, tags, token, lease_ms, now, nonce)
+	tags = tags and tags()
+	if tags == false then
+		return {'quarantined'}
+	end
+	keyspace.give_lease(name, guard, floor, tags or '', token, lease_ms, now, nonce)
 	return {'lease', applied, waivers[ns] == nonce and 'ffffffffffffffffffffffff' or applying}
 end
 

@@ -29,6 +29,7 @@
 -- ======================================================================
 
 local MAX_INDEXES = 100
+local MAX_MEMBERS = 250000	-- of an index in a Redis Cluster, which MIGRATE moves in one piece
 local TRIM = 8				-- members looked at when one comes in
 local FOREVER = 'inf'
 
@@ -131,9 +132,21 @@ local function enter_indexes(keys, now, life)
 	end
 end
 
+-- Is one of the indexes of keys full, even after trimming?  Only in a cluster can it be.  The ACLs
+-- of older releases lack ZCARD, and their users go on without a limit.
+local function has_full_index(ns, keys, now)
+	for i = 2, tags[ns] and #keys or 0 do
+		local size = redis.acl_check_cmd('ZCARD', keys[i]) and redis.pcall('ZCARD', keys[i])
+		if type(size) == 'number' and size >= MAX_MEMBERS and size - trim(keys[i], now, TRIM) >= MAX_MEMBERS then
+			return true
+		end
+	end
+	return false
+end
+
 -- 1 key and its indexes; ns, nonce, version, ttl (ms, 0 = none), payload ->
 -- {set, skipped, deleted}, as mlc_apply's op 'r' does; what would need an index
--- that may be evicted is deleted instead.
+-- that may be evicted, or is full, is deleted instead.
 local function mlc_set(keys, args)
 	need_keys(keys, 1, 1 + MAX_INDEXES)
 	need_args(args, 5, 5)
@@ -155,7 +168,7 @@ local function mlc_set(keys, args)
 		text = voids.judge(args[1], key, text)
 	end
 	local action, guard = decide('r', version, text, applied, now)
-	if action == 'set' and evicts_marks(now) then
+	if action == 'set' and (evicts_marks(now) or has_full_index(args[1], keys, now)) then
 		action = 'delete'
 	end
 	if action == 'skip' and guard then
@@ -285,7 +298,7 @@ end
 
 -- 1 key and its indexes; token, lease_ms, ns, ttl (ms, 0 = none) -> as mlc_get,
 -- for a key with tags: with a lease it enters the indexes.	 ttl is that of the
--- fill to come.  'unarmed' where the indexes may be evicted.
+-- fill to come.  'unarmed' where the indexes may be evicted, and no lease while one is full.
 local function mlc_get_tagged(keys, args)
 	need_keys(keys, 2, 1 + MAX_INDEXES)
 	need_args(args, 4, 4)
@@ -308,7 +321,7 @@ local function mlc_get_tagged(keys, args)
 	local found = redis.call('MGET', key, name)
 	local answer = look(ns, key, name, found[1], found[2], token, lease_ms, nonce, applied, applying,
 		nil, function()
-			return tags_text(keys, 2, ns)
+			return not has_full_index(ns, keys, now) and tags_text(keys, 2, ns)
 		end)
 	if answer[1] == 'lease' then
 		enter_indexes(keys, now, ttl > 0 and lease_ms + ttl or 0)
