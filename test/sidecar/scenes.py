@@ -73,9 +73,9 @@ def finding(name):
 
 
 def sender():
-    return until(
-        lambda: primary.sql("SELECT pid FROM pg_stat_replication", user="postgres"), "a WAL sender"
-    )
+    """One that has been replaced may be there for a while longer, without a slot."""
+    query = "SELECT pid FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid"
+    return until(lambda: primary.sql(query, user="postgres"), "a WAL sender")
 
 
 @contextlib.contextmanager
@@ -110,9 +110,9 @@ class Scenes(unittest.TestCase):
         self.out += (name,)
         sidecar.switch(*self.out)
 
-    def allow_late_purges(self, *more):
-        self.out = (*(name for name in self.out if name != "remote-late"), *more)
-        sidecar.switch(*self.out)
+    def allow_late_purges(self):
+        self.out = tuple(name for name in self.out if name != "remote-late")
+        self.switch("remote-soon-late")
 
     def attach(self, table="s.t", columns="id int", template="k:{id}"):
         sidecar.attach(table, columns, template)
@@ -175,7 +175,8 @@ class Scenes(unittest.TestCase):
         primary.sql("ALTER ROLE cache SET log_statement = 'all'", user="postgres")
         self.reconnect()
         primary.sql("ALTER ROLE cache RESET log_statement", user="postgres")
-        askers = re.findall(r"\[(\d+)\] LOG: .*pg_locks", primary.log.read_text())
+        # A stream that is slow gets a question that names pg_locks too, but does not read it.
+        askers = re.findall(r"\[(\d+)\] LOG: .*pg_locks WHERE granted", primary.log.read_text())
         self.assertEqual(askers.count(askers[-1]), 1)
 
     def test_open_ddl_in_the_sidecar(self):
@@ -406,11 +407,12 @@ class Scenes(unittest.TestCase):
 
     def test_limits(self):
         settle()
-        self.switch("remote-low-limits")
+        self.switch("remote-soon-late")
         with frozen_sender():
             primary.sql("UPDATE tick SET n = 0")
             until(lambda: "stream is behind" in finding("primary not followed"), "the lag")
             primary.sql("INSERT INTO s.t SELECT generate_series(10, 20000)")
+            self.switch("remote-low-limits")
             until(lambda: "too far behind" in sidecar.log.read_text(), "a new start")
         with self.held_at("remote-look"):
             until(
@@ -422,7 +424,7 @@ class Scenes(unittest.TestCase):
 
     def purges_go_on(self, words):
         """The stream stands still, so only purges can take the key."""
-        self.allow_late_purges("remote-low-limits")
+        self.allow_late_purges()
         for _ in range(2):
             fill("k:1")
             primary.sql("UPDATE s.t SET n = n + 1 WHERE id = 1")
@@ -552,6 +554,7 @@ class Scenes(unittest.TestCase):
         )
         sidecar.sql("CREATE FOREIGN TABLE s.c (n bigint, x numeric, mood text) SERVER main")
         preview = "SELECT examples FROM mlcache.preview('s.c', %s, timeout => '1 min')"
+        settle()  # or the purge of an earlier scene's rule could take these keys
         fill("k:0", "k:2", "k:7")
         self.assertEqual(sidecar.sql(preview, "k:{n}"), ["k:0", "k:2"])
         rows = "SELECT idx_tup_read FROM pg_stat_user_indexes WHERE relname = 'c'"

@@ -21,7 +21,7 @@
 #define MLC_UPSTREAM_LIMIT(value, by) (MLC_FAULT_SKIP("remote-low-limits") ? (value) / (by) : (value))
 
 /* ms by which a stream may be behind without a finding or a purge. */
-#define MLC_UPSTREAM_TOO_LATE MLC_UPSTREAM_LIMIT(10000, 10)
+#define MLC_UPSTREAM_TOO_LATE (MLC_FAULT_SKIP("remote-soon-late") ? 1000 : 10000)
 
 /* Purges for one cause, with a pause that doubles while they keep coming. */
 typedef struct MlcPurgePace
