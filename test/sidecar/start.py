@@ -33,6 +33,10 @@ def is_deleted_alone(statement, key, other, **options):
     return cache.exists(other)
 
 
+def is_connected(user):
+    return user in [client["user"] for client in cache.client_list()]
+
+
 class Start(unittest.TestCase):
     def start(self, *arguments, **options):
         sidecar = Sidecar(*arguments, **options)
@@ -58,7 +62,7 @@ class Start(unittest.TestCase):
                 "UPDATE product SET price = 6", "shop:product/1", "shop:product/2"
             )
         )
-        self.assertIn("cache", [client["user"] for client in cache.client_list()])
+        until(lambda: is_connected("cache"), "the login")
         self.assertEqual(sidecar.stop(), 0)
         self.assertEqual(list(sidecar.dir.iterdir()), [])
         until(lambda: not primary.slots(), "the end of the slot")
@@ -112,7 +116,7 @@ class Start(unittest.TestCase):
         contents = [text.encode() + b"\n# caf\xe9\nproduct \xe9", text.encode("utf-16")]
         for content in contents if LONG else contents[:1]:
             sidecar = self.start(primary, content)
-            until(lambda: "could not attach" in sidecar.log.read_text(), "the first round")
+            until((sidecar.dir / "sidecar-data/started").exists, "the first round")
             self.assertEqual(
                 sidecar.sql("SELECT array_agg(key ORDER BY id) FROM mlcache.rules"),
                 [template for _, template, _ in lines if template],
@@ -140,7 +144,7 @@ class Start(unittest.TestCase):
             MLCACHE_REDIS_URL="",
             MLCACHE_REDIS_URL_FILE=str(WORK / "url"),
         ).healthy()
-        self.assertIn("raw", [client["user"] for client in cache.client_list()])
+        until(lambda: is_connected("raw"), "the login")
 
     def test_nameless_user_and_read_only_root(self):
         volume = WORK / "volume"
@@ -184,11 +188,16 @@ class Start(unittest.TestCase):
         self.assert_is_told(sidecar, 'line 2: column "shop"')
         other.sql("ALTER TABLE n ADD shop int DEFAULT 7")
         self.assert_is_told(sidecar, "line 2: table not followed.*USING INDEX")
-        reader = sidecar.reader()
-        other.sql("ALTER TABLE n REPLICA IDENTITY NOTHING")
-        self.assert_is_told(sidecar, "no replica identity")
-        other.sql("ALTER TABLE n REPLICA IDENTITY FULL")
-        self.assertEqual(sidecar.healthy().reader(), reader)
+
+        def keeps_its_reader():
+            """A reader starts anew if the last WAL sender is slow to give up its place."""
+            reader = sidecar.reader()
+            other.sql("ALTER TABLE n REPLICA IDENTITY NOTHING")
+            self.assert_is_told(sidecar, "no replica identity")
+            other.sql("ALTER TABLE n REPLICA IDENTITY FULL")
+            return sidecar.healthy().reader() == reader
+
+        until(keeps_its_reader, "two changes of the stream's tables")
         until(lambda: not cache.exists("n:1", "shop/7"), "the purges")
         self.assertTrue(cache.delete("n:lock"))
 
@@ -271,7 +280,9 @@ class Start(unittest.TestCase):
         fill("p:1")
         cache.move("p:1", 3)
         sidecar = self.start(network, 'product "p:{id}"').healthy()
-        self.assertRegex(sidecar.log.read_text(), "(?s)matches 'p:{id}'.*the Redis database 3")
+        # attach does not wait for a slow Redis.  The log then has it as a finding.
+        warning = "(?s)matches (nothing: |')p:{id}.*the Redis database 3"
+        until(lambda: re.search(warning, sidecar.log.read_text()), "the warning")
         for pause in (1, 2, 4) if LONG else (1, 2):
             sidecar.healthy()
             primary.sql("ALTER ROLE cache NOREPLICATION", user="postgres")
