@@ -100,9 +100,12 @@ class Case(unittest.TestCase):
         self.assertLess(activity() or began.min.replace(tzinfo=began.tzinfo), began,
                         "PostgreSQL was asked")
 
-    def cached(self, read):
-        """Returns what read() gives when it asks only Redis, which it must the third time."""
-        # After a rollback or a collision, the process waits until Redis says that it is this far.
+    def catch_up(self):
+        """Waits until Redis says that it has all changes, which the relay tells it afterwards.
+
+        Until then a process takes no hit after a rollback or a collision, and a load that has
+        used a hit is not stored.
+        """
         # fill_version() covers the WAL of a rollback only once that is flushed, and a commit
         # flushes only if it has written something.
         self.session("SELECT pg_logical_emit_message(true, 'test', '')")
@@ -110,6 +113,10 @@ class Case(unittest.TestCase):
                                       "FROM pg_database WHERE datname = current_database()")
         self.session.applied()
         until(lambda: REDIS.hget(state, "applied") >= version)
+
+    def cached(self, read):
+        """Returns what read() gives when it asks only Redis, which it must the third time."""
+        self.catch_up()
         first = read()
         self.assertEqual(read(), first)
         with self.without_postgres():

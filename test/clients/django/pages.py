@@ -54,6 +54,7 @@ class Pages(Case):
     def setUp(self):
         Product.objects.all().delete()
         Product.objects.create(name="shoe")
+        self.catch_up()
 
     def made(self, url, client=None, method="get", **meta):
         """Returns the page, which the view must have made."""

@@ -80,6 +80,8 @@ def with_options(**options):
 
 
 class Sharing(Case):
+    setUp = Case.catch_up
+
     def page(self, view, **attributes):
         now.request = RequestFactory().get("/" + self.id())
         vars(now.request).update(attributes)
@@ -230,7 +232,8 @@ class Sharing(Case):
 
     def test_a_coroutine_or_view_runs_for_the_tenant_of_its_call(self):
         def outdate():
-            self.session.applied("TRUNCATE shop_product CASCADE")
+            self.session("TRUNCATE shop_product CASCADE")
+            self.catch_up()
 
         def as_function(scene, **options):
             return memoize(vary=scene.find, **options)(scene.read)

@@ -47,17 +47,20 @@ async function until(condition) {
   }
 }
 
+/** Until Redis says that it has a version, no load is stored that has used a hit of what has changed. */
+const published = (version) => until(async () => (await redis.fcall('mlc_state', 0, database))[1] >= version);
+
 /** Commits a change as another program would, and waits until it has reached Redis. */
 async function applied(change) {
   await sql(change);
   assert((await sql(`SELECT mlcache.wait_applied(mlcache.last_commit_version(), '${PATIENCE} ms') AS ok`))[0].ok);
   await until(async () => (await sql("SELECT bool_and(state = 'armed') AS ok FROM mlcache.stat_servers"))[0].ok);
+  await published((await sql('SELECT mlcache.last_commit_version() AS version'))[0].version);
 }
 
 /** Waits until Redis knows of all that has happened so far, of which the relay may tell it late. */
 async function caughtUp() {
-  const [{ present }] = await sql('SELECT mlcache.fill_version() AS present');
-  await until(async () => (await redis.fcall('mlc_state', 0, database))[1] >= present);
+  await published((await sql('SELECT mlcache.fill_version() AS present'))[0].present);
 }
 
 /** A promise, with the function that fulfills it. */

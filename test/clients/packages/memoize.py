@@ -28,7 +28,7 @@ import psycopg_pool
 
 import mlcache
 from mlcache._io import run
-from recorded import OPTIONS, URL, WIRE, Case, entries, past_the_floor
+from recorded import OPTIONS, URL, WIRE, Case, entries, past_the_floor, published
 from mlctest import PATIENCE, main, until
 from rig import REDIS, applied, sql
 
@@ -197,6 +197,7 @@ class Scenarios:
 
         for last, inner_hits in (True, False), (True, True), (False, True):
             applied("UPDATE item SET name = 'a'")
+            published(sql("SELECT mlcache.last_commit_version()"))  # or the hit may be older
             if inner_hits:
                 await inner()
             with self.outcomes(miss=2 - inner_hits, redis=1 + inner_hits):

@@ -40,15 +40,18 @@ def entries():
     return [key for key in REDIS.scan_iter("#r:*") if not key.endswith((":previous", "0" * 32))]
 
 
+def published(version):
+    """Waits until the relay has told Redis that it is this far, which follows wait_applied()."""
+    until(lambda: version <= REDIS.fcall("mlc_state", 0, NAMESPACE)[1])
+
+
 def past_the_floor():
     """After a collision no hit is taken until the relay has told Redis of its progress."""
-    def applied_there():
-        return REDIS.fcall("mlc_state", 0, NAMESPACE)[1]
-
     # A session takes in its floor when it is next used, which would be after this wait.
     for session in list(sessions.values()):
         session.known()
-    until(lambda: all(floor <= applied_there() for floor in floors.values()))
+    for floor in list(floors.values()):
+        published(floor)
 
 
 class Case(unittest.IsolatedAsyncioTestCase):
