@@ -431,6 +431,9 @@ class Manual(Case):
         """Runs the pages' SQL, and then their Python."""
         content = "".join((HERE.parents[2] / "docs" / page).read_text("utf-8") for page in pages)
         content = content.replace("redis://127.0.0.1:6379", URL).replace("///shop", "///")
+        patient = f"mlcache.Options(timeout={PATIENCE}"
+        content = content.replace("mlcache.Options(", f"{patient}, ")
+        content = content.replace(f'engine, "{URL}"', f'engine, "{URL}", {patient})')
         applied("".join(re.findall("```sql\n(.*?)```", content, re.S)))
         program = "".join(re.findall("```python\n(.*?)```", content, re.S)) + ending
         return subprocess.check_output([sys.executable, "-c", program], text=True, timeout=PATIENCE,

@@ -134,15 +134,16 @@ class Examples(unittest.TestCase):
 
     def test_the_events(self):
         def has_printed():
+            """The flush of an earlier test's merge may come first."""
             sql("SELECT mlcache.set('banner', 'sale')")
-            return select.select([consumer.stdout], [], [], 0.1)[0]
+            return (select.select([consumer.stdout], [], [], 0.1)[0]
+                    and consumer.stdout.readline() == "set banner sale\n")
 
         program = code("Follow the stream", "docs/events.md")
         with subprocess.Popen([sys.executable, "-c", program], text=True,
                               stdout=subprocess.PIPE) as consumer:
             try:
-                until(has_printed)
-                self.assertEqual(consumer.stdout.readline(), "set banner sale\n")
+                until(has_printed, "the event")
             finally:
                 consumer.kill()
 
