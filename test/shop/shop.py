@@ -264,6 +264,11 @@ def differences(results):
 def compare():
     client = connect_redis()
     cursor = connect_sql().cursor()
+
+    # The last removals may have come after the last read.  This leaves every copy that is there.
+    reader = Reader('last', [0] * len(COUNTERS))
+    for prefix in LOADERS:
+        reader.read(prefix, 1)
     results = compare_all(client, cursor)
 
     # replicate: whatever changed must be there, and every teller has
