@@ -48,6 +48,12 @@ def like_two_posts() -> str:
             f"UPDATE post SET n = n + 1 WHERE id = {low}")
 
 
+def spare_in_deadlocks(group: list[Site]) -> None:
+    """A session that looks for a deadlock while the flusher stalls would be its victim."""
+    for site in group:
+        site.server.configure("deadlock_timeout", "20s")
+
+
 def waiters(site: Site, kind: str = "client backend") -> int:
     return int(site("SELECT count(*) FROM pg_stat_activity"
                     " WHERE wait_event_type = 'Lock' AND backend_type = %s", kind))

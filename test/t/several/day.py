@@ -7,7 +7,7 @@ import os
 import random
 from itertools import count, product
 
-from application import attach, merge, writers
+from application import attach, merge, spare_in_deadlocks, writers
 from world import NAMES, Site, agreed, connect, settle, until
 
 SCHEMA = """
@@ -65,6 +65,7 @@ def main(requests: int = 150 if os.environ.get("MLC_LONG") else 15) -> bool:
     group = [Site(name, SCHEMA) for name in NAMES[:3 if os.environ.get("MLC_LONG") else 2]]
     for site in group:
         site.server.configure("TimeZone", "Europe/Berlin")
+    spare_in_deadlocks(group)
     connect(*zip(group, group[1:]))
     settle(group)
     with writers(group * 3, request) as done:
