@@ -44,6 +44,7 @@ typedef struct Contention
 	int64		since;			/* the first of them */
 	int64		queue_until;	/* see mlc_wait_persistence() */
 	uint64		tables;			/* see writeback/site/pause.h */
+	bool		upserts;		/* deadlocks have outlasted a pause */
 
 	/* of the last attempt */
 	MlcWait		wait;
@@ -135,11 +136,12 @@ attempt_in_pause(void (*work) (void *), void *argument, int patience)
 	int			length = patience + 2 * met.worked;
 	ErrorData  *error;
 
-	mlc_pause_begin(met.tables, length);
+	mlc_pause_begin(met.tables, met.upserts, length);
 	do
 		error = attempt(work, argument, patience);
 	while (error == NULL && met.wait.gave_way && mlc_clock_ms() < began + length);
 	mlc_pause_end();
+	met.upserts |= !met.wait.timed_out;
 	rest_until = mlc_clock_ms() + REST_FACTOR * Min(length, mlc_clock_ms() - began);
 	return error;
 }

@@ -5,7 +5,8 @@
  *
  * Writers that take two rows in another order deadlock with each attempt, and FOR SHARE passes
  * the queue of a row.  So a pause concerns the rivals, which are the sessions that have waited
- * for the flusher's rows, and statements with FOR SHARE.  It never concerns an INSERT.
+ * for the flusher's rows, and statements with FOR SHARE.  It never concerns a plain INSERT.  An
+ * upsert may turn out to be one, so it is held back only if a pause without that has failed.
  *
  * A lock on the tables would have to wait for autovacuum, and for every long transaction that
  * has written any row.  A pause waits for nobody.  Transactions that may hold rows already run
@@ -43,6 +44,7 @@
 typedef struct WriterPause
 {
 	pg_atomic_uint64 tables;
+	pg_atomic_uint32 upserts;	/* 1: those of rivals count as updates */
 	pg_atomic_uint64 from;		/* both are TimestampTz */
 	pg_atomic_uint64 until;
 } WriterPause;
@@ -121,7 +123,7 @@ mlc_pause_note_rivals(void)
 }
 
 void
-mlc_pause_begin(uint64 tables, int ms)
+mlc_pause_begin(uint64 tables, bool upserts, int ms)
 {
 	WriterPause *here = pause_here();
 	TimestampTz now = GetCurrentTimestamp();
@@ -129,6 +131,7 @@ mlc_pause_begin(uint64 tables, int ms)
 	if (here == NULL)
 		return;
 	pg_atomic_write_u64(&here->tables, tables);
+	pg_atomic_write_u32(&here->upserts, upserts);
 	pg_atomic_write_u64(&here->from, now);
 	pg_atomic_write_u64(&here->until, TimestampTzPlusMilliseconds(now, ms));
 	mlc_atomic_raise(&area->until, TimestampTzPlusMilliseconds(now, ms));
@@ -137,26 +140,25 @@ mlc_pause_begin(uint64 tables, int ms)
 void
 mlc_pause_end(void)
 {
-	mlc_pause_begin(0, 0);
+	mlc_pause_begin(0, false, 0);
 }
 
 /* The check of a foreign key takes FOR KEY SHARE, which is not in the flusher's way. */
 static bool
-is_in_the_way(const PlannedStmt *statement, bool is_rival)
+is_in_the_way(const PlannedStmt *statement, bool is_rival, bool upserts)
 {
-	List	   *plans;
+	bool		inserts = statement->commandType == CMD_INSERT;
+	List	   *plans = is_rival ? lcons(statement->planTree, list_copy(statement->subplans)) : NIL;
 
-	if (statement->commandType == CMD_INSERT)
-		return false;
-	foreach_ptr(PlanRowMark, mark, statement->rowMarks)
+	foreach_ptr(PlanRowMark, mark, inserts ? NIL : statement->rowMarks)
 	{
 		if (mark->strength == LCS_FORSHARE || (is_rival && mark->strength > LCS_FORSHARE))
 			return true;
 	}
-	plans = is_rival ? lcons(statement->planTree, list_copy(statement->subplans)) : NIL;
 	foreach_ptr(ModifyTable, plan, plans)
 	{
-		if (plan && IsA(plan, ModifyTable) && plan->operation != CMD_INSERT)
+		if (plan && IsA(plan, ModifyTable) &&
+			(plan->onConflictAction == ONCONFLICT_UPDATE ? upserts : !inserts && plan->operation != CMD_INSERT))
 			return true;
 	}
 	return false;
@@ -205,7 +207,8 @@ mlc_pause_observe(const PlannedStmt *statement)
 	/* The flusher may be waiting for a row of this transaction. */
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) && GetCurrentTransactionStartTimestamp() <= from)
 		return;
-	if (!lasts(here, from) || !is_in_the_way(statement, session_is_rival()) || !locks_rows_of(statement, pg_atomic_read_u64(&here->tables)))
+	if (!lasts(here, from) || !is_in_the_way(statement, session_is_rival(), pg_atomic_read_u32(&here->upserts) != 0) ||
+		!locks_rows_of(statement, pg_atomic_read_u64(&here->tables)))
 		return;
 	do
 	{

@@ -25,7 +25,7 @@ extern uint64 mlc_pause_bit(Oid relid);
 extern void mlc_pause_note_rivals(void);
 
 /* For the flusher.  The pause ends by itself after so many ms. */
-extern void mlc_pause_begin(uint64 tables, int ms);
+extern void mlc_pause_begin(uint64 tables, bool upserts, int ms);
 extern void mlc_pause_end(void);
 
 /* Before a statement that writes or locks rows: a rival sleeps while one of its tables is paused. */
