@@ -11,7 +11,8 @@
  * that afterwards, and everything is done again.
  *
  * Small batches are merged in memory, and each row is written once.  Of a large batch, part 0
- * has the rows of the small transactions.  It is locked when all other parts are written.
+ * has the rows of the small transactions.  It is locked when all other parts are written, and
+ * so are those rows of the other parts that this site keeps writing.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,6 +22,7 @@
 #include "base/list.h"
 #include "port/pg_bitutils.h"
 #include "writeback/site/apply.h"
+#include "writeback/site/busy.h"
 #include "writeback/site/bytes.h"
 #include "writeback/site/contention.h"
 #include "writeback/site/inbox.h"
@@ -34,6 +36,9 @@
 
 /* With more entries in the outbox, the rows are given up while it is sealed. */
 #define FEW_ENTRIES 5000
+
+/* No further part has its busy rows set aside once these take so much memory. */
+#define ASIDE_BYTES (8 * 1024 * 1024)
 
 /* Which changes of a part to take. */
 typedef enum ApplyPass
@@ -58,10 +63,18 @@ typedef struct Applying
 	List	   *arrivals;		/* of the present part, sorted by row */
 	List	   *rows;			/* their rows, sorted */
 	List	   *postponed;		/* changes of earlier parts that collide */
+	List	   *aside;			/* changes that wait for the last part, */
+	Bitmapset **places;			/* and for each part their places in it */
 	int64		number;			/* our first batch to name these in its vector */
 	bool		more;
 	bool		wrote;
 } Applying;
+
+/*
+ * An attempt has not got its last rows.  A writer may hold one of them and wait for an earlier
+ * row, so the next attempt sets none aside.
+ */
+static bool stuck = false;
 
 static int
 compare_arrivals(const ListCell *a, const ListCell *b)
@@ -263,17 +276,39 @@ untangle(Applying *work, List *rows)
 		close_row(work, lfirst(lc));
 }
 
+/* Makes these changes the arrivals, except for those at the places to skip. */
 static void
-read_part(Applying *work, MlcSiteBatch *batch, int part, ApplyPass pass)
+take_changes(Applying *work, const List *changes, const Bitmapset *skip, ApplyPass pass)
 {
-	List	   *changes = mlc_inbox_read(batch, part);
+	MlcSiteBatch *batch = linitial(work->batches);
 
 	work->arrivals = NIL;
-	foreach_ptr(MlcSiteChange, change, changes)
+	for (int i = 0; i < list_length(changes); i++)
 	{
-		if (pass == APPLY_ALL || is_removal(change) == (pass == APPLY_DELETES))
+		MlcSiteChange *change = list_nth(changes, i);
+
+		if (!bms_is_member(i, skip) && (pass == APPLY_ALL || is_removal(change) == (pass == APPLY_DELETES)))
 			arrive(work, change, &batch->source);
 	}
+}
+
+/* Leaves the busy rows of a part to the last one.  Their changes stay in this context. */
+static void
+set_aside(Applying *work, const List *changes, int part, MemoryContext context)
+{
+	MemoryContext old = MemoryContextSwitchTo(context);
+	int64		now = mlc_clock_ms();
+
+	for (int i = 0; i < list_length(changes); i++)
+	{
+		MlcSiteChange *change = list_nth(changes, i);
+
+		if (!mlc_busy_at(change->table->relid, change->key, now))
+			continue;
+		work->aside = lappend(work->aside, mlc_site_change_copy(change));
+		work->places[part] = bms_add_member(work->places[part], i);
+	}
+	MemoryContextSwitchTo(old);
 }
 
 /* Writes the locked part.  Only the changes that collide stay in memory, in this context. */
@@ -295,13 +330,19 @@ write_or_postpone(Applying *work, MemoryContext context)
 static Bitmapset *
 lock_bulk(Applying *work, MlcSiteBatch *batch, MemoryContext scratch)
 {
+	MemoryContext aside = AllocSetContextCreate(CurrentMemoryContext, "mlcache busy rows", ALLOCSET_SMALL_SIZES);
 	Bitmapset  *deleting = NULL;
 
+	work->places = palloc0(batch->parts * sizeof(Bitmapset *));
 	for (int part = 1; part < batch->parts; part++)
 	{
 		MemoryContext outer = MemoryContextSwitchTo(scratch);
+		List	   *changes = mlc_inbox_read(batch, part);
 
-		read_part(work, batch, part, APPLY_ALL);
+		/* Under a former key, the next read of the part may find other rows. */
+		if (!stuck && !batch->wire.rekeyed && MemoryContextMemAllocated(aside, false) < ASIDE_BYTES)
+			set_aside(work, changes, part, aside);
+		take_changes(work, changes, work->places[part], APPLY_ALL);
 		lock_arrivals(work);
 		seal_late_writes(work, (int64) FEW_ENTRIES * batch->parts);
 		MemoryContextSwitchTo(outer);
@@ -320,13 +361,48 @@ write_bulk(Applying *work, MlcSiteBatch *batch, int part, ApplyPass pass, Memory
 {
 	MemoryContext outer = MemoryContextSwitchTo(scratch);
 
-	read_part(work, batch, part, pass);
+	take_changes(work, mlc_inbox_read(batch, part), work->places[part], pass);
 	lock_arrivals(work);
 	if (pass == APPLY_REST)
 		list_strays(batch);
 	write_or_postpone(work, outer);
 	MemoryContextSwitchTo(outer);
 	MemoryContextReset(scratch);
+}
+
+/* The changes that collide are merged again, and written together. */
+static void
+write_postponed(Applying *work, const List *changes)
+{
+	take_changes(work, changes, NULL, APPLY_ALL);
+	lock_arrivals(work);
+	merge_arrivals(work);
+	untangle(work, work->rows);
+}
+
+/* That is slow, so it waits for the last changes only in tables where these may free a unique value. */
+static void
+write_postponed_before(Applying *work, const List *last)
+{
+	List	   *tables = NIL;
+	List	   *waiting = NIL;
+	List	   *ready = NIL;
+
+	foreach_ptr(MlcSiteChange, change, work->postponed)
+		tables = list_append_unique_ptr(tables, change->table);
+	foreach_ptr(MlcSiteTable, table, tables)
+	{
+		List	  **list = mlc_site_store_may_free(table, last) ? &waiting : &ready;
+
+		foreach_ptr(MlcSiteChange, change, work->postponed)
+		{
+			if (change->table == table)
+				*list = lappend(*list, change);
+		}
+	}
+	work->postponed = waiting;
+	if (ready != NIL)
+		write_postponed(work, ready);
 }
 
 static void
@@ -343,13 +419,18 @@ lock_last_part(void *work)
 static void
 write_last_part(Applying *work, MlcSiteBatch *batch, int64 began)
 {
+	List	   *last = list_concat(mlc_inbox_read(batch, 0), work->aside);
+
+	list_strays(batch);
+	write_postponed_before(work, last);
+	mlc_site_table_become(NULL);
 	mlc_site_fault("site-before-last-part");
 	while (work->self->next < work->number - 1)
 		mlc_seal_while_merging(work->self, &batch->source, MLC_SEAL_ALL);
-	read_part(work, batch, 0, APPLY_ALL);
-	list_strays(batch);
-	mlc_site_table_become(NULL);
+	take_changes(work, last, NULL, APPLY_ALL);
+	stuck = true;
 	mlc_contention_persist(lock_last_part, work, mlc_clock_ms() - began);
+	stuck = false;
 	mlc_seal_while_merging(work->self, &batch->source, FEW_ENTRIES);
 	mlc_site_store_lock(work->rows);
 	write_or_postpone(work, CurrentMemoryContext);
@@ -373,14 +454,7 @@ apply_in_parts(Applying *work, MlcSiteBatch *batch)
 		write_bulk(work, batch, part, APPLY_REST, scratch);
 	write_last_part(work, batch, began);
 	Assert(work->number == work->self->next);
-
-	/* The changes that collide are merged again, and written together. */
-	work->arrivals = NIL;
-	foreach_ptr(MlcSiteChange, change, work->postponed)
-		arrive(work, change, &batch->source);
-	lock_arrivals(work);
-	merge_arrivals(work);
-	untangle(work, work->rows);
+	write_postponed(work, work->postponed);
 }
 
 static void

@@ -22,6 +22,7 @@
 #include "writeback/merge/flush.h"
 #include "miscadmin.h"
 #include "shm/trouble.h"
+#include "writeback/site/busy.h"
 #include "writeback/site/bytes.h"
 #include "writeback/site/convert.h"
 #include "writeback/site/judge.h"
@@ -645,6 +646,8 @@ seal_row(RowSummary *summary, Sealing *sealing)
 	mlc_site_row_recall(summary->row);
 	if (sealing->incoming)
 		require_unmerged(summary->row, sealing->incoming);
+	if (summary->changed && summary->small > 0)
+		mlc_busy_note(summary->row->table->relid, summary->row->key, summary->small);
 	sealing->part = belongs_in_last_part(summary, &sealing->last) ? &sealing->last : &sealing->other;
 	if (summary->changed)
 		seal_change(summary, sealing);

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "base/list.h"
 #include "base/subxact.h"
 #include "commands/trigger.h"
 #include "writeback/merge/change.h"
@@ -594,6 +595,37 @@ mlc_site_store_untangle(List *rows)
 		left = list_concat(left, swap_values(list_truncate(list_copy_tail(rows, run.from), run.to - run.from)));
 	forget_errors(left);
 	act_on_each(left, mlc_site_store_write_one);
+}
+
+static void
+look_up(MlcSiteRow *row)
+{
+	if (!fetch_by_index(row, SnapshotSelf))
+		row->exists = true;
+}
+
+bool
+mlc_site_store_may_free(MlcSiteTable *table, const List *changes)
+{
+	Bitmapset  *unique;
+
+	mlc_site_table_become(NULL);
+	unique = mlc_unique_columns(table);
+	foreach_ptr(MlcSiteChange, change, changes)
+	{
+		MlcSiteRow	row = {.table = table,.key = change->key};
+		bool		replaces = change->kind > MLC_SITE_UPSERT && change->kind != MLC_SITE_COLUMNS;
+
+		if (change->table != table)
+			continue;
+		foreach_ptr(MlcSiteStep, step, change->steps)
+			replaces |= step->column && bms_is_member(step->column->number, unique);
+		if (replaces)
+			act_on_each(list_make1(&row), look_up);
+		if (row.exists || row.error)
+			return true;
+	}
+	return false;
 }
 
 void

@@ -30,6 +30,9 @@ extern List *mlc_site_store_write(List *rows);
 /* Tries those again when all others are written, since they may only swap values. */
 extern void mlc_site_store_untangle(List *rows);
 
+/* Might one of these changes take a unique value from a row of this table?  Locks no row. */
+extern bool mlc_site_store_may_free(MlcSiteTable *table, const List *changes);
+
 /* Of a row that is refused again, writes those new values that pass on their own. */
 extern void mlc_site_store_salvage(MlcSiteRow *row);
 

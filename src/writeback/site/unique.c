@@ -25,6 +25,7 @@
 #include "catalog/index.h"
 #include "commands/async.h"
 #include "executor/executor.h"
+#include "writeback/site/state.h"
 #include "writeback/site/unique.h"
 #include "tcop/tcopprot.h"
 #include "utils/fmgroids.h"
@@ -158,6 +159,28 @@ mlc_unique_check(List *checks)
 {
 	for (int i = 0; i < list_length(checks); i++)
 		visit(list_nth(checks, i), false);
+}
+
+Bitmapset *
+mlc_unique_columns(const MlcSiteTable *table)
+{
+	SPITupleTable *found = mlc_site_query("SELECT attname::text FROM pg_index JOIN pg_attribute ON attrelid = indrelid"
+										  " WHERE indrelid IN (SELECT $1::oid UNION SELECT relid FROM pg_partition_tree($1::oid))"
+										  " AND (indisunique OR indisexclusion) AND (attnum = ANY (indkey) OR attnum IN"
+										  " (SELECT refobjsubid FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = indexrelid))",
+										  "i", (int64) table->relid);
+	Bitmapset  *columns = NULL;
+
+	for (uint64 i = 0; i < found->numvals; i++)
+	{
+		MlcSiteColumn *column = mlc_site_table_column(table, mlc_site_text(found, i, 0));
+
+		/* A generated column may follow any other. */
+		if (column == NULL)
+			return bms_add_range(columns, 0, table->ncolumns - 1);
+		columns = bms_add_member(columns, column->number);
+	}
+	return columns;
 }
 
 /* Returns the indexes that would be checked at once.  The IndexInfo is this run's own. */

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "commands/trigger.h"
+#include "writeback/site/table.h"
 
 /*
  * Runs work, and returns the checks that are due for all deferrable indexes of shared
@@ -26,6 +27,9 @@ extern uint64 mlc_unique_update(const char *sql, ParamListInfo params);
 
 /* Raises 23505 or 23P01 unless they pass.  It must run as the table's owner. */
 extern void mlc_unique_check(List *checks);
+
+/* The numbers of the columns on which a unique or exclusion constraint may depend.  Needs SPI. */
+extern Bitmapset *mlc_unique_columns(const MlcSiteTable *table);
 
 /* From the trigger of shared tables, for each row that work writes. */
 extern void mlc_unique_note(const TriggerData *trigger);

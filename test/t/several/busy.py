@@ -1,20 +1,30 @@
 """Two sites beside busy rows, long transactions, autovacuum and missing privileges."""
+import random
 import time
 from functools import partial
 from itertools import count
 
 from application import (SLOW_TO_VACUUM, VACUUM_PID, attach, like_two_posts, merge,
-                         open_transaction, start_autovacuum, writers)
+                         open_transaction, spare_in_deadlocks, start_autovacuum, writers)
 from world import Site, agreed, apart, connect, same, settle, until
 
 BOTH = ams, fra = [Site(name, SLOW_TO_VACUUM + attach("post", n="sum")) for name in ("ams", "fra")]
 connect(BOTH)
+spare_in_deadlocks(BOTH)
+ASLEEP = """SELECT query FROM pg_stat_activity
+    WHERE wait_event_type = 'Extension' AND backend_type = 'client backend' AND state = 'active'"""
 
 
 def share(table: str, more: str = "", after: str = "") -> None:
     for site in BOTH:
         site(f"CREATE TABLE {table} (id int PRIMARY KEY, n int DEFAULT 0{more}); {after};"
              + attach(table, n="sum"))
+
+
+def in_one_batch(*transactions: str) -> None:
+    with open_transaction(fra, "SELECT mlcache.site_lock()"):
+        for transaction in transactions:
+            fra(transaction)
 
 
 def test_hot_rows_beside_autovacuum_and_a_long_transaction() -> None:
@@ -61,18 +71,84 @@ def test_an_import_is_written_before_the_rows_of_other_transactions_are_locked()
     ams("ALTER TABLE event ADD CHECK (id <> 999 OR nextval('tries') > 0),"
         " ADD CHECK (id <> 1000 OR pg_advisory_xact_lock_shared(1)::text = '')")
     with open_transaction(ams, "SELECT pg_advisory_xact_lock(1)"):
-        with open_transaction(fra, "SELECT mlcache.site_lock()"):
-            fra("UPDATE post SET n = n + 1, note = 'before' WHERE id = 80")
-            fra("DO $$ BEGIN FOR i IN 1..1000 LOOP BEGIN INSERT INTO event VALUES (i);"
-                " EXCEPTION WHEN unique_violation THEN END; END LOOP; END $$")
-            fra("UPDATE post SET n = n + 1, note = 'after' WHERE id = 80")
-            fra("UPDATE line SET n = 1")
+        in_one_batch("UPDATE post SET n = n + 1, note = 'before' WHERE id = 80",
+                     "DO $$ BEGIN FOR i IN 1..1000 LOOP BEGIN INSERT INTO event VALUES (i);"
+                     " EXCEPTION WHEN unique_violation THEN END; END LOOP; END $$",
+                     "UPDATE post SET n = n + 1, note = 'after' WHERE id = 80",
+                     "UPDATE line SET n = 1")
         until("the import to be written", lambda: ams("SELECT is_called FROM tries"))
         same(ams.rows("SELECT xmax::text, n FROM post WHERE id = 80"), [("0", 0)])
         same(ams.rows("SELECT DISTINCT xmax::text FROM line"), [("0",)])
         ams("UPDATE post SET n = n + 10 WHERE id = 80")
     same(agreed(BOTH, "SELECT n, note::text, (SELECT count(*) FROM event) FROM post WHERE id = 80"),
          [(12, "after", 1000)])
+
+
+def test_a_backfill_takes_the_rows_last_that_this_site_keeps_writing() -> None:
+    share("stock", ", m int", "INSERT INTO stock SELECT generate_series(1, 700)")
+    ams("CREATE SEQUENCE fills; ALTER TABLE stock ADD CHECK (id <> 699 OR nextval('fills') > 0)"
+        " NOT VALID, ADD CHECK (id <> 700 OR pg_advisory_xact_lock_shared(1)::text = '') NOT VALID")
+    for _ in range(2):
+        ams("UPDATE stock SET n = n + 1 WHERE id = 300")
+    settle(BOTH)
+    locker = ams("SELECT xmax::text FROM stock WHERE id = 300")
+    with open_transaction(ams, "SELECT pg_advisory_xact_lock(1)"):
+        fra("UPDATE stock SET n = n + 10, m = 1")
+        until("the backfill to be written", lambda: ams("SELECT is_called FROM fills"))
+        same(ams("SELECT xmax::text FROM stock WHERE id = 300"), locker)
+        ams("UPDATE stock SET n = n + 100 WHERE id = 300")
+    same(agreed(BOTH, "SELECT n, m, count(*) FROM stock GROUP BY 1, 2 ORDER BY 1"),
+         [(10, 1, 699), (112, 1, 1)])
+
+
+def test_after_a_deadlock_a_backfill_takes_busy_rows_with_the_others() -> None:
+    def backfill_after(fills: int) -> None:
+        until("the backfill", lambda: ams("SELECT last_value > %s FROM fills", fills))
+
+    def second_attempt_has_a_busy_row() -> bool:
+        for _ in range(2):
+            ams("UPDATE stock SET n = n + 1 WHERE id IN (300, 301)")
+        settle(BOTH)
+        with open_transaction(ams, "UPDATE stock SET n = n + 1 WHERE id = 300") as writer:
+            fills = ams("SELECT last_value FROM fills")
+            fra("UPDATE stock SET m = m + 1")
+            backfill_after(fills)
+            writer("UPDATE stock SET n = n + 1 WHERE id = 400; SELECT pg_advisory_lock(1)")
+            fills, locker = ams.rows("SELECT last_value, stock.xmax::text FROM fills, stock"
+                                     " WHERE id = 301")[0]
+            writer("COMMIT; BEGIN")
+            backfill_after(fills)
+            return bool(ams("SELECT xmax::text FROM stock WHERE id = 301") != locker)
+
+    until("such an attempt", second_attempt_has_a_busy_row)
+    agreed(BOTH, "SELECT sum(n), sum(m) FROM stock")
+
+
+def test_duplicates_of_an_import_are_refused_before_other_rows_are_locked() -> None:
+    share("part", ", sku text", "CREATE UNIQUE INDEX ON part (lower(sku));"
+          "INSERT INTO part VALUES (0, 0, 'free')")
+    ams("""CREATE TABLE refusals (n int);
+        CREATE FUNCTION count_refusals() RETURNS trigger LANGUAGE plpgsql AS
+            'BEGIN INSERT INTO public.refusals SELECT count(*) FROM mlcache.rejected;
+             RETURN NEW; END';
+        CREATE TRIGGER counts BEFORE UPDATE ON part FOR EACH ROW EXECUTE FUNCTION count_refusals();
+        ALTER TABLE part ENABLE REPLICA TRIGGER counts;
+        CREATE UNIQUE INDEX only_here ON part ((id > 0)) WHERE id > 598""")
+    in_one_batch("INSERT INTO part SELECT i, 0, i FROM generate_series(1, 600) i",
+                 "UPDATE part SET n = 1 WHERE id = 0")
+    settle(BOTH)
+    same(ams.rows("TABLE refusals"), [(1,)])
+    ams("DROP INDEX only_here")
+    ams("SELECT mlcache.retry(id) FROM mlcache.rejected")
+    same(agreed(BOTH, "SELECT count(*) FROM part"), [(601,)])
+
+
+def test_an_import_takes_a_unique_value_that_a_small_transaction_has_freed() -> None:
+    for first, frees, sku in ((1000, "UPDATE part SET sku = NULL WHERE id = 0", "FREE"),
+                              (2000, "DELETE FROM part WHERE id = 1", "1")):
+        in_one_batch(frees, f"INSERT INTO part SELECT {first} + i, 0, CASE i WHEN 600"
+                     f" THEN '{sku}' END FROM generate_series(1, 600) i")
+        same(agreed(BOTH, f"SELECT id FROM part WHERE sku = '{sku}'"), [(first + 600,)])
 
 
 def test_both_sites_backfill_columns_whose_merges_they_restate() -> None:
@@ -95,9 +171,7 @@ def test_a_pause_spares_inserts_and_the_writers_of_other_rows() -> None:
                 else "UPDATE pair SET n = n + 1 WHERE id = 0") + " -- bystander"
 
     def has_arrived(total: int) -> bool:
-        asleep.update(query.endswith("bystander") for query, in ams.rows(
-            "SELECT query FROM pg_stat_activity WHERE wait_event_type = 'Extension'"
-            " AND backend_type = 'client backend' AND state = 'active'"))
+        asleep.update(query.endswith("bystander") for query, in ams.rows(ASLEEP))
         return bool(ams("SELECT m = %s FROM pair WHERE id = 1", total))
 
     def rival() -> str:
@@ -115,6 +189,24 @@ def test_a_pause_spares_inserts_and_the_writers_of_other_rows() -> None:
             if asleep:
                 break
     same(asleep, {False})
+
+
+def test_upserts_in_another_order() -> None:
+    def two_upserts() -> str:
+        return "; SELECT pg_sleep(0.03);".join(
+            f"INSERT INTO pair VALUES ({key}) ON CONFLICT (id) DO UPDATE SET n = pair.n + 1"
+            for key in sorted(random.sample(range(1, 41), 2), reverse=True))
+
+    def is_paused_by_a_batch() -> bool:
+        if ams.has(*fra.sealed()):
+            fra("UPDATE pair SET m = m + 1 WHERE id BETWEEN 1 AND 40")
+        return bool(ams.rows(ASLEEP))
+
+    with writers([ams] * 6, two_upserts) as done:
+        until("the writers", lambda: len(done) > 10)
+        until("a pause of the upserts", is_paused_by_a_batch)
+        fra("UPDATE pair SET m = -1 WHERE id = 1")
+        until("the batch", lambda: ams("SELECT m = -1 FROM pair WHERE id = 1"))
 
 
 def test_a_backlog_does_not_wait_for_the_next_interval() -> None:
