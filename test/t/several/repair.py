@@ -42,6 +42,14 @@ def retry(*sites):
         same(rejected(site), [])
 
 
+def delete_entry(site, key):
+    """A second or two after DDL the flusher tries refused rows, and would list this one again."""
+    until("the retries after DDL", lambda: not site.rows(
+        "SELECT FROM mlcache.site_definition WHERE to_retry"
+        " UNION ALL SELECT FROM mlcache.site_stamp WHERE number = 0"))
+    site("DELETE FROM mlcache.rejected WHERE key = %s", key)
+
+
 def waits(site, kind):
     until(f"a {kind} to wait", lambda: site(
         "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
@@ -94,7 +102,7 @@ def test_the_advice_for_refused_changes():
         share(table, ", note text", f"; INSERT INTO {table} VALUES (1)")
         fra(f"ALTER TABLE {table} ADD CONSTRAINT silent CHECK (note IS NULL)")
     write(ams, "UPDATE kept SET note = 'x'; UPDATE deleted SET note = 'x'")
-    fra("DELETE FROM mlcache.rejected WHERE key = 'deleted:1'")
+    delete_entry(fra, "deleted:1")
     repair = fra.advice("sites differ", r"SELECT .*site_audit.*repair => true\);")
     again = fra.advice("sites differ", "SELECT .*retry.*")
     fra("ALTER TABLE kept DROP CONSTRAINT silent; ALTER TABLE deleted DROP CONSTRAINT silent")
@@ -115,7 +123,7 @@ def test_a_check_of_two_columns():
         nyc("UPDATE stay SET last = 3")
     same(rejected(ams), ["stay:1"])
 
-    ams("DELETE FROM mlcache.rejected")
+    delete_entry(ams, "stay:1")
     until("the finding", lambda: "site_audit" in (ams.finding("sites differ") or ""))
     ams("UPDATE stay SET first = 2")
     until("the row", lambda: ams("SELECT last = 3 FROM stay"))
