@@ -164,7 +164,8 @@ class History(unittest.TestCase):
                         execute(migration, step)
                 with self.subTest(after=steps[moment - 1]):
                     until(lambda: not cache.exists(*keys), "the end of the old keys")
-                    sidecar.healthy()
+                    # A rule whose sample has met an empty table is held until a key has a row.
+                    until(lambda: fill(keys[0]) or not sidecar.complaint(), "health", pause=0.1)
                     fill(keys[0])
                     primary.sql("UPDATE page SET n = 0 WHERE id = 1")
                     until(lambda: not cache.exists(keys[0]), "a deletion")
