@@ -70,7 +70,8 @@ for database in DATABASES:
     sql("postgres", f"CREATE DATABASE {database}")
     sql(database, f"""CREATE EXTENSION mlcache;
         CREATE SERVER redis FOREIGN DATA WRAPPER mlcache
-            OPTIONS (url 'redis://127.0.0.1:{SENTINEL.port}', sentinel 'main', stream '1000');
+            OPTIONS (url 'redis://127.0.0.1:{SENTINEL.port}', sentinel 'main', stream '1000',
+                     {mlctest.TIMEOUTS});
         CREATE TABLE item (id serial PRIMARY KEY);
         SELECT mlcache.attach('item', key => '{database}:{{id}}')""")
     with psycopg.connect(autocommit=True, dbname=database) as session:
