@@ -32,11 +32,16 @@ sub subscribe
 	return;
 }
 
+sub await_idle_slot
+{
+	return MlcWait::wait_for('an idle slot', sub { there('SELECT count(active_pid) FROM pg_replication_slots') == 0 });
+}
+
 sub disable
 {
 	$t->sql('ALTER SUBSCRIPTION cached DISABLE');
 	MlcWait::wait_for('no apply worker', sub { $t->sql('SELECT count(pid) FROM pg_stat_subscription') == 0 });
-	MlcWait::wait_for('an idle slot', sub { there('SELECT count(active_pid) FROM pg_replication_slots') == 0 });
+	await_idle_slot();
 	return;
 }
 
@@ -240,7 +245,7 @@ $t->node->restart;
 is_broken_until_copied('made again');
 
 $t->node->stop;
-MlcWait::wait_for('an idle slot', sub { there('SELECT count(active_pid) FROM pg_replication_slots') == 0 });
+await_idle_slot();
 there("$drop_slot; $new_slot");
 $t->node->start;
 is_broken_until_copied('replaced while the subscriber was down');
@@ -318,7 +323,7 @@ sub live_through
 	$fates{$fate}{before}->() if $fates{$fate}{before};
 	confirm_unpublished_writes();
 	$outages{$outage}[0]->();
-	MlcWait::wait_for('an idle slot', sub { there('SELECT count(active_pid) FROM pg_replication_slots') == 0 });
+	await_idle_slot();
 	$fates{$fate}{meanwhile}->();
 	$outages{$outage}[1]->();
 	return is_whole("no gap after $what") unless $fates{$fate}{gap};
@@ -349,6 +354,7 @@ if (-r '/proc/sys/kernel/random/boot_id')
 		$older = slurp_file($positions) =~ s/\Q$boot\E/'0' x length $boot/er;
 		confirm_unpublished_writes();
 		$t->node->stop('immediate');
+		await_idle_slot();
 		return there($restart_lsn) eq $stood || !$t->node->start;
 	});
 	unlink $positions or die "$positions: $!\n";
