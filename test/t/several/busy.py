@@ -111,7 +111,9 @@ def test_after_a_deadlock_a_backfill_takes_busy_rows_with_the_others() -> None:
         settle(BOTH)
         with open_transaction(ams, "UPDATE stock SET n = n + 1 WHERE id = 300") as writer:
             fills = ams("SELECT last_value FROM fills")
-            fra("UPDATE stock SET m = m + 1")
+            # The first 50 changes count as small, and a vacuum can put any row first.
+            fra("UPDATE stock SET m = m + 1 WHERE id <= 100;"
+                "UPDATE stock SET m = m + 1 WHERE id > 100")
             backfill_after(fills)
             writer("UPDATE stock SET n = n + 1 WHERE id = 400; SELECT pg_advisory_lock(1)")
             fills, locker = ams.rows("SELECT last_value, stock.xmax::text FROM fills, stock"
@@ -149,6 +151,23 @@ def test_an_import_takes_a_unique_value_that_a_small_transaction_has_freed() -> 
         in_one_batch(frees, f"INSERT INTO part SELECT {first} + i, 0, CASE i WHEN 600"
                      f" THEN '{sku}' END FROM generate_series(1, 600) i")
         same(agreed(BOTH, f"SELECT id FROM part WHERE sku = '{sku}'"), [(first + 600,)])
+
+
+def test_unique_values_move_between_busy_rows_and_the_others() -> None:
+    share("seat", ", place int UNIQUE",
+          "INSERT INTO seat SELECT i, 0, i FROM generate_series(1, 600) i")
+    for moves in ("UPDATE seat SET place = -place WHERE id IN (300, 400);"
+                  "UPDATE seat SET place = 700 + place WHERE place < 0",
+                  "DELETE FROM seat WHERE id = 301; UPDATE seat SET place = 301 WHERE id = 401",
+                  "UPDATE seat SET id = 1000 WHERE id = 302"):
+        for _ in range(2):
+            ams("UPDATE seat SET n = n + 1 WHERE id BETWEEN 300 AND 302")
+        settle(BOTH)
+        fra("UPDATE seat SET n = n + 1 WHERE id <= 100; UPDATE seat SET n = n + 1 WHERE id > 100;"
+            + moves)
+        agreed(BOTH, "TABLE seat ORDER BY id")
+    same(ams.rows("SELECT id, place FROM seat WHERE id <> place ORDER BY id"),
+         [(300, 400), (400, 300), (401, 301), (1000, 302)])
 
 
 def test_both_sites_backfill_columns_whose_merges_they_restate() -> None:

@@ -202,10 +202,10 @@ def test_a_large_outbox_is_sealed_while_no_row_is_held():
 def test_writes_between_the_parts_of_a_batch():
     with stop_at(ams, "site-before-last-part") as reached:
         fra("UPDATE item SET n = n + 1, title = 'early' WHERE id = 19;"
-            "DELETE FROM log WHERE id <= 600")
+            "DELETE FROM log WHERE id BETWEEN 101 AND 700")
         reached()
         ams("SELECT FROM item WHERE id = 19 FOR UPDATE NOWAIT")
-        assert ams("SELECT count(*) FROM log WHERE id <= 600 AND xmax = 0") < 50
+        assert ams("SELECT count(*) FROM log WHERE id BETWEEN 101 AND 700 AND xmax = 0") < 50
         change(ams, 19, "n = n + 10, title = 'late'")
     same(item(19, "n, title"), (111, "late"))
     same([losers(site, 19) for site in ALL], [[("site fra", "title", "early")]] * 3)
