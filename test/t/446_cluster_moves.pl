@@ -313,7 +313,51 @@ for my $skip ($t->with_and_without('relay-loss-scanned'))
 		$old[0]->start;
 		$cluster->wait_ok(0);
 	});
-	cmp_ok($t->stat('purges'), '>', $purges, 'a master that restarts after its state has left is purged');
+	$t->ok_soon(sub { $t->stat('purges') > $purges }, 'a master that restarts after its state has left is purged');
+	$t->wait_applied;
+}
+
+# A master loses its data, and with it a removal.  The key is on its way to another, which no map shows.
+for my $skip ($t->with_and_without('relay-purge-escaped'))
+{
+	my ($key) = keys_in('free', 1, next_range());
+	my $slot = $cluster->slot($key);
+	my $position = $t->log_position;
+
+	# With a new connection the relay forgets earlier moves.
+	$t->behind_relay(sub { $old[0]->command(qw(CLIENT KILL TYPE normal)) });
+	$t->wait_log(qr/is connected/, $position);
+	$t->apply("SELECT mlcache.set('$key', 'old')");
+
+	# Its index too, which the relay may tidy away after the removal.
+	my @before = map { [ $_, 0, $old[0]->command('DUMP', $_), 'REPLACE' ] } @{ $old[0]->command('CLUSTER', 'GETKEYSINSLOT', $slot, 10) };
+
+	$t->apply("SELECT mlcache.delete('$key')");
+	$t->wait_published;
+	$t->behind_relay(sub {
+		$old[0]->command('RESTORE', @$_) for @before;
+		$cluster->move_keys($slot, $old[2]);
+		$old[0]->kill9;
+		$old[0]->start;
+		$cluster->wait_ok(0);
+	}, $t->skipping($skip));
+	$t->wait_log(qr/:$old[0]{port}" is purged/, $position);
+	$t->wait_applied;
+	is(scalar $cluster->copies($key), $skip ? 1 : 0, $skip ? "...but not without $skip" : 'a purge follows the keys that are on their way');
+	$cluster->move_slot($slot, $old[2]);
+	$t->apply("SELECT mlcache.delete('{$key}other')");
+}
+
+{
+	$t->restart_relay('relay-quick-heartbeat=wait');
+	$t->wait_applied;
+	my $holder = $t->hold('relay-quick-heartbeat');
+
+	$t->apply('INSERT INTO stock VALUES (0, 0)');
+	ok(!$t->is_held('relay-quick-heartbeat'), 'a settled cluster gets the usual heartbeat');
+	$cluster->move_slot((next_range())[0], $old[1]);
+	$t->ok_soon(sub { $t->is_held('relay-quick-heartbeat') }, 'and a quicker one after a move');
+	$holder->quit;
 }
 
 $t->stop;

@@ -112,6 +112,21 @@ for my $name (sort keys %redis)
 	ok($t->count_log(qr/is purged\n.*would hold up the other servers/, $position), '...as the log says');
 }
 
+# Two masters are giving hash slots away.  One loses its data, so the other is purged too, in slices.
+if (MlcTest::LONG)
+{
+	my $large = $cluster->owner($cluster->slot('filler'));
+	my ($flushed, $to) = grep { $_ != $large } $cluster->masters;
+	my $position = $t->log_position;
+	my $logged = sub { qr/:$_[0]{port}" is $_[1]/ };
+
+	$cluster->move_keys($cluster->first_slot($_), $to) for $large, $flushed;
+	$flushed->command('FLUSHALL');
+	$t->wait_log($logged->($large, 'purged'), $position);
+	$t->wait_armed('cluster');
+	is($t->count_log($logged->($flushed, 'purged'), $position), 1, 'masters do not have each other purged in turn');
+}
+
 $t->stop;
 $_->stop for values %redis;
 done_testing();

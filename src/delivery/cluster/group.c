@@ -11,7 +11,8 @@
  *
  * A master that comes back may lack the last writes.  If it may have given hash slots away
  * before it is caught up, what it lost may be with the others, and all go back to where it stands.
- * That is always assumed if it has lost a pattern or a purge.
+ * That is always assumed if it has lost a pattern or a purge.  If it has to be purged instead, and
+ * has given or is giving hash slots away, so have the others.
  *
  *-------------------------------------------------------------------------
  */
@@ -465,6 +466,7 @@ align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 		{
 			mlc_arming_purge(target, lowest, "Slots came from a master that had to be purged.", purged, purges_all);
 			mlc_master(target)->fresh = mlc_target_is_live(target);
+			mlc_master(target)->is_purged_along = mlc_target_is_emptying(target);
 			if (!mlc_target_is_live(target))
 				mlc_master(target)->run_id[0] = '\0';
 		}
@@ -533,6 +535,23 @@ make_live(MlcTarget *target, bool replaced, MlcPurgeKind *purged)
 	return is_live;
 }
 
+/*
+ * The master has been purged.  Neither its scan nor a map shows the keys that have left it one by one.
+ * One that was purged for another's loss is not asked, or two could have each other purged without end.
+ */
+static void
+note_escaped_keys(MlcMaster *master)
+{
+	if (master->is_added || master->is_purged_along || MLC_FAULT_SKIP("relay-purge-escaped") ||
+		mlc_settled_has_all(&master->target))
+		return;
+	master->group->moved = true;
+
+	/* They may have arrived after the purge of their new master. */
+	foreach_ptr(MlcMaster, other, master->group->destination.targets)
+		other->fresh = other == master;
+}
+
 static bool
 connect_master(MlcDestination *destination, MlcTarget *target)
 {
@@ -546,11 +565,14 @@ connect_master(MlcDestination *destination, MlcTarget *target)
 
 	/* Its answers to a survey may have been lost. */
 	group->is_settled = false;
+	master->is_purged_along &= mlc_target_is_emptying(target);
 	if (!mlc_place_state(target, &replaced) || !mlc_listing_connect(target) || !make_live(target, replaced, &purged))
 		return false;
 	mlc_place_note_process(target);
 	if (!replaced)
 		master->fresh = purged != MLC_NOT_PURGED;
+	if (purged != MLC_NOT_PURGED)
+		note_escaped_keys(master);
 	align_masters(group, target->frontier->applied, master->is_added ? MLC_NOT_PURGED : purged);
 	master->is_added = false;
 	end_wait_for_added(group);

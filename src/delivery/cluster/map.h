@@ -113,6 +113,7 @@ typedef struct MlcMaster
 
 	/* group.c */
 	bool		fresh;			/* purged, and nothing sent since */
+	bool		is_purged_along;	/* in slices, for another's loss */
 } MlcMaster;
 
 static inline MlcMaster *

@@ -71,9 +71,15 @@ read_later_count(MlcTarget *target, MlcReply *reply, void *arg)
 }
 
 static bool
+is_refusal(const MlcReply *reply)
+{
+	return reply == NULL || reply->type == MLC_REPLY_ERROR || (reply->integer > 0 && !MLC_FAULT_SKIP("cluster-settled"));
+}
+
+static bool
 read_refusals(MlcTarget *target, MlcReply *reply, void *arg)
 {
-	if (reply->type == MLC_REPLY_ERROR || (reply->integer > 0 && !MLC_FAULT_SKIP("cluster-settled")))
+	if (is_refusal(reply))
 		mlc_master(target)->group->is_settled = false;
 	return true;
 }
@@ -115,12 +121,30 @@ ask_plain(MlcTarget *target, const char *command, const char *argument, MlcReade
 	mlc_pipeline_ask(target, call, reader, NULL);
 }
 
+static MlcCall *
+next_question(MlcTarget *target, const List *numbers, int *next)
+{
+	return mlc_call_indexes(target->server->ns, NO_INDEX, mlc_slots_stretch(numbers, next));
+}
+
 static void
 ask_slots(MlcTarget *target, const List *numbers)
 {
 	for (int next = 0; next < list_length(numbers);)
-		mlc_pipeline_ask(target, mlc_call_indexes(target->server->ns, NO_INDEX, mlc_slots_stretch(numbers, &next)),
-						 read_refusals, NULL);
+		mlc_pipeline_ask(target, next_question(target, numbers, &next), read_refusals, NULL);
+}
+
+bool
+mlc_settled_has_all(MlcTarget *target)
+{
+	List	   *numbers = mlc_slots_of_master(target);
+
+	for (int next = 0; next < list_length(numbers);)
+	{
+		if (is_refusal(mlc_call_ask(target->conn, next_question(target, numbers, &next))))
+			return false;
+	}
+	return true;
 }
 
 /* A master that keeps these statistics has counted the survey's first call. */

@@ -18,6 +18,9 @@
  */
 extern void mlc_settled_ask(MlcGroup *group);
 
+/* The same question to one idle master: is each of its hash slots wholly there?  Waits. */
+extern bool mlc_settled_has_all(MlcTarget *target);
+
 /* Have all masters told the last survey their count of moves? */
 extern bool mlc_settled_is_counted(const MlcGroup *group);
 

@@ -363,7 +363,10 @@ has_progress(const MlcTarget *target, TimestampTz now)
 static int
 heartbeat(const MlcDestination *destination)
 {
-	return destination->moved_at != 0 && mlc_clock_ms() - destination->moved_at < RESHARDING ? QUICK_HEARTBEAT : HEARTBEAT;
+	if (destination->moved_at == 0 || mlc_clock_ms() - destination->moved_at >= RESHARDING)
+		return HEARTBEAT;
+	MLC_FAULT("relay-quick-heartbeat");
+	return QUICK_HEARTBEAT;
 }
 
 void
