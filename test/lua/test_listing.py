@@ -94,6 +94,11 @@ class Listing(OwnServer):
         self.r.zrem(index, "{1}2")
         self.assertEqual(self.set(1), [1, 0, 0])
         self.assertEqual([get("{1}key"), get("{1}new")], ["hit", "quarantined"])
+
+        # A member can be set again.  Another key only loses its old value.
+        self.assertEqual(self.set(1, version=125), [1, 0, 0])
+        self.r.zrem(index, "{1}key")
+        self.r.zadd(index, {"{1}other": 9e12})
         self.assertEqual(self.set(1, version=130), [0, 0, 1])
         self.assertEqual((self.r.zcard(index), self.r.exists("{1}key")), (250000, 0))
 

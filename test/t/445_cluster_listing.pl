@@ -94,6 +94,20 @@ for my $skip ($t->with_and_without('listing-scans'))
 	cmp_ok($cluster->calls('exists') - $asked, '<', 100, 'a cluster that stays settled is not asked for all hash slots again');
 }
 
+{
+	my $key = tagged();
+	my $master = $cluster->owner($cluster->slot($key));
+	my ($index) = map { "$_-full" } @{ $master->command('KEYS', "*:t:$key") };
+	my $position = $t->log_position;
+
+	$master->command('EVAL', "for i = 1, 250000 do redis.call('ZADD', KEYS[1], 9e12, i) end", 1, $index);
+	$t->apply("SELECT mlcache.set('$key', 'new', tags => '{$key-full}')");
+	is(scalar $cluster->copies($key), 0, 'set() into a full index removes the old value');
+	ok($t->count_log(qr/has not stored a value of set\(\) in hash slot ${\ $cluster->slot($key)}\b/, $position), 'and is logged');
+	$master->command('UNLINK', $index);
+	$t->wait_published;
+}
+
 # The relay takes no step between batches, as if those left it no time.
 for my $skip ($t->with_and_without('listing-hurry'))
 {

@@ -14,6 +14,7 @@
 
 #include "base/fault.h"
 #include "base/list.h"
+#include "base/throttle.h"
 #include "delivery/cluster/added.h"
 #include "delivery/cluster/asking.h"
 #include "delivery/cluster/detour.h"
@@ -103,9 +104,27 @@ read_keys(MlcTarget *target, MlcReply *reply, void *parcel)
 	return is_redirected(target, reply, parcel) || mlc_send_read(target, reply, parcel);
 }
 
-static bool
-read_free_key(MlcTarget *target, MlcReply *reply, void *parcel)
+/* The session that has set the key has committed long since, so only the log can tell. */
+static void
+log_unstored(MlcTarget *target, MlcBatchEvent *event)
 {
+	static MlcThrottle throttle;
+	static const char *const hint = "An index of that hash slot may be full, or maxmemory-policy may be unsafe.";
+
+	if (mlc_throttle_admits(&throttle, hint))
+		ereport(LOG,
+				(errmsg("mlcache: server \"%s\" has not stored a value of set() in hash slot %d",
+						target->label, mlc_map_hash_slot(event)),
+				 errhint("%s", hint)));
+}
+
+static bool
+read_free_key(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	MlcParcel  *parcel = arg;
+
+	if (!target->aside && parcel->kind == MLC_PARCEL_SET && reply->type == MLC_REPLY_ARRAY && reply->elements[2]->integer > 0)
+		log_unstored(target, parcel->events[0]);
 	return is_redirected(target, reply, parcel) || mlc_send_read_free_key(target, reply, NULL);
 }
 
