@@ -157,10 +157,12 @@ for my $skip (MlcTest::LONG ? ('', 'cluster-settled') : ())
 	my $key = tagged();
 	my ($slot, $to) = ($cluster->slot($key), $cluster->other_master($key));
 	my $asked = $cluster->calls('exists');
+	my $position = $t->log_position;
 
 	$cluster->move_keys($slot, $to);
 	$t->restart_relay($t->skipping($skip));
 	$t->wait_for('three surveys', sub { $cluster->calls('exists') - $asked >= 3 * 16_383 }) unless $skip;
+	$t->ok_soon(sub { $t->count_log(qr/tags ask all hash slots/, $position) }, 'the log says why tags are dear') unless $skip;
 	$t->wait_listed if $skip;
 	goes_unless($skip, $key, 'and one that is on its way all the time');
 	$cluster->move_slot($slot, $to);

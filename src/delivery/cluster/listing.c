@@ -134,6 +134,17 @@ survey(MlcGroup *group)
 	mlc_settled_ask(group);
 }
 
+static void
+log_wait(MlcGroup *group)
+{
+	if (group->is_settled || group->listing.token[0] != '\0' || group->listing.has_logged)
+		return;
+	group->listing.has_logged = true;
+	ereport(LOG,
+			(errmsg("mlcache: tags ask all hash slots of server \"%s\" until none is moving", group->destination.server->name),
+			 errhint("Finish an interrupted migration with redis-cli --cluster fix.")));
+}
+
 bool
 mlc_listing_step(MlcGroup *group)
 {
@@ -141,6 +152,7 @@ mlc_listing_step(MlcGroup *group)
 
 	if (listing->step > 0 && mlc_listing_is_renewing(group) && !(group->is_settled && mlc_settled_is_counted(group)))
 	{
+		log_wait(group);
 		mlc_map_renew_listings(group);
 		if (!mlc_settled_is_counted(group))
 			listing->due += UNCOUNTED_PAUSE;

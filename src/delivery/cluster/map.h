@@ -24,6 +24,7 @@ typedef struct MlcListing
 	char		next_token[MLC_NONCE_LEN + 1];
 	int			step;			/* the next one of making those */
 	int64		due;			/* by mlc_clock_ms() */
+	bool		has_logged;		/* that there are none */
 } MlcListing;
 
 /* By a master's INFO commandstats. */
