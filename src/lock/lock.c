@@ -70,29 +70,32 @@ time_left(const Attempt *attempt)
 	return TimestampDifferenceMilliseconds(GetCurrentTimestamp(), attempt->until);
 }
 
-/* Before this session waits in PostgreSQL's lock manager. */
-static void
-enter_wait(void *arg)
+static MlcRemoteAnswer
+request_lock(const Attempt *attempt, bool again)
 {
-	Attempt    *attempt = arg;
+	int64		left = again ? time_left(attempt) : 0;
 
-	/* nobody waits for a session that holds no other lock */
-	if (hash_get_num_entries(mlc_held) > 1 && !MLC_FAULT_SKIP("lock-wait-graph"))
-		mlc_remote_wait(attempt->cell, time_left(attempt) + 1);
+	return mlc_remote_lock(attempt->cell, again ? Min(left, POLL_GRACE) + POLL_GRACE : 0);
+}
+
+static MlcRemoteAnswer
+announce_wait(const Attempt *attempt, bool again)
+{
+	return mlc_remote_wait(attempt->cell, time_left(attempt) + 1);
 }
 
 static bool
 is_worth_asking_again(MlcRemoteAnswer answer)
 {
-	return answer == MLC_REMOTE_BUSY || answer == MLC_REMOTE_UNKNOWN;
+	return answer == MLC_REMOTE_BUSY || answer == MLC_REMOTE_UNKNOWN || answer == MLC_REMOTE_MOVING;
 }
 
-/* Asks Redis until the lock is known to be free, or the time is up. */
+/* Asks Redis until the answer is final, or the time is up. */
 static MlcRemoteAnswer
-ask_redis(Attempt *attempt)
+ask_redis(const Attempt *attempt, MlcRemoteAnswer (*ask) (const Attempt *attempt, bool again))
 {
 	int64		began = mlc_clock_us();
-	MlcRemoteAnswer answer = mlc_remote_lock(attempt->cell, 0);
+	MlcRemoteAnswer answer = ask(attempt, false);
 	MemoryContext context;
 	MemoryContext old;
 
@@ -106,7 +109,7 @@ ask_redis(Attempt *attempt)
 
 		if (LockTimeout > 0 && mlc_clock_ms_since(began) >= LockTimeout)
 		{
-			if (answer == MLC_REMOTE_UNKNOWN)
+			if (answer != MLC_REMOTE_BUSY)
 				break;
 			ereport(ERROR,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
@@ -117,11 +120,20 @@ ask_redis(Attempt *attempt)
 		if (pause > 0)
 			mlc_process_nap(Min(pause, left));
 		MemoryContextReset(context);
-		answer = mlc_remote_lock(attempt->cell, Min(left, POLL_GRACE) + POLL_GRACE);
+		answer = ask(attempt, true);
 	}
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
 	return answer;
+}
+
+/* Before this session waits in PostgreSQL's lock manager. */
+static void
+enter_wait(void *arg)
+{
+	/* nobody waits for a session that holds no other lock */
+	if (hash_get_num_entries(mlc_held) > 1 && !MLC_FAULT_SKIP("lock-wait-graph"))
+		mlc_remote_need_answer(ask_redis(arg, announce_wait));
 }
 
 /* The keeper may sleep for longer than this lock lives. */
@@ -164,7 +176,7 @@ take(const MlcLockRequest *request, MlcRemoteAnswer *answer)
 		if (mlc_manager_lock(request->name, request->shared, attempt.until, enter_wait, &attempt))
 		{
 			lock->cell->armings = pg_atomic_read_u32(&mlc_registry_keeper()->armings);
-			*answer = ask_redis(&attempt);
+			*answer = ask_redis(&attempt, request_lock);
 			if (*answer == MLC_REMOTE_OK)
 			{
 				begin_renewals(lock);
@@ -201,8 +213,7 @@ acquire_new(const MlcLockRequest *request)
 	MlcRemoteAnswer answer;
 	MlcHeld    *lock = take(request, &answer);
 
-	if (answer == MLC_REMOTE_UNKNOWN)
-		mlc_remote_report_unknown();
+	mlc_remote_need_answer(answer);
 	return lock ? finish_taking(lock, request->xact) : 0;
 }
 

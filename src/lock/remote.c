@@ -257,13 +257,26 @@ note_failure(MlcLink *link, const MlcReply *reply)
 }
 
 void
-mlc_remote_report_unknown(void)
+mlc_remote_need_answer(MlcRemoteAnswer answer)
 {
-	ereport(ERROR,
-			(errcode(failure_code),
-			 errmsg("could not ask every Redis in which a program may hold the lock"),
-			 errdetail("%s.", failure_detail),
-			 errhint("Try again, or SELECT * FROM mlcache.health();")));
+	if (answer == MLC_REMOTE_UNKNOWN)
+		ereport(ERROR,
+				(errcode(failure_code),
+				 errmsg("could not ask every Redis in which a program may hold the lock"),
+				 errdetail("%s.", failure_detail),
+				 errhint("Try again, or SELECT * FROM mlcache.health();")));
+	if (answer == MLC_REMOTE_MOVING)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("the hash slot of the locks is moving to another master of the Redis Cluster"),
+				 errhint("Try again. If the migration was interrupted, finish it with redis-cli --cluster fix.")));
+}
+
+/* Has the lock server refused the last call because the locks are on their way to another master? */
+static bool
+is_moving(const MlcLockServers *servers, MlcLink *link, List *replies)
+{
+	return replies != NIL && mlc_cluster_is_redirect(llast(replies)) && link == servers->own && mlc_link_is_cluster(link);
 }
 
 /* The answer to the last call.  Without one, the lock server raises an error, and another gives NULL. */
@@ -274,6 +287,8 @@ last_answer(const MlcLockServers *servers, MlcLink *link, List *replies, const c
 
 	if (reply && mlc_call_fits(reply, shape))
 		return reply;
+	if (is_moving(servers, link, replies))
+		mlc_remote_need_answer(MLC_REMOTE_MOVING);
 	if (link == servers->own)
 	{
 		mlc_remote_need(link, reply);
@@ -378,6 +393,13 @@ mlc_remote_lock(MlcLockCell *cell, int64 wait)
 			note_wait(link, servers.ns);
 		pg_atomic_write_u64(&cell->deadline, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), cell->ttl));
 		replies = exchange(&servers, link, lappend(list_copy(releases), call));
+
+		/*
+		 * The deadline stays, since a try whose reply was lost may have got
+		 * the lock.
+		 */
+		if (is_moving(&servers, link, replies))
+			return MLC_REMOTE_MOVING;
 		reply = last_answer(&servers, link, replies, "[s");
 		answer = reply ? read_answer(reply) : answer_after_failure(&servers, link, cell, replies == NIL);
 		if (answer != MLC_REMOTE_OK)
@@ -391,7 +413,7 @@ mlc_remote_lock(MlcLockCell *cell, int64 wait)
 	return MLC_REMOTE_OK;
 }
 
-void
+MlcRemoteAnswer
 mlc_remote_wait(MlcLockCell *cell, int64 wait)
 {
 	MlcLockServers servers = need_servers();
@@ -400,13 +422,18 @@ mlc_remote_wait(MlcLockCell *cell, int64 wait)
 
 	foreach_ptr(MlcLink, link, all_links(&servers))
 	{
+		List	   *replies;
 		MlcReply   *reply;
 
 		note_wait(link, servers.ns);
-		reply = last_answer(&servers, link, exchange(&servers, link, calls), "[s");
+		replies = exchange(&servers, link, calls);
+		if (is_moving(&servers, link, replies))
+			return MLC_REMOTE_MOVING;
+		reply = last_answer(&servers, link, replies, "[s");
 		if (reply)
 			(void) read_answer(reply);
 	}
+	return MLC_REMOTE_OK;
 }
 
 void
@@ -671,7 +698,7 @@ mlc_remote_holders(const char *name)
 		MlcReply   *reply = last_answer(&servers, link, exchange(&servers, link, calls), "[");
 
 		if (reply == NULL && mlc_servers_is_live(link->serverid))
-			mlc_remote_report_unknown();
+			mlc_remote_need_answer(MLC_REMOTE_UNKNOWN);
 		for (size_t i = 0; reply && i < reply->nelements; i += 5)
 		{
 			MlcReply	rest = {.type = MLC_REPLY_ARRAY,.elements = reply->elements + i,.nelements = reply->nelements - i};

@@ -4,7 +4,8 @@
  *	  Locks as Redis has them: the calls of lua/lock.lua.
  *
  * Unless they say otherwise they wait for the answer and throw: 55000
- * without a server, 08xxx when the lock server cannot be reached, 58000 when it refuses.
+ * without a server, 08xxx when the lock server cannot be reached or the locks' hash slot
+ * is moving, 58000 when it refuses.
  *
  *-------------------------------------------------------------------------
  */
@@ -23,6 +24,8 @@ typedef enum MlcRemoteAnswer
 	MLC_REMOTE_BUSY,
 	MLC_REMOTE_UNKNOWN,			/* another server, in which a program may hold
 								 * it, has not answered */
+	MLC_REMOTE_MOVING,			/* the lock server is a cluster, and the locks
+								 * are on their way to another master */
 	MLC_REMOTE_STEP_BACK		/* busy, until the sessions that are queued
 								 * behind this one may pass */
 } MlcRemoteAnswer;
@@ -39,8 +42,8 @@ extern void mlc_remote_need(MlcLink *link, const MlcReply *reply);
  */
 extern MlcRemoteAnswer mlc_remote_lock(MlcLockCell *cell, int64 wait);
 
-/* Throws what has caused the last MLC_REMOTE_UNKNOWN. */
-extern void mlc_remote_report_unknown(void);
+/* Throws if the last answer was MLC_REMOTE_UNKNOWN or MLC_REMOTE_MOVING. */
+extern void mlc_remote_need_answer(MlcRemoteAnswer answer);
 
 /*
  * Renews the lock for ttl ms, or releases it if that is 0.  False: it had been lost.
@@ -48,8 +51,8 @@ extern void mlc_remote_report_unknown(void);
  */
 extern bool mlc_remote_tell(MlcLockCell *cell, int64 ttl);
 
-/* This session is about to wait in the lock manager.  ERROR 40P01 for a deadlock. */
-extern void mlc_remote_wait(MlcLockCell *cell, int64 wait);
+/* This session is about to wait in the lock manager.  MLC_REMOTE_OK or MLC_REMOTE_MOVING; ERROR 40P01 for a deadlock. */
+extern MlcRemoteAnswer mlc_remote_wait(MlcLockCell *cell, int64 wait);
 
 /* It waits no more, if it did.  Unless it is to await the answer, it neither waits nor throws. */
 extern void mlc_remote_forget_wait(const char *owner, bool await);

@@ -1,5 +1,6 @@
 # A session calls each master of a Redis Cluster once for all its keys, in mget and in strong
 # commits.  Keys that have moved, or are on their way, are read and marked all the same.
+# A request for a lock waits while the slot of the locks is on its way.
 use strict;
 use warnings;
 use FindBin;
@@ -196,6 +197,80 @@ is(shown('s', 20), 60, 'and all keys are cached again');
 $cluster->move_slot($cluster->slot('m:1'), $cluster->other_master('m:1'));
 $t->wait_for('Redis to take a change', sub { $cluster->try('FCALL', 'mlc_merge', 1, 'm:1', $t->ns, n => 1000) eq 'ok' });
 cmp_ok(shown('m', 100), '>=', 1000, 'what is pending at the new master of a key is shown');
+
+# ---------- the slot of the locks moves ----------
+
+my $locks = $t->sql('SELECT mlcache.lock_namespace()');
+my $route = "mlc:lock:$locks";
+my $moving = qr/^08006 .*hash slot of the locks is moving/;
+
+# A program's call, which follows a redirection.  Returns the first word of the answer, or the error.
+sub program
+{
+	my ($move, $function, @args) = @_;
+	my @call = ('FCALL', $function, 1, $route, $locks, @args);
+	my $reply = $cluster->try(@call);
+
+	if (ref $reply eq 'SCALAR' && $$reply =~ /ASK /)
+	{
+		$move->[1]->command('ASKING');
+		$reply = $move->[1]->try(@call);
+	}
+	return ref $reply eq 'ARRAY' ? $reply->[0] : ref $reply ? $$reply : $reply;
+}
+
+sub take { return program($_[0], 'mlc_lock', $_[1], 'program', 'X', 86_400_000, $_[2]) }
+sub move_locks { return begin_move($cluster->slot($route), $cluster->other_master($route), @_) }
+sub lock_sql { return "SELECT mlcache.lock_acquire('$_[0]', ttl => '1 day', wait => '$_[1]') > 0" }
+sub outcome { return $_[0]->ask("$_[1];\n\\echo :SQLSTATE :LAST_ERROR_MESSAGE") }
+
+# Waits until the session has been refused more often than one exchange allows.
+sub begin_refused
+{
+	my ($session, $sql) = @_;
+	my $from = $cluster->owner($cluster->slot($route));
+	my $failures = sub { ($from->info('commandstats', 'cmdstat_fcall') =~ /failed_calls=(\d+)/)[0] };
+	my $before = $failures->();
+
+	$session->begin($sql);
+	return $t->wait_for('refusals', sub { $failures->() > $before + 6 });
+}
+
+is($writer->ask(lock_sql('held', 0)), 't', 'a lock is held');
+
+my $move = move_locks();
+
+begin_refused($reader, lock_sql('free', '1 day'));
+is($writer->ask("SELECT mlcache.lock_renew('held') > now()"), 't', 'it is renewed while its keys are there');
+$cluster->move_slot(@$move);
+is($reader->ask(''), 't', 'a request waits for the end of the move');
+
+# A session that holds a lock tells Redis before it queues behind another.  Some of the keys exist.
+is(take(undef, 'free', 86_400_000), 'busy', 'a lock has moved with its slot');
+$move = move_locks();
+begin_refused($reader, lock_sql('held', '1 day'));
+unlike(join(' ', @{ $cluster->command('HKEYS', "mlc:waits:$locks") }), qr/pg-/, 'a wait that is refused leaves no record');
+$cluster->move_slot(@$move);
+$writer->ask("SELECT mlcache.lock_release('held')");
+is($reader->ask(''), 't', 'that request waits for the move and for the holder');
+
+# Every key that a request for "path" looks at exists, and one that it would write has gone.
+is($writer->ask(lock_sql('tree:leaf', 0)), 't', 'a lock below a path is held');
+is(program(undef, 'mlc_lock', $_, 'sharer', 'S', 86_400_000, 0), 'ok', "a program shares $_") for 'path', 'path:below';
+$move = move_locks("mlc:intent:$locks|", "mlc:intent:$locks|tree");
+like(outcome($writer, "SELECT mlcache.lock_acquire('path', shared => true, wait => '$_')"),
+	$moving, "a wait of $_ ends with an error") for '0', '50 ms';
+$cluster->owner($move->[0])->try('FCALL', 'mlc_lock', 0, $locks, 'path', 'program', 'S', 86_400_000, 0);
+is_deeply($cluster->command('HKEYS', "mlc:lock:$locks|path"), ['sharer'], 'a request that is refused writes nothing');
+like(outcome($writer, "SET lock_timeout = 50; " . lock_sql($_, '1 day')), $moving, "lock_timeout ends the wait for $_")
+  for 'other', 'held';
+like(outcome($writer, "RESET lock_timeout; SELECT mlcache.lock_release('tree:leaf')"), $moving, 'a release is refused');
+is(take($move, $_, 1000), 'busy', "a program that waits for $_ is to ask again") for 'held', 'other';
+like(take($move, 'other', 0), qr/hash slot of the locks is moving/, 'its last try is an error');
+$cluster->move_slot(@$move);
+$t->is_soon(sub { take(undef, 'tree', 0) }, 'ok', 'the keeper completes the release after the move');
+is(take(undef, 'other', 0), 'ok', 'no request has left a lock behind');
+is($reader->ask("SELECT mlcache.lock_release('held'), mlcache.lock_release('free')"), '|', 'and none was lost');
 
 # ---------- a master becomes a replica ----------
 

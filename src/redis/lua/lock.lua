@@ -26,6 +26,8 @@
 --
 -- In a Redis Cluster the namespace is a hash tag ("{db5}"), so that all of it
 -- is in one slot; a key that is given only says which ("mlc:lock:{db5}").
+-- That key never exists.  So while the slot moves key by key, both masters refuse
+-- to look for it among others, which is how a request ends before it has written.
 --
 -- "mlc:waits:<ns>", owner -> "mode|deadline|since|kind asked|name", is the
 -- wait-for graph; asked is when the waiter last asked.
@@ -149,13 +151,14 @@ function held.persist(key)
 	end
 end
 
--- call is redis.call or redis.pcall.
+-- call is redis.call or redis.pcall.  The intents go first, so that a release can be
+-- repeated if one of them has left for another master.
 function held.remove(call, ns, name, owner)
 	local field = name .. '|' .. owner
-	call('HDEL', lock_key(ns, name), owner)
 	for _, path in ipairs(paths_above(name)) do
 		call('HDEL', intent_key(ns, path), field)
 	end
+	call('HDEL', lock_key(ns, name), owner)
 	call('HDEL', intent_key(ns, ''), field)
 end
 
@@ -215,16 +218,24 @@ local function blockers(ns, name, mode, owner, inside, now)
 	return list
 end
 
+-- In a cluster, the key of the locks' slot that never exists.
+function held.absent_key(ns)
+	return byte(ns) == 123 and 'mlc:lock:' .. ns or nil		-- 123 is {
+end
+
 -- -> does anybody hold name, or a path above or below it?  Does anybody wait for any
--- lock?  One command tells most callers all there is to know.
+-- lock?  One command tells most callers all there is to know.  Or nil, nil and Redis' refusal.
 local function look_around(ns, name, above, key, waits)
 	local keys = {key, intent_key(ns, name), waits}
 	for _, path in ipairs(above) do
 		keys[#keys + 1] = lock_key(ns, path)
 	end
-	local found = redis.call('EXISTS', unpack(keys))
+	keys[#keys + 1] = held.absent_key(ns)
+	local found = redis.pcall('EXISTS', unpack(keys))
 	if found == 0 then
 		return false, false
+	elseif type(found) == 'table' then
+		return nil, nil, found
 	end
 	local graphs = redis.call('EXISTS', waits)
 	return found > graphs, graphs > 0
@@ -460,6 +471,16 @@ function held.is_late(ns, name, owner, serial, has_holders, now)
 	return lead > 0 or held.recall_release(name, owner, serial) ~= nil
 end
 
+-- The answer to a request whose look_around() Redis has refused.  A call with a key was routed
+-- here, so the slot is moving.  One without may have come to the wrong master, where waiting is no use.
+function held.answer_refusal(refusal, has_key, wait)
+	if not find(refusal.err, 'non local key', 1, true) and not find(refusal.err, 'during rehashing', 1, true) then
+		return refusal
+	end
+	return has_key and wait > 0 and {'busy', 20} or
+		redis.error_reply('ERR the hash slot of the locks is moving, or is with another master (non local key)')
+end
+
 -- 0 keys; ns, name, owner, mode (X or S), ttl (ms), wait (ms, 0: do not queue)
 -- [, serial: a session of PostgreSQL] ->
 --	 {'ok'}				   held until the ttl has passed, or mlc_unlock
@@ -477,11 +498,14 @@ local function mlc_lock(keys, args)
 	local ttl, wait = need_ms('ttl', args[5], 1), need_ms('wait', args[6], 0)
 	local serial, inside = need_serial(args[7]), args[7] ~= nil
 	local now = now_ms()
-	held.sweep(ns, now)
 	held.programs[ns] = held.programs[ns] or not inside
 
 	local above, key, waits = paths_above(name), lock_key(ns, name), 'mlc:waits:' .. ns
-	local has_holders, has_waiters = look_around(ns, name, above, key, waits)
+	local has_holders, has_waiters, refusal = look_around(ns, name, above, key, waits)
+	if refusal then
+		return held.answer_refusal(refusal, #keys > 0, wait)
+	end
+	held.sweep(ns, now)
 	if inside and held.is_late(ns, name, owner, serial, has_holders, now) then
 		return {'busy', 0}
 	end
@@ -586,6 +610,10 @@ local function mlc_lock_wait(keys, args)
 	need_args(args, 5, 5)
 	local ns, owner = need_name('namespace', args[1]), need_name('owner', args[3])
 	local name, mode = need_lock_name(args[2]), need_mode(args[4])
+	local absent = held.absent_key(ns)
+	if absent then
+		redis.call('EXISTS', absent)		-- a wait that was half entered would not be checked for a cycle again
+	end
 	local cycle = enter_wait(ns, name, owner, mode, 'm', need_ms('wait', args[5], 1), now_ms())
 	return cycle and {'deadlock', cycle} or {'ok'}
 end
