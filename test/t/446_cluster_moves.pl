@@ -360,5 +360,56 @@ for my $skip ($t->with_and_without('relay-purge-escaped'))
 	$holder->quit;
 }
 
+# A master loses data by a command.  Returns once it is purged and connected again.
+sub lose
+{
+	my ($master, @command) = @_;
+	my $position = $t->log_position;
+
+	$master->command(@command);
+	return $t->wait_log(qr/:$master->{port}" is purged.*:$master->{port}" is connected/s, $position);
+}
+
+# A master gives away a key whose removal it has lost, and is purged while the receiver is away.
+sub is_left_after_absence
+{
+	my ($move, $return) = @_;
+	my ($id) = numbers_in('stock', 1, next_range());
+	my $key = "stock:$id";
+	my $slot = $cluster->slot($key);
+
+	$t->apply("INSERT INTO stock VALUES ($id, 4); DELETE FROM stock WHERE id = $id");
+	$t->wait_published;
+	$old[2]->command(qw(ACL SETUSER default -fcall));
+	$t->wait_for('the receiver to be down', sub { state_of($old[2]) eq 'down' });
+	$t->put($key);
+	$cluster->$move($slot, $old[2]);
+	lose($old[0], 'FLUSHALL');
+	$return->();
+	$t->wait_applied;
+	$cluster->move_slot($slot, $old[2]);
+	return $cluster->command('EXISTS', $key);
+}
+
+for my $skip (MlcTest::LONG ? ('relay-purge-missed', '') : ())
+{
+	$t->set_relay_fault($t->skipping($skip));
+	is(is_left_after_absence('move_keys', sub { $old[2]->command(qw(ACL SETUSER default +fcall)) }), $skip ? 1 : 0,
+		$skip ? "a key stays at a master that was away without $skip" : 'a master that has missed a purge is purged on its return');
+}
+
+if (MlcTest::LONG)
+{
+	my $replica = $cluster->add_node;
+	my $promote = sub {
+		$t->wait_for('the replica', sub { $replica->command('DBSIZE') == $old[2]->command('DBSIZE') });
+		$old[2] = $cluster->fail_over($old[2]);
+	};
+
+	$replica->command('CLUSTER', 'REPLICATE', $old[2]{id});
+	$cluster->wait_ok(1);
+	is(is_left_after_absence('move_slot', $promote), 0, 'and so is a replica that takes its place');
+}
+
 $t->stop;
 done_testing();

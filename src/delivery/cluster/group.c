@@ -12,7 +12,7 @@
  * A master that comes back may lack the last writes.  If it may have given hash slots away
  * before it is caught up, what it lost may be with the others, and all go back to where it stands.
  * That is always assumed if it has lost a pattern or a purge.  If it has to be purged instead, and
- * has given or is giving hash slots away, so have the others.
+ * has given or is giving hash slots away, so have the others, each as soon as it is connected.
  *
  *-------------------------------------------------------------------------
  */
@@ -433,6 +433,19 @@ drop_slow_masters(List *masters)
 	}
 }
 
+/* Purges a live master for another's loss. */
+static void
+purge_along(MlcTarget *target, MlcVersion applied, MlcPurgeKind kind, bool may_pause)
+{
+	MlcMaster  *master = mlc_master(target);
+
+	mlc_arming_purge(target, applied, "Slots came from a master that had to be purged.", kind, may_pause);
+	master->fresh = mlc_target_is_live(target);
+	master->is_purged_along = mlc_target_is_emptying(target);
+	if (!mlc_target_is_live(target))
+		master->run_id[0] = '\0';
+}
+
 /* A master has joined that has applied so much.  Takes the others back where needed. */
 static void
 align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
@@ -463,18 +476,14 @@ align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
 		if (!mlc_target_is_live(target))
 			continue;
 		if (group->moved && purged != MLC_NOT_PURGED && !mlc_master(target)->fresh)
-		{
-			mlc_arming_purge(target, lowest, "Slots came from a master that had to be purged.", purged, purges_all);
-			mlc_master(target)->fresh = mlc_target_is_live(target);
-			mlc_master(target)->is_purged_along = mlc_target_is_emptying(target);
-			if (!mlc_target_is_live(target))
-				mlc_master(target)->run_id[0] = '\0';
-		}
+			purge_along(target, lowest, purged, purges_all);
 		else if (has_spread && mlc_version_compare(lowest, target->frontier->applied) < 0)
 			mlc_arming_go_back(target, lowest);
 		else if (shows && is_ahead(target))
 			mlc_arming_go_back(target, target->frontier->applied);
 	}
+	if (group->moved && !MLC_FAULT_SKIP("relay-purge-missed"))
+		mlc_map_miss_purge(group, purged);
 	if (is_complete(&group->destination) || (purges_all && !awaits_master(&group->destination)))
 		mlc_map_forget_moves(group);
 }
@@ -552,6 +561,15 @@ note_escaped_keys(MlcMaster *master)
 		other->fresh = other == master;
 }
 
+/* It is not purged in slices, since it would then join anew and have the others purged in turn. */
+static bool
+make_up_purge(MlcTarget *target)
+{
+	if (mlc_master(target)->missed_purge != MLC_NOT_PURGED)
+		purge_along(target, target->frontier->applied, mlc_master(target)->missed_purge, false);
+	return mlc_target_is_live(target);
+}
+
 static bool
 connect_master(MlcDestination *destination, MlcTarget *target)
 {
@@ -573,6 +591,9 @@ connect_master(MlcDestination *destination, MlcTarget *target)
 		master->fresh = purged != MLC_NOT_PURGED;
 	if (purged != MLC_NOT_PURGED)
 		note_escaped_keys(master);
+	else if (!make_up_purge(target))
+		return false;
+	master->missed_purge = MLC_NOT_PURGED;
 	align_masters(group, target->frontier->applied, master->is_added ? MLC_NOT_PURGED : purged);
 	master->is_added = false;
 	end_wait_for_added(group);

@@ -186,6 +186,16 @@ note_moves(MlcGroup *group, const MlcClusterMap *new)
 }
 
 void
+mlc_map_miss_purge(MlcGroup *group, MlcPurgeKind kind)
+{
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		if (!mlc_target_is_live(&master->target) && !mlc_target_is_emptying(&master->target))
+			master->missed_purge = Max(master->missed_purge, kind);
+	}
+}
+
+void
 mlc_map_forget_moves(MlcGroup *group)
 {
 	group->moved = false;
@@ -388,6 +398,9 @@ mlc_map_discover(MlcDestination *destination)
 		/* What it has missed may concern keys that are with the others now. */
 		if (group->moved && !mlc_target_is_reached(&master->target))
 			group->failed = destination->needs_rewind = true;
+
+		/* Its replica has the same keys. */
+		mlc_map_miss_purge(group, master->missed_purge);
 
 		/*
 		 * It may have been the only one to list an index that is with the

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "delivery/deliver/arming.h"
 #include "delivery/deliver/destination.h"
 #include "redis/cluster.h"
 
@@ -115,6 +116,7 @@ typedef struct MlcMaster
 	/* group.c */
 	bool		fresh;			/* purged, and nothing sent since */
 	bool		is_purged_along;	/* in slices, for another's loss */
+	MlcPurgeKind missed_purge;	/* of the others, while it was away */
 } MlcMaster;
 
 static inline MlcMaster *
@@ -183,6 +185,9 @@ extern bool mlc_map_take(MlcGroup *group, MlcClusterMap *map);
  * given hash slots away.
  */
 extern void mlc_map_note_scan(MlcMaster *master, MlcVersion version);
+
+/* The masters that are away have missed a purge of this kind, if it is one. */
+extern void mlc_map_miss_purge(MlcGroup *group, MlcPurgeKind kind);
 
 /* All masters are here, and none has anything to do with what another has lost. */
 extern void mlc_map_forget_moves(MlcGroup *group);
