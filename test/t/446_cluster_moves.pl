@@ -370,6 +370,50 @@ sub lose
 	return $t->wait_log(qr/:$master->{port}" is purged.*:$master->{port}" is connected/s, $position);
 }
 
+sub move_only
+{
+	my @names = @_;
+	my $slot = $cluster->slot($names[0]);
+
+	$old[2]->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', $old[0]{id});
+	$old[0]->command('CLUSTER', 'SETSLOT', $slot, 'MIGRATING', $old[2]{id});
+	return $old[0]->command('MIGRATE', '127.0.0.1', $old[2]{port}, '', 0, 60_000, 'KEYS', @names);
+}
+
+# A value moves ahead of its indexes, which are then lost.  Another namespace's value goes along.
+for my $skip (MlcTest::LONG ? ('', 'relay-purge-unindexed') : ())
+{
+	my ($key) = keys_in('free', 1, next_range());
+	my ($slot, $foreign) = ($cluster->slot($key), "{$key}foreign");
+
+	$t->set_relay_fault($t->skipping($skip));
+	$t->apply("SELECT mlcache.set('$key', 'old', tags => '{lost}')");
+	$old[0]->command('MSET', $foreign, 'old', "mlc:$foreign", $old[0]->command('GET', "mlc:{$key}") =~ s/\|\@/|\@other/r);
+	move_only($key, "mlc:{$key}", $foreign, "mlc:$foreign");
+	lose($old[0], 'FLUSHALL');
+	$t->wait_applied;
+	$cluster->move_slot($slot, $old[2]);
+	$t->apply("SELECT mlcache.invalidate_tag('lost')");
+	is($t->present($key, $foreign), $skip ? "$key,$foreign" : $foreign,
+		$skip ? "...but not without $skip" : 'a purge finds our values that are in no index');
+}
+
+if (MlcTest::LONG)
+{
+	my ($key) = keys_in('free', 1, next_range());
+
+	# The relay forgets earlier moves with this purge, so the next is the receiver's alone.
+	$t->set_relay_fault;
+	lose($old[0], 'FLUSHALL');
+	$t->wait_applied;
+	$t->apply("SELECT mlcache.set('$key', 'old')");
+	move_only("mlc:{$key}");
+	lose($old[2], 'UNLINK', state_key($old[2]));
+	$t->wait_applied;
+	$cluster->move_slot($cluster->slot($key), $old[2]);
+	is($t->present($key), '', 'and leaves no value behind whose guard it has removed');
+}
+
 # A master gives away a key whose removal it has lost, and is purged while the receiver is away.
 sub is_left_after_absence
 {

@@ -15,6 +15,7 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/throttle.h"
+#include "common/string.h"
 #include "delivery/cluster/added.h"
 #include "delivery/cluster/asking.h"
 #include "delivery/cluster/detour.h"
@@ -22,6 +23,7 @@
 #include "delivery/cluster/notes.h"
 #include "delivery/cluster/tags.h"
 #include "delivery/deliver/pipeline.h"
+#include "delivery/deliver/purge.h"
 #include "delivery/deliver/send.h"
 #include "delivery/deliver/stream.h"
 
@@ -179,6 +181,61 @@ remove_keys(MlcTarget *target, const MlcArgs *keys, const char *owner)
 	return mlc_asking_call(target, mlc_call_remove(keys, target->server->ns, owner)) != NULL;
 }
 
+/* Does the text of a guard end with our stamp?  See lua/keys.lua. */
+static bool
+has_own_stamp(const MlcTarget *target, const MlcReply *text)
+{
+	char	   *stamp = psprintf("|@%s|", target->server->ns);
+
+	return text->type == MLC_REPLY_STRING && pg_str_endswith(text->str, stamp);
+}
+
+/* A scan also meets names that the master cannot serve to us.  Those must not stop a purge. */
+static bool
+is_out_of_reach(const MlcReply *reply)
+{
+	return mlc_cluster_is_redirect(reply) || reply->error == MLC_REDIS_NOPERM ||
+		(reply->error == MLC_REDIS_CLUSTERDOWN && strstr(reply->str, "slot not served") != NULL);
+}
+
+/* An entry that has moved ahead of its indexes is in none if its former master loses them. */
+static bool
+remove_stamped(MlcTarget *target, List *keys)
+{
+	List	   *own = NIL;
+
+	foreach_ptr(char, key, keys)
+	{
+		StringInfo	guard = makeStringInfo();
+		const char *argv[] = {"MGET", NULL};
+
+		mlc_key_guard(key, strlen(key), guard);
+		argv[1] = guard->data;
+		mlc_call_append(target->conn, mlc_call_plain("ASKING", "+"));
+		mlc_conn_append(target->conn, lengthof(argv), argv, NULL);
+	}
+	foreach_ptr(char, key, keys)
+	{
+		MlcReply   *reply;
+
+		if (!mlc_target_good(target, mlc_conn_reply(target->conn), "ASKING"))
+			return false;
+		reply = mlc_conn_reply(target->conn);
+		if (reply && is_out_of_reach(reply))
+			continue;
+		if (!mlc_target_good(target, reply, "MGET"))
+			return false;
+		if (reply->type == MLC_REPLY_ARRAY && reply->nelements == 1 && has_own_stamp(target, reply->elements[0]))
+			own = lappend(own, key);
+	}
+
+	/* A value may have yet to follow its guard. */
+	foreach_ptr(char, key, own)
+		mlc_notes_add_key(target, key);
+	mlc_detour_remove(mlc_master(target)->group);
+	return mlc_purge_keys(target, own);
+}
+
 const MlcDialect mlc_master_dialect = {
 	.limits = {[MLC_PARCEL_STRONG] = 64,[MLC_PARCEL_APPLY] = 64,[MLC_PARCEL_UNSET] = 64},
 	.queue = queue_parcel,
@@ -187,6 +244,7 @@ const MlcDialect mlc_master_dialect = {
 	.call = mlc_asking_call,
 	.remove = remove_keys,
 	.purge_tags = purge_tags,
+	.remove_stamped = remove_stamped,
 	.has_free_keys = mlc_tags_has_free_keys,
 	.spares = mlc_added_spares
 };

@@ -51,16 +51,20 @@ mlc_notes_add_event(MlcTarget *target, MlcBatchEvent *event)
 }
 
 void
+mlc_notes_add_key(MlcTarget *target, const char *key)
+{
+	MemoryContext old;
+	MlcDetours *detours = mlc_notes_open(target, &old);
+
+	detours->keys = lappend(detours->keys, pstrdup(key));
+	MemoryContextSwitchTo(old);
+}
+
+void
 mlc_notes_add_keys(MlcTarget *target, const MlcReply *keys)
 {
 	for (size_t i = 0; i < keys->nelements; i++)
-	{
-		MemoryContext old;
-		MlcDetours *detours = mlc_notes_open(target, &old);
-
-		detours->keys = lappend(detours->keys, pstrdup(keys->elements[i]->str));
-		MemoryContextSwitchTo(old);
-	}
+		mlc_notes_add_key(target, keys->elements[i]->str);
 }
 
 void

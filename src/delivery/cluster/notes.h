@@ -44,11 +44,12 @@ mlc_notes_has_refused(MlcTarget *target, int hash_slot)
 }
 
 /*
- * These note what a master did not have: the key of an event in flight, an array of
+ * These note what a master did not have: the key of an event in flight, one or an array of
  * keys to remove, or the indexes in an array of hash tags.  The master must not be set
  * aside, for its batch is over then, and will be sent again anyway.
  */
 extern void mlc_notes_add_event(MlcTarget *target, MlcBatchEvent *event);
+extern void mlc_notes_add_key(MlcTarget *target, const char *key);
 extern void mlc_notes_add_keys(MlcTarget *target, const MlcReply *keys);
 extern void mlc_notes_add_indexes(MlcTarget *target, const MlcBulk *bulk, const MlcReply *tags);
 

@@ -46,6 +46,12 @@ typedef struct MlcDialect
 	 */
 	bool		(*purge_tags) (MlcTarget *target, const char *glob);
 
+	/*
+	 * Removes those of the keys whose guards name this namespace.  NULL if no
+	 * entry can outlive its index.
+	 */
+	bool		(*remove_stamped) (MlcTarget *target, List *keys);
+
 	/* May the target hold free keys? */
 	bool		(*has_free_keys) (MlcTarget *target);
 

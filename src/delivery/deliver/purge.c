@@ -132,9 +132,8 @@ unlink_names(MlcTarget *target, List *names)
 	return true;
 }
 
-/* Removes entries and leases, and leaves the marks. */
-static bool
-remove_keys(MlcTarget *target, List *keys)
+bool
+mlc_purge_keys(MlcTarget *target, List *keys)
 {
 	for (int from = 0; from < list_length(keys); from += KEYS_A_CALL)
 		if (!target->dialect->remove(target, args_of(NULL, keys, from, KEYS_A_CALL), ""))
@@ -157,25 +156,31 @@ without_spared(MlcTarget *target, List *names)
 	return rest;
 }
 
+static List *
+templates_of(List *rules)
+{
+	List	   *templates = NIL;
+
+	foreach_ptr(MlcRelayRule, rule, rules)
+		templates = lappend(templates, rule->template);
+	return templates;
+}
+
 /* Removes those of the names that belong to the rules. */
 static bool
 remove_names(MlcTarget *target, MlcReply *names, List *rules)
 {
-	List	   *templates = NIL;
 	List	   *pairs = NIL;
 	bool		marks_stay = false;
 	MlcFound	found;
 
 	foreach_ptr(MlcRelayRule, rule, rules)
-	{
-		templates = lappend(templates, rule->template);
 		marks_stay |= rule->consistency == MLC_STRONG && !target->tenure->leaving;
-	}
-	found = mlc_purge_find(names, templates);
+	found = mlc_purge_find(names, templates_of(rules));
 	found.keys = without_spared(target, found.keys);
 	found.kept = without_spared(target, found.kept);
 	if (marks_stay || unlinks_singly(target))
-		return remove_keys(target, found.keys) && unlink_names(target, found.kept);
+		return mlc_purge_keys(target, found.keys) && unlink_names(target, found.kept);
 
 	/* An entry and its guard go in one command. */
 	foreach_ptr(char, key, found.keys)
@@ -186,6 +191,26 @@ remove_names(MlcTarget *target, MlcReply *names, List *rules)
 		pairs = lappend(lappend(pairs, key), guard->data);
 	}
 	return unlink_names(target, list_concat(pairs, found.kept));
+}
+
+static bool
+is_guard_of_no_rule(List *templates, const char *key, bool by_guard)
+{
+	MlcKeyError error;
+
+	return by_guard && mlc_key_check(key, strlen(key), &error) && !mlc_templates_give(templates, key, by_guard);
+}
+
+/* Removes our entries among the names that neither the rules nor an index have led to. */
+static bool
+remove_unindexed(MlcTarget *target, MlcReply *names, List *rules)
+{
+	MlcFound	found;
+
+	if (target->dialect->remove_stamped == NULL || MLC_FAULT_SKIP("relay-purge-unindexed"))
+		return true;
+	found = mlc_purge_find_by(names, is_guard_of_no_rule, mlc_templates_sort(templates_of(rules)));
+	return target->dialect->remove_stamped(target, without_spared(target, found.keys));
 }
 
 /* A scan may take minutes, in which neither claim nor terms must run out. */
@@ -208,6 +233,7 @@ stay(MlcTarget *target)
 	return false;
 }
 
+/* Without a glob it is a purge of all entries, whose indexes have been emptied. */
 static bool
 scan(MlcTarget *target, const char *glob, List *rules)
 {
@@ -216,9 +242,10 @@ scan(MlcTarget *target, const char *glob, List *rules)
 
 	while (mlc_cursor_loop(&walk, good))
 	{
-		MlcReply   *names = stay(target) ? mlc_target_scan(target, &walk.cursor, glob) : NULL;
+		MlcReply   *names = stay(target) ? mlc_target_scan(target, &walk.cursor, glob ? glob : "*") : NULL;
 
 		good = names != NULL && remove_names(target, names, rules) &&
+			(glob != NULL || remove_unindexed(target, names, rules)) &&
 			mlc_target_may_scan_on(target, &walk.cursor, &target->emptying.keys);
 	}
 	return good;
@@ -463,7 +490,7 @@ scan_own(MlcTarget *target, List *rules)
 		if (!theirs)
 			own = lappend(own, rule);
 	}
-	return scan(target, "*", own) && purge_unconverted(target, own);
+	return scan(target, NULL, own) && purge_unconverted(target, own);
 }
 
 bool

@@ -20,6 +20,9 @@
  */
 extern bool mlc_purge_rule(MlcTarget *target, MlcRelayRule *rule);
 
+/* Removes the entries and leases of a list of strings, and leaves the marks. */
+extern bool mlc_purge_keys(MlcTarget *target, List *keys);
+
 /* Has the server know whose keys it may hold; waits, as the others do. */
 extern bool mlc_purge_remember(MlcTarget *target);
 
