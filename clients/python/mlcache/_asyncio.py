@@ -5,7 +5,6 @@ import sys
 from typing import (TYPE_CHECKING, Any, AsyncGenerator, AsyncIterator, Awaitable, Callable,
                     Coroutine, Hashable, Iterable, Mapping, Sequence, TypeVar)
 
-import redis
 import redis.asyncio as driver
 from redis.exceptions import AskError
 
@@ -48,26 +47,12 @@ async def cancellable(step: Coroutine[Any, Any, T],
         raise
 
 
-class NamedUnixConnection(driver.UnixDomainSocketConnection):
-    """redis-py 4 puts these into its messages.  Without them a failure is an AttributeError."""
-
-    host, port = "unix", "socket"
-
-
-def new_client(given: Any, timeout: float) -> Any:
-    client = own_client(driver, given, timeout)
-    if client is not given and getattr(redis, "VERSION")[0] < 5:
-        if (pool := client.connection_pool).connection_class is driver.UnixDomainSocketConnection:
-            pool.connection_class = NamedUnixConnection
-    return client
-
-
 class LoopClient:
     """The connections to Redis that belong to one event loop."""
 
     def __init__(self, given: Any, timeout: float) -> None:
         self.given = given
-        self.client = new_client(given, timeout)
+        self.client = own_client(driver, given, timeout)
         self.node_pools: dict[str, Any] = {}
         self.lifetime = self._last_until_shutdown()
 
@@ -127,7 +112,7 @@ class AsyncIo(Exchanges):
 
     async def reconnect(self) -> None:
         here = await self._here()
-        old, here.client = here.client, new_client(self.given, self.timeout)
+        old, here.client = here.client, own_client(driver, self.given, self.timeout)
         for pool in pools_of(old):
             with contextlib.suppress(*REDIS_ERRORS):    # they are given up either way
                 await pool.disconnect(inuse_connections=False)

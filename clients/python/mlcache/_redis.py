@@ -5,16 +5,33 @@ redis-py do so by default, with pauses that would hold a read up for many second
 can also replace their connections without disturbing the application.
 """
 import copy
+import functools
 from typing import Any
 
+import redis
 from redis.connection import parse_url
 
 # The settings that ask for retries, or that tie a connection to the application's pool.
 NOT_COPIED = ("retry", "connection_pool", "cache", "maint", "orig_", "oss_cluster_maint")
 
 
+@functools.lru_cache
+def named_unix_connection(driver: Any) -> type:
+    """redis-py 4 puts these into its messages.  Without them a failure is an AttributeError."""
+    return type("NamedUnixConnection", (driver.UnixDomainSocketConnection,),
+                {"host": "unix", "port": "socket"})
+
+
 def own_client(driver: Any, given: Any, timeout: float) -> Any:
     """driver is redis or redis.asyncio.  Returns given itself if it cannot be copied."""
+    client = copy_of(driver, given, timeout)
+    if client is not given and getattr(redis, "VERSION")[0] < 5:
+        if (pool := client.connection_pool).connection_class is driver.UnixDomainSocketConnection:
+            pool.connection_class = named_unix_connection(driver)
+    return client
+
+
+def copy_of(driver: Any, given: Any, timeout: float) -> Any:
     if isinstance(given, str):
         settings = {} if given.startswith("unix:") else {"socket_connect_timeout": timeout}
         return driver.Redis.from_url(given, socket_timeout=timeout, **settings)

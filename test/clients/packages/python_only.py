@@ -136,6 +136,18 @@ class Python(unittest.TestCase):
             pool.submit(close_unread)
             self.assertEqual(asyncio.run(read()), "1")
 
+    def test_a_read_goes_on_when_a_unix_socket_is_reset_before_it_is_accepted(self):
+        def connect_and_die(connection):
+            connection._parser.on_connect(connection)   # a handshake would wait for the server
+            listener.close()
+
+        with socket.socket(socket.AF_UNIX) as listener:
+            listener.bind(path := os.path.join(os.environ["MLC_WORK"], f"dying.{os.getpid()}"))
+            listener.listen()
+            dying = redis.Redis(unix_socket_path=path, socket_timeout=PATIENCE,
+                                redis_connect_func=connect_and_die)
+            self.assertEqual(mlcache.Cache(dying, SESSION).get_or_load("reset", "SELECT 1"), "1")
+
     def test_a_child_under_gevent_leaves_the_messages_to_its_parent(self):
         sql("CREATE TABLE green (id int PRIMARY KEY, n int); INSERT INTO green VALUES (1, 0)")
         applied("SELECT mlcache.attach('green', key => 'green:{id}', consistency => 'strong')")
