@@ -34,6 +34,14 @@ def until(condition: Callable[[], T], what: str = "", patience: float | None = N
         pause = min(pause * 1.1, 0.1)
 
 
+def name_unix_sockets(redis: Any) -> None:
+    """For a program that uses redis-py while Redis is killed.
+
+    Version 4 puts host and port into the message of a reset, and a unix socket has neither.
+    """
+    redis.UnixDomainSocketConnection.host, redis.UnixDomainSocketConnection.port = "unix", "socket"
+
+
 def name_of(test: unittest.TestCase) -> str:
     """A test may have an attribute "id" of its own."""
     return type(test).id(test).replace("__main__.", "")

@@ -27,7 +27,9 @@ import psycopg2                                         # noqa: E402
 import redis                                            # noqa: E402
 
 from mlcache_lock import Deadlock, LockLost, MlcacheLock    # noqa: E402
-from mlctest import PATIENCE
+from mlctest import PATIENCE, name_unix_sockets
+
+name_unix_sockets(redis)
 
 NAME = "counter"
 TTL = 300

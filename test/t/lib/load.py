@@ -46,7 +46,9 @@ import psycopg2
 import redis
 
 import cluster
-from mlctest import PATIENCE
+from mlctest import PATIENCE, name_unix_sockets
+
+name_unix_sockets(redis)
 
 HOT = 60			# keys 1..HOT
 HOT_SPACE = 100		# ... and what they may be renamed to

@@ -11,7 +11,9 @@ from contextlib import closing
 
 import psycopg2
 import redis
-from mlctest import PATIENCE
+from mlctest import PATIENCE, name_unix_sockets
+
+name_unix_sockets(redis)
 
 OPTIONS = json.loads(sys.argv[1])
 NAMESPACE = OPTIONS["ns"]
