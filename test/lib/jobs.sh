@@ -10,7 +10,7 @@
 # Source test/lib/env.sh first.
 
 # A new release gets a line here, and a walk in test/release.
-MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4 1.5 1.6)
+MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4 1.5 1.6 1.7)
 # shellcheck disable=SC2034
 declare -A MLC_COMMITS=(
 	[1.0]=d09c537da78acc375ea7493e438fb478774a8b94
@@ -20,6 +20,7 @@ declare -A MLC_COMMITS=(
 	[1.4]=9b387c73a3787798f8f5a06315deb903eda02053
 	[1.5]=d928976d883449dc6a5ed4df554a1e48240e6af0
 	[1.6]=bf6b54ef5daab8df3f020f8bda78e5da1d92e19e
+	[1.7]=351e12ed0dbf12553bbe405b6f3f5c0526fda2da
 )
 
 # The TAP files whose numbers begin with a pattern.

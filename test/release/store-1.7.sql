@@ -1,0 +1,5 @@
+-- What a user of 1.7 has stored beside that: objects that depend on coverage() and fence_check().
+CREATE VIEW my_coverage AS SELECT * FROM mlcache.coverage(timeout => '60 s');
+
+CREATE FUNCTION my_fenced(name text) RETURNS boolean
+	RETURN mlcache.fence_check(name, mlcache.lock_acquire_xact(name));
