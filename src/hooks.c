@@ -17,7 +17,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "audit/consistency.h"
-#include "audit/takeover.h"
+#include "audit/health/takeover.h"
 #include "base/commit.h"
 #include "base/compat.h"
 #include "base/fault.h"

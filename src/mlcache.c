@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "audit/consistency.h"
-#include "audit/history.h"
+#include "audit/health/history.h"
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/parallel.h"

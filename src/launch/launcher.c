@@ -13,7 +13,7 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
-#include "audit/sampler.h"
+#include "audit/health/sampler.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"

@@ -19,7 +19,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "audit/consistency.h"
-#include "audit/history.h"
+#include "audit/health/history.h"
 #include "base/catalog.h"
 #include "base/process.h"
 #include "catalog/pg_database.h"

@@ -12,7 +12,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "audit/recheck.h"
+#include "audit/compare/recheck.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "base/wal.h"

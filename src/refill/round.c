@@ -15,7 +15,7 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
-#include "audit/recheck.h"
+#include "audit/compare/recheck.h"
 #include "base/fault.h"
 #include "base/subxact.h"
 #include "common/pg_prng.h"

@@ -7,7 +7,7 @@
  */
 #include "postgres.h"
 
-#include "audit/takeover.h"
+#include "audit/health/takeover.h"
 #include "base/compat.h"
 #include "base/interval.h"
 #include "catalog/pg_type.h"

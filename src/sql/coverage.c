@@ -9,9 +9,9 @@
  */
 #include "postgres.h"
 
-#include "audit/covered.h"
-#include "audit/keyspace.h"
-#include "audit/preview.h"
+#include "audit/keys/covered.h"
+#include "audit/keys/keyspace.h"
+#include "audit/keys/preview.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "base/subxact.h"

@@ -7,7 +7,7 @@
  */
 #include "postgres.h"
 
-#include "audit/takeover.h"
+#include "audit/health/takeover.h"
 #include "catalog/pg_type.h"
 #include "ddl/document.h"
 #include "ddl/locks.h"

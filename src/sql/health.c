@@ -7,8 +7,8 @@
  */
 #include "postgres.h"
 
-#include "audit/health.h"
-#include "audit/history.h"
+#include "audit/health/health.h"
+#include "audit/health/history.h"
 #include "audit/report.h"
 #include "fmgr.h"
 #include "funcapi.h"

@@ -10,9 +10,9 @@
  */
 #include "postgres.h"
 
-#include "audit/keyspace.h"
-#include "audit/preview.h"
-#include "audit/takeover.h"
+#include "audit/health/takeover.h"
+#include "audit/keys/keyspace.h"
+#include "audit/keys/preview.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"

@@ -7,7 +7,7 @@
  */
 #include "postgres.h"
 
-#include "audit/takeover.h"
+#include "audit/health/takeover.h"
 #include "ddl/rule_servers.h"
 #include "fmgr.h"
 #include "miscadmin.h"

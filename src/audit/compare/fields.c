@@ -1,0 +1,142 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/compare/fields.c
+ *	  Compares the plain fields of an application's value with a row.
+ *
+ * Applications format prices and dates, and fill in defaults for nulls.  So only integers,
+ * booleans and texts count, and only where both sides have a value that reads as one.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/relation.h"
+#include "audit/compare/fields.h"
+#include "base/list.h"
+#include "base/subxact.h"
+#include "catalog/pg_type.h"
+#include "model/printed.h"
+#include "rule/rule.h"
+#include "utils/builtins.h"
+#include "utils/jsonb.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+
+#define EXACT_LIMIT "9007199254740992"	/* of an integer that was a double */
+
+typedef struct FieldObjects
+{
+	const MlcCopy *copy;
+	Jsonb	   *entry;
+	Jsonb	   *row;
+} FieldObjects;
+
+static Oid
+field_type(Oid type)
+{
+	switch (getBaseType(type))
+	{
+		case INT2OID:
+		case INT4OID:
+		case INT8OID:
+			return INT8OID;
+		case BOOLOID:
+			return BOOLOID;
+		case TEXTOID:
+		case VARCHAROID:
+			return TEXTOID;
+		default:
+			return InvalidOid;
+	}
+}
+
+List *
+mlc_fields_of(const MlcRule *rule)
+{
+	Relation	relation = relation_open(rule->relid, NoLock);
+	List	   *fields = NIL;
+
+	for (int i = 0; i < RelationGetNumberOfAttributes(relation); i++)
+	{
+		Form_pg_attribute column = TupleDescAttr(RelationGetDescr(relation), i);
+		MlcField   *field;
+
+		if (column->attisdropped || mlc_rule_key_has_column(rule, NameStr(column->attname)))
+			continue;
+		field = palloc(sizeof(MlcField));
+		field->name = pstrdup(NameStr(column->attname));
+		field->type = field_type(column->atttypid);
+		if (OidIsValid(field->type))
+			fields = lappend(fields, field);
+	}
+	relation_close(relation, NoLock);
+	return fields;
+}
+
+/* The field as PostgreSQL would print it, or NULL if it does not read as its type. */
+static const char *
+field_text(Jsonb *object, const MlcField *field)
+{
+	JsonbValue	value;
+	char	   *text;
+	bool		truth;
+
+	if (!getKeyJsonValueFromContainer(&object->root, field->name, (int) strlen(field->name), &value))
+		return NULL;
+	if (value.type == jbvString)
+		text = pnstrdup(value.val.string.val, value.val.string.len);
+	else if (value.type == jbvNumeric && field->type != TEXTOID)
+		text = numeric_normalize(value.val.numeric);
+	else if (value.type == jbvBool && field->type == BOOLOID)
+		return value.val.boolean ? "t" : "f";
+	else
+		return NULL;
+
+	if (field->type == TEXTOID)
+		return text;
+	if (field->type == BOOLOID && parse_bool(text, &truth))
+		return truth ? "t" : "f";
+	if (field->type == INT8OID &&
+		mlc_printed_integer(text, strlen(text), EXACT_LIMIT))
+		return text;
+	return NULL;
+}
+
+static void
+parse_objects(void *arg)
+{
+	FieldObjects *objects = arg;
+
+	objects->entry = mlc_copy_parse_json(objects->copy->entry, objects->copy->entrylen);
+	objects->row = mlc_copy_parse_json(objects->copy->row.payload, objects->copy->row.len);
+}
+
+MlcVerdict
+mlc_fields_compare(List *fields, const MlcCopy *copy, const char **differs)
+{
+	FieldObjects objects = {.copy = copy};
+	MlcVerdict	verdict = MLC_VERDICT_NOTHING;
+
+	Assert(copy->row.state == MLC_ROW_FOUND);
+	if (fields == NIL || copy->entry == NULL || !mlc_copy_is_json(copy->entry, copy->entrylen))
+		return MLC_VERDICT_NOTHING;
+
+	/* jsonb refuses some valid JSON. */
+	if (mlc_subxact_try(parse_objects, &objects) != NULL || !JB_ROOT_IS_OBJECT(objects.entry))
+		return MLC_VERDICT_NOTHING;
+	foreach_ptr(MlcField, field, fields)
+	{
+		const char *cached = field_text(objects.entry, field);
+		const char *stored = field_text(objects.row, field);
+
+		if (cached == NULL || stored == NULL)
+			continue;
+		if (strcmp(cached, stored) != 0)
+		{
+			*differs = field->name;
+			return MLC_VERDICT_STALE;
+		}
+		verdict = MLC_VERDICT_FRESH;
+	}
+	return verdict;
+}

@@ -1,0 +1,779 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/health/health.c
+ *	  Findings: what is not as it should be, and what to do about it.
+ *
+ * health() and the monitor share the conditions and their limits, which are
+ * settings.  A condition that has been raised ends only a fifth below its
+ * limit, so that a value that swings about it does not ring again and again.
+ * What follows from something worse is not said: a server that is down lags,
+ * and the servers of a relay that is down are.
+ *
+ * A standby has neither relay nor slot, and leaves the rules to its primary.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "audit/consistency.h"
+#include "audit/health/health.h"
+#include "audit/health/look.h"
+#include "audit/health/rules.h"
+#include "audit/health/serving.h"
+#include "audit/keys/unmatched.h"
+#include "base/clock.h"
+#include "base/guc.h"
+#include "base/list.h"
+#include "base/patroni.h"
+#include "catalog/pg_class.h"
+#include "commands/dbcommands.h"
+#include "ddl/unique.h"
+#include "executor/spi.h"
+#include "foreign/foreign.h"
+#include "l1/l1.h"
+#include "lock/registry.h"
+#include "miscadmin.h"
+#include "redis/server.h"
+#include "delivery/remote/upstream.h"
+#include "resultcache/invalidate/database_mode.h"
+#include "rule/disabled.h"
+#include "rule/hint.h"
+#include "rule/rule.h"
+#include "rule/spi.h"
+#include "rule/watched.h"
+#include "session/refusal.h"
+#include "storage/lmgr.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/timestamp.h"
+
+#define WINDOW 60				/* s over which rates are judged */
+#define ENOUGH_READS 1000		/* before a ratio means anything */
+#define WASTE (64 * 1024 * 1024)	/* bytes lost to fragmentation that matter */
+#define CLOCK_MEMORY 600		/* s for which a jump is told */
+#define ENOUGH_SEEDS 2			/* nodes that may not both go at once */
+#define FIRST_TRY 5000			/* ms until a server is reached, or is down */
+#define REPEAT_GRACE 2000		/* ms that a repeated deletion may be late */
+#define DISABLED_DETAIL "Sessions read rows and commit without Redis. What programs read in Redis is eventual at best."
+#define MB ((double) (1024 * 1024))
+
+/* ---- one check under way ---- */
+
+typedef struct Check
+{
+	MlcRelayShared *relay;
+	MlcHistory *history;		/* NULL: nothing is remembered */
+	MlcFindingRaised raised;	/* NULL: nothing is */
+	TimestampTz now;
+	TimestampTz began_at;		/* the relay */
+	List	   *findings;
+} Check;
+
+static void
+add(Check *check, MlcFindingKind kind, const char *subject, char *detail,
+	char *advice)
+{
+	mlc_finding_add(&check->findings, kind, subject, detail, advice);
+}
+
+static bool
+is_raised(Check *check, MlcFindingKind kind, const char *subject)
+{
+	return check->raised && check->raised(kind, subject);
+}
+
+/* Is a value above its limit?  Limit 0 means that nobody asks. */
+static bool
+exceeds(Check *check, MlcFindingKind kind, const char *subject, double value,
+		double limit)
+{
+	if (limit <= 0)
+		return false;
+	if (is_raised(check, kind, subject))
+		return value > limit * 0.8;
+	return value > limit;
+}
+
+static char *
+bytes(double n)
+{
+	const char *units[] = {"bytes", "kB", "MB", "GB", "TB"};
+	int			i = 0;
+
+	for (; n >= 10240 && i < 4; i++)
+		n /= 1024;
+	return psprintf("%.0f %s", n, units[i]);
+}
+
+/* ---- the relay and its servers ---- */
+
+/* Has nobody had the time yet to find out whether it is down? */
+static bool
+is_untried(Check *check, MlcTargetStat *stat)
+{
+	TimestampTz since = Max(check->began_at, stat->catch_up_at);
+
+	return stat->state == MLC_TARGET_DOWN && stat->error[0] == '\0' &&
+		!TimestampDifferenceExceeds(since, check->now, FIRST_TRY);
+}
+
+static void
+check_server(Check *check, MlcTargetStat *stat, MlcServer *server)
+{
+	bool		down = stat->state == MLC_TARGET_DOWN ||
+	stat->state == MLC_TARGET_GIVEN_UP;
+	char	   *cure = mlc_refusal_hint(server->name, stat->error_kind);
+	double		behind;
+
+	/* it is back only when it serves again */
+	if (stat->state == MLC_TARGET_CATCHUP &&
+		is_raised(check, MLC_FINDING_SERVER_DOWN, server->name))
+		down = true;
+	if (is_untried(check, stat) &&
+		!is_raised(check, MLC_FINDING_SERVER_DOWN, server->name))
+		return;
+	if (down)
+		add(check, MLC_FINDING_SERVER_DOWN, server->name,
+			psprintf("Readers read rows, strong commits fail or degrade (mlcache.disable() lets them through). %s%s",
+					 stat->error[0] ? "The last error: " : "It has not been reached yet.",
+					 stat->error),
+			cure ? cure : mlc_look_ping(check->relay, server));
+	if (stat->state == MLC_TARGET_GIVEN_UP)
+		add(check, MLC_FINDING_GIVEN_UP, server->name,
+			pstrdup("WAL is no longer held for it (mlcache.slot_max_retained). It is purged when it returns."),
+			mlc_look_ping(check->relay, server));
+	if (stat->state == MLC_TARGET_PAUSED)
+		add(check, MLC_FINDING_PAUSED, server->name,
+			pstrdup("Changes are not delivered to it; WAL is held."),
+			psprintf("SELECT mlcache.resume(%s);",
+					 quote_literal_cstr(server->name)));
+	if (down || stat->state == MLC_TARGET_PAUSED)
+		return;
+	if (stat->state == MLC_TARGET_CATCHUP)
+		add(check, MLC_FINDING_CATCH_UP, server->name,
+			pstrdup("It gives neither hits nor permission to fill until it has been caught up, and the lock keeper has told it of all locks. After a strong commit with too many keys this holds for the rules of that commit only."),
+			pstrdup("SELECT * FROM mlcache.stat_progress;"));
+	behind = stat->repeat_due != 0 ? mlc_clock_ms() - stat->repeat_due : 0;
+	if (exceeds(check, MLC_FINDING_OVERDUE, server->name, behind, Min(mlc_alert_lag, REPEAT_GRACE)))
+		add(check, MLC_FINDING_OVERDUE, server->name,
+			psprintf("A repeated deletion is %.1f s late, so an application's key may hold an old row. The relay is held up, or a hash slot is half moved to a new master.",
+					 behind / 1000),
+			pstrdup("SELECT wait_event_type, wait_event FROM pg_stat_activity WHERE backend_type = 'mlcache relay';"));
+	if (check->history == NULL)
+		return;
+	behind = mlc_history_behind(check->history, stat->applied_lsn, check->now);
+	if (exceeds(check, MLC_FINDING_LAG, server->name, behind, mlc_alert_lag))
+		add(check, MLC_FINDING_LAG, server->name,
+			psprintf("Changes of %.1f s ago are not applied (mlcache.alert_lag is %.1f s).",
+					 behind / 1000, mlc_alert_lag / 1000.0),
+			pstrdup("SELECT * FROM mlcache.stat_servers;"));
+}
+
+/* The server of a slot in shared memory; NULL: it has been dropped. */
+static MlcServer *
+server_of(MlcTargetStat *stat)
+{
+	return stat->state == MLC_TARGET_UNUSED ? NULL : mlc_server_find(stat->serverid);
+}
+
+static void
+check_relay(Check *check)
+{
+	MlcTargetStat stats[MLC_MAX_TARGETS];
+	pid_t		pid;
+	bool		wanted;
+	bool		ready;
+
+	mlc_segment_read_servers(check->relay, stats);
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	pid = check->relay->pid;
+	check->began_at = check->relay->began_at;
+	wanted = check->relay->wanted;
+	ready = check->relay->ready;
+	LWLockRelease(mlc_shared->lock);
+
+	if (wanted && pid == 0)
+		add(check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),
+			psprintf("Nobody delivers changes. %s",
+					 mlc_relay_enabled ? "The server log tells why." :
+					 "mlcache.relay_enabled is off."),
+			pstrdup(mlc_relay_enabled ? "SELECT * FROM mlcache.check_setup();" :
+					"ALTER SYSTEM SET mlcache.relay_enabled = on; SELECT pg_reload_conf();"));
+	if (wanted && pid != 0 && !ready &&
+		TimestampDifferenceExceeds(check->began_at, check->now, FIRST_TRY))
+		add(check, MLC_FINDING_NO_SLOT, get_database_name(MyDatabaseId),
+			pstrdup("No change is delivered until the relay has its replication slot, and Redis is disarmed unless another finding says otherwise. PostgreSQL makes one only after the transactions that were writing have ended, in all databases and including prepared ones."),
+			pstrdup("SELECT pid, datname, xact_start FROM pg_stat_activity WHERE backend_xid IS NOT NULL UNION ALL SELECT NULL, database, prepared FROM pg_prepared_xacts ORDER BY 3;"));
+	for (int i = 0; i < MLC_MAX_TARGETS; i++)
+	{
+		MlcServer  *server = server_of(&stats[i]);
+
+		if (server == NULL)
+			continue;
+		if (ready || stats[i].state != MLC_TARGET_DOWN ||
+			is_raised(check, MLC_FINDING_SERVER_DOWN, server->name))
+			check_server(check, &stats[i], server);
+	}
+}
+
+/* ---- the slot ---- */
+
+void
+mlc_health_look_at_slot(MlcSlotLook *look)
+{
+	Oid			type = NAMEOID;
+	SPIPlanPtr	plan;
+	NameData	name = {""};
+	Datum		arg = NameGetDatum(&name);
+
+	look->retained = look->left = -1;
+	look->lost = false;
+	if (SPI_connect() != SPI_OK_CONNECT)
+		elog(ERROR, "could not connect to SPI");
+	plan = mlc_spi_plan("SELECT pg_catalog.pg_wal_lsn_diff("
+						"pg_catalog.pg_current_wal_lsn(), restart_lsn)::pg_catalog.int8,"
+						" safe_wal_size,"
+						" wal_status OPERATOR(pg_catalog.=) ANY ('{lost,unreserved}')"
+						" FROM pg_catalog.pg_get_replication_slots()"
+						" WHERE slot_name OPERATOR(pg_catalog.=) $1",
+						1, &type);
+	memset(&name, 0, sizeof(name));
+	snprintf(NameStr(name), NAMEDATALEN, "mlcache_%u", MyDatabaseId);
+	if (SPI_execute_plan(plan, &arg, NULL, true, 1) != SPI_OK_SELECT)
+		elog(ERROR, "could not look at the replication slots");
+	if (SPI_processed > 0)
+	{
+		Datum		values[3];
+		bool		nulls[3];
+
+		for (int i = 0; i < 3; i++)
+			values[i] = SPI_getbinval(SPI_tuptable->vals[0],
+									  SPI_tuptable->tupdesc, i + 1, &nulls[i]);
+		look->retained = nulls[0] ? -1 : DatumGetInt64(values[0]);
+		look->left = nulls[1] ? -1 : DatumGetInt64(values[1]);
+		look->lost = !nulls[2] && DatumGetBool(values[2]);
+	}
+	SPI_finish();
+}
+
+/* Without any limit, a slot could fill the disk and stop PostgreSQL. */
+static char *
+advise_more_wal(const char *setting, double limit)
+{
+	return psprintf("ALTER SYSTEM SET %s = '%.0f MB'; SELECT pg_reload_conf(); -- if the disk of pg_wal has that much room",
+					setting, limit / MB * 2);
+}
+
+static void
+check_slot(Check *check)
+{
+	char	   *slot = psprintf("mlcache_%u", MyDatabaseId);
+	MlcSlotLook look;
+	double		limit = mlc_slot_max_retained * MB;
+
+	mlc_health_look_at_slot(&look);
+	if (look.lost)
+		add(check, MLC_FINDING_SLOT, slot,
+			pstrdup("It has lost WAL, or is about to (max_slot_wal_keep_size); every cache is then purged."),
+			max_slot_wal_keep_size_mb < 0 ? pstrdup("SELECT * FROM mlcache.stat_servers;") :
+			advise_more_wal("max_slot_wal_keep_size", Max(max_slot_wal_keep_size_mb * MB, look.retained)));
+	else if (look.left >= 0 &&
+			 exceeds(check, MLC_FINDING_SLOT, slot, look.retained,
+					 (look.retained + look.left) * 0.8))
+		add(check, MLC_FINDING_SLOT, slot,
+			psprintf("It holds %s of WAL, and is lost in another %s (max_slot_wal_keep_size).",
+					 bytes(look.retained), bytes(look.left)),
+			advise_more_wal("max_slot_wal_keep_size", look.retained + look.left));
+	else if (exceeds(check, MLC_FINDING_SLOT, slot, look.retained, limit * 0.8))
+		add(check, MLC_FINDING_SLOT, slot,
+			psprintf("It holds %s of WAL; past %s (mlcache.slot_max_retained) servers that are away are given up.",
+					 bytes(look.retained), bytes(limit)),
+			advise_more_wal("mlcache.slot_max_retained", Max(limit, look.retained)));
+	if (exceeds(check, MLC_FINDING_RETAINED, slot, look.retained,
+				mlc_alert_retained * MB))
+		add(check, MLC_FINDING_RETAINED, slot,
+			psprintf("It holds %s of WAL (mlcache.alert_retained is %s).",
+					 bytes(look.retained), bytes(mlc_alert_retained * MB)),
+			pstrdup("SELECT * FROM mlcache.stat_servers;"));
+}
+
+/* ---- Redis ---- */
+
+bool
+mlc_health_only_deletes(void)
+{
+	static bool answer = false;
+	List	   *rules;
+
+	if (!OidIsValid(mlc_rule_relid()) || !ConditionalLockRelationOid(mlc_rule_relid(), AccessShareLock))
+		return answer;
+	rules = mlc_rule_every();
+	answer = rules != NIL && !mlc_watched_any();
+	foreach_ptr(MlcRule, rule, rules)
+		answer &= rule->template->verbatim || mlc_rule_is_source(rule);
+	UnlockRelationOid(mlc_rule_relid(), AccessShareLock);
+	return answer;
+}
+
+static void
+check_redis(Check *check, const MlcRedisLook *look, MlcServer *server)
+{
+	const char *name = server->options.nseeds == 0 ? server->name :
+	psprintf("%s (%s:%d)", server->name, look->host, look->port);
+	char	   *cli = mlc_look_cli(server, look);
+	double		limit = look->max * (mlc_alert_memory / 100.0);
+
+	if (strncmp(look->policy, "allkeys-", 8) == 0)
+	{
+		bool		is_harmless = mlc_health_only_deletes();
+
+		add(check, is_harmless ? MLC_FINDING_EVICTS_ALL : MLC_FINDING_POLICY, name,
+			psprintf("maxmemory-policy is %s: it may evict locks that are held, and the state key, which means a purge; strong commits are refused.",
+					 look->policy),
+			is_harmless ? pstrdup("Keep the policy unless you use mlcache's locks. Your application may rely on it.") :
+			psprintf("%s " MLC_HEALTH_POLICY_FIX, cli));
+	}
+	if (exceeds(check, MLC_FINDING_MEMORY, name, look->used, limit))
+		add(check, MLC_FINDING_MEMORY, name,
+			psprintf("It uses %s of %s (maxmemory); %lld keys have been evicted. When it is full, fills are refused, or entries evicted early.",
+					 bytes(look->used), bytes(look->max),
+					 (long long) look->evicted),
+			psprintf("%s CONFIG SET maxmemory %lld # if its machine has that much memory to spare", cli,
+					 (long long) Max(look->max, look->used * 100 / mlc_alert_memory) * 2));
+	if (look->rss - look->used > WASTE && look->rss > look->used * 1.5)
+		add(check, MLC_FINDING_FRAGMENTATION, name,
+			psprintf("It takes %s of memory for %s of data. A build that cannot defragment, such as Debian's, needs a restart instead.",
+					 bytes(look->rss), bytes(look->used)),
+			psprintf("%s CONFIG SET activedefrag yes", cli));
+	if (look->jumped_at != 0 && mlc_alert_clock > 0 &&
+		!TimestampDifferenceExceeds(look->jumped_at, check->now,
+									CLOCK_MEMORY * 1000))
+		add(check, MLC_FINDING_CLOCK, name,
+			psprintf("At %s its clock moved by %+.1f s against this server's: leases and ttls ended %s.",
+					 timestamptz_to_str(look->jumped_at), look->jumped_ms / 1000,
+					 look->jumped_ms > 0 ? "early" : "late"),
+			pstrdup("timedatectl timesync-status"));
+}
+
+/* The url of a cluster that names the masters there are. */
+static char *
+url_of(MlcServer *server, const MlcRedisLook *looks, int nlooks)
+{
+	StringInfoData url;
+
+	initStringInfo(&url);
+	for (int i = 0; i < nlooks; i++)
+	{
+		bool		brackets = strchr(looks[i].host, ':') != NULL;
+
+		if (looks[i].serverid != server->serverid)
+			continue;
+		appendStringInfo(&url, "%s%s%s%s:%d", url.len > 0 ? "," :
+						 server->options.tls ? "rediss://" : "redis://",
+						 brackets ? "[" : "", looks[i].host,
+						 brackets ? "]" : "", looks[i].port);
+	}
+	return url.data;
+}
+
+/*
+ * The relay knows the masters of a cluster as they come and go; one that begins
+ * anew knows the url only.  One node that it names will do, and nodes are
+ * replaced one by one: so two are enough, however many there were.
+ */
+static void
+check_seeds(Check *check, const MlcRedisLook *looks, int nlooks,
+			const MlcRedisLook *look, MlcServer *server)
+{
+	char	   *url;
+
+	if (look->seeds_left >= Min(look->seeds, ENOUGH_SEEDS))
+		return;
+	url = url_of(server, looks, nlooks);
+	add(check, look->seeds_left == 0 ? MLC_FINDING_SEEDS_GONE : MLC_FINDING_SEEDS_FEW,
+		server->name,
+		psprintf("Of the nodes that its url names (%d), so many lead to the cluster: %d. Where none does, a relay that begins anew does not find it. Its masters: %s.",
+				 look->seeds, look->seeds_left, strstr(url, "//") + 2),
+		psprintf("ALTER SERVER %s OPTIONS (SET url %s);",
+				 quote_identifier(server->name), quote_literal_cstr(url)));
+}
+
+static void
+check_all_redis(Check *check, const MlcRedisLook *looks, int nlooks)
+{
+	Oid			last = InvalidOid;
+
+	for (int i = 0; i < nlooks; i++)
+	{
+		MlcServer  *server = mlc_server_find(looks[i].serverid);
+
+		if (server == NULL)
+			continue;
+		check_redis(check, &looks[i], server);
+		if (server->serverid != last)
+			check_seeds(check, looks, nlooks, &looks[i], server);
+		last = server->serverid;
+	}
+}
+
+/* ---- reads ---- */
+
+/* A client takes its hits from Redis, and asks SQL only after a miss.  So with a Redis, no hit ratio is known. */
+static bool
+sees_all_reads(void)
+{
+	return !mlc_server_any();
+}
+
+static void
+check_window(Check *check)
+{
+	MlcSample	sum;
+	int			seconds = mlc_history_sum(check->history, WINDOW, &sum);
+	double		reads = (double) sum.hits + sum.misses;
+	double		ratio = sum.hits / Max(reads, 1);
+	double		target = mlc_alert_hit_ratio;
+	MlcL1Stat	l1;
+
+	/* what was raised ends a fifth of the way to 1 above its limit */
+	if (is_raised(check, MLC_FINDING_HIT_RATIO, "reads"))
+		target += (1 - target) / 5;
+	if (check->relay && seconds >= WINDOW / 2 && reads >= ENOUGH_READS && ratio < target && sees_all_reads())
+		add(check, MLC_FINDING_HIT_RATIO, "reads",
+			psprintf("Of %.0f keys read within %d s, %.1f %% were cached (mlcache.alert_hit_ratio is %.1f %%).",
+					 reads, seconds, ratio * 100, mlc_alert_hit_ratio * 100),
+			pstrdup("SELECT * FROM mlcache.stat_rules ORDER BY misses DESC;"));
+
+	mlc_l1_stat(&l1);
+	if (sum.evictions >= ENOUGH_READS &&
+		l1.lines < (double) sum.evictions / seconds * WINDOW)
+		add(check, MLC_FINDING_L1, "L1",
+			psprintf("A line lives about %.1f s: it holds %lld lines, and evicts %.0f a second. Values take %.0f %% of it.",
+					 l1.lines / ((double) sum.evictions / seconds),
+					 (long long) l1.lines, (double) sum.evictions / seconds,
+					 100.0 * l1.payload / Max(l1.used, 1)),
+			psprintf("ALTER SYSTEM SET mlcache.l1_size = '%d MB'; -- then restart the server, if it has that much memory to spare",
+					 Max(mlc_l1_size / 1024, 1) * 4));
+}
+
+/* Reads that a cache could answer, and how many of them one did. */
+static double
+count_reads(MlcRuleStat *stat, double *hits)
+{
+	*hits = (double) pg_atomic_read_u64(&stat->counters[MLC_RULE_HITS_L1]) +
+		pg_atomic_read_u64(&stat->counters[MLC_RULE_HITS_L2]);
+	return *hits + pg_atomic_read_u64(&stat->counters[MLC_RULE_MISSES]);
+}
+
+/* People ask when a migration holds things up, so a locked table is passed over. */
+static bool
+lacks_unique_index(MlcRule *rule)
+{
+	bool		kept;
+
+	if (!ConditionalLockRelationOid(rule->relid, AccessShareLock))
+		return false;
+	kept = mlc_unique_is_kept(rule);
+	UnlockRelationOid(rule->relid, AccessShareLock);
+	return !kept;
+}
+
+/* Detaching the rule would make its readers fail. */
+static char *
+advise_unique_index(const MlcRule *rule)
+{
+	StringInfo	columns = makeStringInfo();
+
+	for (int i = 0; i < rule->template->ncolumns; i++)
+		appendStringInfo(columns, "%s%s", i > 0 ? ", " : "", quote_identifier(rule->template->columns[i]));
+	return psprintf("CREATE UNIQUE INDEX %sON %s (%s);", get_rel_relkind(rule->relid) == RELKIND_RELATION ? "CONCURRENTLY " : "",
+					mlc_hint_table(rule->relid), columns->data);
+}
+
+static void
+check_rule(Check *check, MlcRule *rule)
+{
+	MlcRuleStat *stat = mlc_segment_rule_stat(MyDatabaseId, rule->id);
+	char	   *key = rule->key;
+	double		hits;
+	double		reads;
+	double		events;
+
+	/* a dump that was restored in part, or DDL while we were not loaded */
+	if (lacks_unique_index(rule))
+		add(check, MLC_FINDING_NOT_UNIQUE, key,
+			pstrdup("No unique index consists of columns of the template only, so a copy may be another row's."),
+			advise_unique_index(rule));
+	if (mlc_disabled_rule(rule->id) && !mlc_disabled_rule(MLC_DISABLED_ALL))
+		add(check, MLC_FINDING_DISABLED, key, pstrdup(DISABLED_DETAIL),
+			psprintf("SELECT mlcache.enable(%s, %s);",
+					 mlc_hint_regclass(rule->relid), quote_literal_cstr(key)));
+	if (stat->dbid != MyDatabaseId || mlc_disabled_rule(rule->id) || rule->template->verbatim || !sees_all_reads())
+		return;
+	reads = count_reads(stat, &hits);
+	events = pg_atomic_read_u64(&stat->events);
+	if (reads >= ENOUGH_READS && hits / reads < mlc_alert_hit_ratio)
+		add(check, MLC_FINDING_HIT_RATIO, key,
+			psprintf("Of %.0f keys read, %.1f %% were cached (mlcache.alert_hit_ratio is %.1f %%); %.0f changes were delivered meanwhile.",
+					 reads, hits / reads * 100, mlc_alert_hit_ratio * 100, events),
+			psprintf("SELECT * FROM mlcache.stat_rules WHERE id = %d;", rule->id));
+}
+
+/* What fetch() caches; of free keys, that nothing is there is an answer. */
+static void
+check_fetched(Check *check)
+{
+	MlcRuleStat *stat = mlc_segment_rule_stat(MyDatabaseId, MLC_RULE_FETCHED);
+	double		hits;
+	double		reads;
+
+	if (stat->dbid != MyDatabaseId || !sees_all_reads())
+		return;
+	reads = count_reads(stat, &hits);
+	if (reads >= ENOUGH_READS && hits / reads < mlc_alert_hit_ratio)
+		add(check, MLC_FINDING_HIT_RATIO, "fetch",
+			psprintf("Of %.0f results fetched, %.1f %% were cached (mlcache.alert_hit_ratio is %.1f %%); tags and keys removed %.0f copies meanwhile.",
+					 reads, hits / reads * 100, mlc_alert_hit_ratio * 100,
+					 (double) pg_atomic_read_u64(&stat->events)),
+			psprintf("SELECT * FROM mlcache.stat_rules WHERE id = %d;",
+					 MLC_RULE_FETCHED));
+}
+
+static void
+check_matches(Check *check, const MlcRedisLook *looks, int nlooks)
+{
+	List	   *reachable = NIL;
+
+	for (int i = 0; i < nlooks; i++)
+		reachable = lappend_oid(reachable, looks[i].serverid);
+	foreach_ptr(MlcUnmatched, each, mlc_unmatched_poll(reachable))
+		add(check, MLC_FINDING_UNMATCHED, each->rule->key,
+			psprintf("No key was found that matches it. %s", each->detail), each->advice);
+}
+
+/* ---- audits ---- */
+
+static bool
+needs_repair(void)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_consistency_unrepaired())
+	{
+		if (!OidIsValid(lfirst_oid(lc)) || get_rel_name(lfirst_oid(lc)) != NULL)
+			return true;
+	}
+	return false;
+}
+
+/* health() tells of the last hour until all is repaired, an alert of the last minute. */
+static void
+check_consistency(Check *check, Oid dbid, bool alert)
+{
+	MlcCoherence seen;
+
+	mlc_consistency_read(dbid, alert ? MLC_LAST_MINUTE : MLC_LAST_HOUR, &seen);
+	if (seen.violations > 0 && (alert || needs_repair()))
+		add(check, MLC_FINDING_VIOLATIONS, "copies",
+			psprintf("Of %lld cached copies compared within the last %s, wrong: %lld. The server log names those that the auditor found.",
+					 (long long) seen.checked, alert ? "minute" : "hour",
+					 (long long) seen.violations),
+			pstrdup(list_member_oid(mlc_mode_databases(), dbid) ?
+					"SELECT a.* FROM pg_stat_user_tables t, mlcache.audit(t.relid, repair => true) a WHERE t.schemaname !~ '^(mlcache$|pg_)';" :
+					"SELECT a.* FROM (SELECT relation FROM mlcache.rules WHERE tag IS NULL AND action <> 'delete' UNION SELECT relation FROM mlcache.watched WHERE active) r, mlcache.audit(r.relation, repair => true) a;"));
+}
+
+/* ---- the primaries of foreign tables ---- */
+
+static void
+check_upstreams(Check *check)
+{
+	for (int i = 0; i < MLC_MAX_UPSTREAMS; i++)
+	{
+		MlcUpstream upstream = mlc_upstream_read(i);
+		char	   *gap = mlc_upstream_gap(&upstream, check->raised != NULL);
+		ForeignServer *server = gap ? GetForeignServerExtended(upstream.serverid, FSV_MISSING_OK) : NULL;
+
+		if (server != NULL)
+			add(check, MLC_FINDING_UPSTREAM, server->servername, gap,
+				pstrdup(upstream.advice[0] ? upstream.advice : "Check the primary and the way there. mlcache keeps trying."));
+	}
+}
+
+/* ---- locks ---- */
+
+static void
+check_locks(Check *check)
+{
+	int			lost = 0;
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
+	for (int i = 0; i < mlc_lock_shared->ncells; i++)
+	{
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
+
+		lost += cell->dbid == MyDatabaseId &&
+			pg_atomic_read_u32(&cell->state) == MLC_LOCK_LOST;
+	}
+	LWLockRelease(mlc_lock_shared->lock);
+	if (lost > 0)
+		add(check, MLC_FINDING_LOCKS, "locks",
+			psprintf("Held by sessions that have lost them in Redis, and do not know it yet: %d.",
+					 lost),
+			pstrdup("SELECT * FROM mlcache.locks WHERE lost;"));
+}
+
+/* ---- what other processes have reported ---- */
+
+static void
+check_troubles(Check *check)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_trouble_list())
+	{
+		MlcTrouble *trouble = lfirst(lc);
+		MlcFindingKind kind = MLC_FINDING_TROUBLE + trouble->kind;
+		char	   *first = pstrdup(timestamptz_to_str(trouble->first_at));
+
+		if (mlc_refusal_is_outdated(trouble))
+			continue;
+		if (check->raised && mlc_trouble_kind(trouble->kind)->confidential)
+			add(check, kind, get_database_name(MyDatabaseId),
+				pstrdup("The details may hold data of rows, so only health() shows them."),
+				pstrdup("SELECT * FROM mlcache.health();"));
+		else
+			add(check, kind, trouble->subject, trouble->count == 1 ?
+				psprintf("%s (Seen at %s.)", trouble->detail, first) :
+				psprintf("%s (Seen %lld times from %s to %s.)", trouble->detail,
+						 (long long) trouble->count, first,
+						 timestamptz_to_str(trouble->last_at)),
+				trouble->advice);
+	}
+}
+
+/* The relay does not hear of the index that it has asked for, so its finding is ended here. */
+static void
+end_indexed_troubles(void)
+{
+	foreach_ptr(MlcTrouble, trouble, mlc_trouble_list())
+	{
+		const MlcTroubleKind *kind = mlc_trouble_kind(trouble->kind);
+
+		if (strcmp(kind->name, "slow way back") != 0 || strstr(trouble->advice, "CREATE INDEX") == NULL)
+			continue;
+		if (mlc_spi_run(psprintf("SELECT FROM mlcache.document_sources WHERE key = %s AND starts_with(missing_index, %s)",
+								 mlc_spi_text(trouble->subject), mlc_spi_text(trouble->advice))) == NIL)
+			mlc_trouble_clear(MyDatabaseId, kind, trouble->subject);
+	}
+}
+
+/* While all caching is disabled no commit sets a quarantine, so no success would end the finding. */
+static void
+end_quarantine_troubles(void)
+{
+	foreach_ptr(MlcTrouble, trouble, mlc_trouble_list())
+	{
+		const MlcTroubleKind *kind = mlc_trouble_kind(trouble->kind);
+
+		if (strcmp(kind->name, "quarantine failed") == 0)
+			mlc_trouble_clear(MyDatabaseId, kind, NULL);
+	}
+}
+
+/* ---- all of it ---- */
+
+/* Findings are ordered by severity, then by kind. */
+static int
+rank_of(const MlcHealthFinding *finding)
+{
+	const char *severity = mlc_finding_severity(finding->kind);
+	int			level = strcmp(severity, "critical") == 0 ? 0 :
+	strcmp(severity, "warning") == 0 ? 1 : 2;
+
+	return level * (MLC_FINDING_LAST + 1) + finding->kind;
+}
+
+static int
+worst_first(const ListCell *a, const ListCell *b)
+{
+	return rank_of(lfirst(a)) - rank_of(lfirst(b));
+}
+
+List *
+mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
+				 const MlcRedisLook *looks, int nlooks, MlcFindingRaised raised)
+{
+	Check		check = {relay, history, raised, GetCurrentTimestamp(), 0, NIL};
+
+	if (relay)
+	{
+		check_relay(&check);
+		check_slot(&check);
+		check_upstreams(&check);
+	}
+	check_all_redis(&check, looks, nlooks);
+	if (history)
+		check_window(&check);
+	check_consistency(&check, MyDatabaseId, raised != NULL);
+	check.findings = list_concat(check.findings, mlc_serving_findings(MyDatabaseId, history));
+	check_locks(&check);
+	check_troubles(&check);
+	list_sort(check.findings, worst_first);
+	return check.findings;
+}
+
+List *
+mlc_health_check_sampled(MlcHistory *history)
+{
+	Check		check = {.findings = mlc_serving_findings(history->dbid, history)};
+
+	check_consistency(&check, history->dbid, true);
+	return check.findings;
+}
+
+List *
+mlc_health_check_all(void)
+{
+	MlcRelayShared *relay = RecoveryInProgress() ? NULL : mlc_segment_my_relay();
+	List	   *settings = mlc_serving_settings();
+	MlcHistory *history = mlc_history_mine(false);
+	MlcRedisLook *looks = palloc0(sizeof(MlcRedisLook) * MLC_MAX_TARGETS);
+	MlcRedisLook *before = palloc0(sizeof(MlcRedisLook) * MLC_MAX_TARGETS);
+	int			nbefore = 0;
+	int			nlooks = 0;
+	Check		check = {relay, history, NULL, GetCurrentTimestamp(), 0, NIL};
+	ListCell   *lc;
+
+	if (history)
+	{
+		LWLockAcquire(&history->lock, LW_SHARED);
+		nbefore = history->nlooks;
+		memcpy(before, history->looks, sizeof(MlcRedisLook) * nbefore);
+		LWLockRelease(&history->lock);
+	}
+	if (relay)
+		nlooks = mlc_look_at_all(relay, before, nbefore, looks);
+	end_indexed_troubles();
+	if (mlc_disabled_refresh())
+		end_quarantine_troubles();
+	check.findings = list_concat(mlc_health_check(relay, history, looks, nlooks, NULL), settings);
+	if (!RecoveryInProgress() && !XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_watched_any() && mlc_server_any())))
+		add(&check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),
+			pstrdup("Nothing is cached, since the relay needs wal_level = logical."),
+			pstrdup(mlc_patroni_setting_fix("wal_level", "logical")));
+	if (mlc_disabled_refresh())
+		add(&check, MLC_FINDING_DISABLED, get_database_name(MyDatabaseId),
+			pstrdup(DISABLED_DETAIL), pstrdup("SELECT mlcache.enable();"));
+	if (!RecoveryInProgress())
+	{
+		foreach(lc, mlc_rule_all())
+			check_rule(&check, lfirst(lc));
+		check_fetched(&check);
+		check_matches(&check, looks, nlooks);
+		check.findings = list_concat(check.findings, mlc_rules_findings());
+	}
+	list_sort(check.findings, worst_first);
+	return check.findings;
+}

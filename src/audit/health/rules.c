@@ -1,0 +1,282 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/health/rules.c
+ *	  Findings about rules that are incomplete.
+ *
+ * A rule, its table, its trigger and its holders are separate objects.  A partial
+ * restore, or DDL without the library, can leave one without the others.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "audit/health/rules.h"
+#include "audit/keys/preview.h"
+#include "base/compat.h"
+#include "base/guc.h"
+#include "base/list.h"
+#include "catalog/namespace.h"
+#include "catalog/objectaddress.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_trigger.h"
+#include "ddl/depend.h"
+#include "ddl/firing.h"
+#include "ddl/holder.h"
+#include "ddl/identity.h"
+#include "redis/server.h"
+#include "rule/access.h"
+#include "rule/bound.h"
+#include "rule/ended.h"
+#include "rule/hint.h"
+#include "rule/rule.h"
+#include "rule/spi.h"
+#include "rule/subscription.h"
+#include "rule/trust.h"
+#include "rule/unconfirmed.h"
+#include "rule/written.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+
+static char *
+table_name(Oid relid)
+{
+	return DatumGetCString(DirectFunctionCall1(regclassout, ObjectIdGetDatum(relid)));
+}
+
+/* The update repairs, and before it there is no function that does. */
+static char *
+repair_advice(void)
+{
+	return pstrdup(mlc_function_candidates(list_make2(makeString("mlcache"), makeString("repair_rules")),
+										   0, NIL, false, false, false, true) ?
+				   "SELECT mlcache.repair_rules();" : "ALTER EXTENSION mlcache UPDATE;");
+}
+
+/* True if it cannot be read at all. */
+static bool
+check_drift(List **findings, const MlcRule *rule)
+{
+	MlcWritten *written = rule->document == rule->id ? mlc_written_read(rule->id) : NULL;
+
+	if (written == NULL || written->drift == NULL)
+		return false;
+	mlc_finding_add(findings, written->last_query ? MLC_FINDING_BROKEN : MLC_FINDING_DRIFT, rule->key,
+					psprintf(written->last_query && rule->template->verbatim ? "Its query must be made to fit the schema: %s. " MLC_ENDED_BROKEN :
+							 written->last_query ? "Reads fail until its query fits the schema: %s." :
+							 "It is up to date, but not what its query would give: %s.", written->drift),
+					psprintf("Give it the query that it should have: SELECT mlcache.alter_query(%s, query => '...'); or %s",
+							 quote_literal_cstr(rule->key), mlc_hint_detach_if_unused(rule)));
+	return written->last_query != NULL;
+}
+
+/* The names of those servers that the rule goes to, or of all if it names none of them. */
+static List *
+choose_servers(const MlcRule *rule, List *servers, int *named)
+{
+	List	   *all = NIL;
+	List	   *own = NIL;
+	ListCell   *lc;
+
+	foreach(lc, servers)
+	{
+		ForeignServer *server = GetForeignServerExtended(lfirst_oid(lc), FSV_MISSING_OK);
+
+		if (server == NULL)
+			continue;
+		all = lappend(all, server->servername);
+		if (mlc_rule_names(rule->servers, rule->nservers, server->servername))
+			own = lappend(own, server->servername);
+	}
+	*named = list_length(own);
+	return own != NIL ? own : all;
+}
+
+bool
+mlc_rules_lacks_any_server(const MlcRule *rule)
+{
+	return rule->template->verbatim && !mlc_rule_is_source(rule) && !mlc_server_any();
+}
+
+/* Any server that the rule does not name may have replaced the one that it has lost. */
+static void
+check_servers(List **findings, const MlcRule *rule)
+{
+	const char *lost = NULL;
+	List	   *redis;
+	List	   *http;
+	int			nredis;
+	int			nhttp;
+
+	for (int i = 0; i < rule->nservers; i++)
+	{
+		if (!OidIsValid(get_foreign_server_oid(rule->servers[i], true)))
+			lost = rule->servers[i];
+	}
+	if (lost == NULL && mlc_rules_lacks_any_server(rule))
+		mlc_finding_add(findings, MLC_FINDING_NO_SERVER, rule->key,
+						pstrdup("No Redis server is defined, so it deletes nothing."), pstrdup(MLC_PREVIEW_CREATE_SERVER));
+	if (lost == NULL || mlc_rule_is_source(rule))
+		return;
+	redis = choose_servers(rule, mlc_server_all(), &nredis);
+	http = choose_servers(rule, mlc_server_all_http(), &nhttp);
+	if (nredis > 0 && nredis + nhttp == list_length(mlc_server_all()) + list_length(mlc_server_all_http()))
+		return;
+	if (nhttp > 0)
+		redis = list_concat(redis, http);
+	mlc_finding_add(findings, MLC_FINDING_NO_SERVER, rule->key,
+					psprintf("It names the server \"%s\", which does not exist. A server that has replaced it gets none of the rule's changes.", lost),
+					psprintf("SELECT mlcache.set_servers(%s, %s, %s); -- with all servers that cache its keys",
+							 quote_literal_cstr(rule->key), redis != NIL ? mlc_spi_texts(redis) : "NULL",
+							 mlc_hint_regclass(rule->relid)));
+}
+
+static MlcObstacle
+put_off_obstacle(const MlcRule *rule)
+{
+	StringInfo	tables = makeStringInfo();
+	MlcObstacle obstacle;
+
+	foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
+	{
+		if (strcmp(source->key, "#") == 0)
+			appendStringInfo(tables, "%s%s", tables->len > 0 ? ", " : "", table_name(source->relid));
+	}
+	obstacle.detail = psprintf("A migration has changed its query without locking all its tables."
+							   " The monitor follows that once no transaction uses them. Until then %s.",
+							   !rule->template->verbatim ? "it is not cached" :
+							   psprintf("it deletes more keys than it must%s%s", tables->len > 0 ? ": all at each change of " : "", tables->data));
+	obstacle.advice = pstrdup(mlc_monitor_enabled ?
+							  "End the long transactions on its tables. If they are never idle: SELECT mlcache.repair_rules();" :
+							  "The monitor is turned off, so: SELECT mlcache.repair_rules();");
+	return obstacle;
+}
+
+static void
+check_rule(List **findings, MlcRule *rule)
+{
+	Oid			silent = rule->capture == MLC_CAPTURE_TRIGGER ?
+	mlc_firing_find_silent(rule->relid) : InvalidOid;
+	Oid			uncovered = rule->capture == MLC_CAPTURE_WAL ?
+	mlc_identity_find_uncovered(rule, rule->relid, false) : InvalidOid;
+	MlcObstacle obstacle = mlc_access_obstacle(rule);
+
+	check_servers(findings, rule);
+	if (OidIsValid(uncovered))
+		mlc_finding_add(findings, MLC_FINDING_IDENTITY, rule->key,
+						psprintf("The replica identity of %s does not hold every column of the key, so each UPDATE or DELETE removes all entries of the rule.",
+								 table_name(uncovered)), repair_advice());
+	if (obstacle.detail && mlc_written_is_put_off(rule->id))
+		obstacle = put_off_obstacle(rule);
+	if (!check_drift(findings, rule) && obstacle.detail)
+		mlc_finding_add(findings, MLC_FINDING_DOCUMENT, rule->key, obstacle.detail, obstacle.advice);
+	if (OidIsValid(silent))
+		mlc_finding_add(findings, MLC_FINDING_TRIGGER_OFF, rule->key,
+						psprintf("The capture trigger of %s is missing, or does not always fire. A change that it misses removes all entries of the rule%s.",
+								 table_name(silent),
+								 rule->consistency == MLC_STRONG ? ", but only after the commit, so reads in Redis are not strong" : ""),
+						repair_advice());
+	if (rule->consistency == MLC_STRONG && mlc_subscription_writes(rule->relid))
+		mlc_finding_add(findings, MLC_FINDING_NOT_STRONG, rule->key,
+						psprintf("A subscription writes %s, and commits on its publisher are not strong. " MLC_SUBSCRIPTION_STALLS,
+								 table_name(rule->relid)),
+						pstrdup("Make it eventual with mlcache.alter_rule() or alter_query(), and read with min_version."));
+	for (int kind = MLC_BOUND_LOADER; kind <= MLC_BOUND_FILTER; kind++)
+		if (mlc_holder_is_missing(rule, kind))
+			mlc_finding_add(findings, MLC_FINDING_NOT_BOUND, rule->key,
+							psprintf("Its %s does not fit the schema, or comes from version 1.0 and is parsed anew for each use.",
+									 mlc_bound_kind_name(kind)),
+							psprintf("%s -- once all that it uses is there; or %s", repair_advice(), mlc_hint_detach_if_unused(rule)));
+}
+
+static void
+check_trigger(List **findings, Oid trigger)
+{
+	Relation	catalog = table_open(TriggerRelationId, AccessShareLock);
+	HeapTuple	tuple = get_catalog_object_by_oid(catalog, Anum_pg_trigger_oid, trigger);
+	Form_pg_trigger form = tuple ? (Form_pg_trigger) GETSTRUCT(tuple) : NULL;
+	char	   *table;
+	bool		strong;
+
+	table_close(catalog, AccessShareLock);
+	if (form == NULL || OidIsValid(form->tgparentid) ||
+		mlc_firing_is_needed(form->tgrelid, &strong))
+		return;
+	table = table_name(form->tgrelid);
+	mlc_finding_add(findings, MLC_FINDING_NO_RULE, table,
+					pstrdup("The table has a capture trigger but no rule that uses it, as after a restore of the table alone. What applications cache of it is not invalidated."),
+					psprintf("SELECT mlcache.attach(%s, key => '...'); -- or DROP TRIGGER %s ON %s;",
+							 quote_literal_cstr(table), quote_identifier(NameStr(form->tgname)), table));
+}
+
+static void
+add_ended(List **findings, const MlcEndedRule *rule)
+{
+	const char *fate = rule->is_gone ? "It was dropped with its table, or with something that it used" :
+	"It has stayed with its table, which was renamed or moved";
+
+	/* A rule that lives on needs its other names for the next migration. */
+	const char *of_name = rule->is_gone ? "" :
+	psprintf(" AND format('%%I.%%I', schema_name, table_name) = %s", quote_literal_cstr(rule->table));
+
+	mlc_finding_add(findings, MLC_FINDING_LEFT_BEHIND, rule->key,
+					psprintf("%s. No change of %s deletes these keys.", fate, rule->table),
+					psprintf("SELECT mlcache.attach(%s, %s, action => 'delete'); -- or, if they are no longer cached: DELETE FROM mlcache.attached_table WHERE rule = %d%s;",
+							 rule->is_replaced ? quote_literal_cstr(rule->table) : "'...'", quote_literal_cstr(rule->key), rule->id, of_name));
+}
+
+static void
+check_deletions(List **findings)
+{
+	const char *held = "SELECT r.key, h.reason FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule"
+	" JOIN pg_foreign_server s ON s.srvname = h.server"
+	" WHERE r.action = 'delete' AND (r.servers IS NULL OR s.srvname = ANY (r.servers))";
+	ListCell   *lc;
+
+	foreach(lc, mlc_unconfirmed_is_stored() ? mlc_spi_run(held) : NIL)
+	{
+		char	  **row = lfirst(lc);
+
+		mlc_finding_add(findings, MLC_FINDING_UNCONFIRMED, row[0], mlc_unconfirmed_detail(row[1]),
+						mlc_unconfirmed_advice(row[0]));
+	}
+	foreach(lc, mlc_ended_rules())
+		add_ended(findings, lfirst(lc));
+	foreach(lc, mlc_ended_queries())
+	{
+		char	  **row = lfirst(lc);
+
+		mlc_finding_add(findings, MLC_FINDING_DROPPED, row[0],
+						pstrdup("The view of its query was dropped, so no change deletes these keys."),
+						psprintf("Attach the query again, or DELETE FROM mlcache.dropped_query WHERE key = %s;",
+								 quote_literal_cstr(row[0])));
+	}
+}
+
+List *
+mlc_rules_findings(void)
+{
+	List	   *findings = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_every())
+		check_rule(&findings, lfirst(lc));
+	check_deletions(&findings);
+	foreach(lc, mlc_server_all_barred())
+		mlc_finding_add(&findings, MLC_FINDING_BARRED, GetForeignServer(lfirst_oid(lc))->servername,
+						pstrdup("Its owner may not read all that the rules would send there, so it is not used."),
+						mlc_trust_missing_grant(lfirst_oid(lc)));
+	foreach(lc, mlc_rule_orphans())
+		mlc_finding_add(&findings, MLC_FINDING_NO_TABLE, ((MlcRule *) lfirst(lc))->key,
+						pstrdup("Its table was dropped while the library was not preloaded, and its entries may still be in Redis."),
+						repair_advice());
+	foreach(lc, mlc_depend_on(ProcedureRelationId, mlc_bind_capture_function()))
+	{
+		ObjectAddress *object = lfirst(lc);
+
+		if (object->classId == TriggerRelationId)
+			check_trigger(&findings, object->objectId);
+	}
+	return findings;
+}

@@ -1,0 +1,425 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/keys/preview.c
+ *	  Samples a Redis for the keys that a template would take.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "audit/keys/keyspace.h"
+#include "audit/keys/preview.h"
+#include "audit/rows.h"
+#include "base/catalog.h"
+#include "base/dry_run.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "base/strings.h"
+#include "base/subxact.h"
+#include "base/timelimit.h"
+#include "ddl/document.h"
+#include "ddl/ready.h"
+#include "executor/spi.h"
+#include "foreign/foreign.h"
+#include "mb/pg_wchar.h"
+#include "model/keytype.h"
+#include "redis/cursor.h"
+#include "redis/server.h"
+#include "rule/access.h"
+#include "rule/unconfirmed.h"
+#include "rule/match.h"
+#include "utils/builtins.h"
+#include "utils/snapmgr.h"
+
+#define NEAREST 5				/* keys that are kept */
+#define NEAR_LEN 200			/* bytes of a key that may be among them */
+#define NEAR_RUN 3				/* bytes that it must share with the template */
+
+/* The state of the scans of one server. */
+typedef struct PreviewScan
+{
+	MlcPreview *preview;
+	const MlcKeyspace *keyspace;
+	List	   *keys;
+	int			wanted;			/* so many keys end a scan */
+} PreviewScan;
+
+/* ---- matches ---- */
+
+static bool
+keep_match(const char *name, void *arg)
+{
+	PreviewScan *scan = arg;
+
+	if (mlc_key_gives(scan->preview->rule->template, name, strlen(name)))
+		scan->keys = lappend(scan->keys, pstrdup(name));
+	return list_length(scan->keys) < scan->wanted;
+}
+
+static bool
+find_matches(PreviewScan *scan, int timeout, int wanted)
+{
+	StringInfo	glob = makeStringInfo();
+
+	scan->keys = NIL;
+	scan->wanted = wanted;
+	mlc_key_glob(scan->preview->rule->template, glob);
+	return mlc_keyspace_scan(scan->keyspace, glob->data, timeout, keep_match, scan);
+}
+
+/* Is it the key of an older rule, which has passed its own check on this server? */
+static bool
+is_of_other_rule(const PreviewScan *scan, const char *key)
+{
+	MlcRule    *other = mlc_match_key(key, strlen(key));
+
+	return other && other->id != scan->preview->rule->id && mlc_key_gives(other->template, key, strlen(key)) &&
+		mlc_rule_names(other->servers, other->nservers, scan->keyspace->server->name) &&
+		!mlc_unconfirmed_on(other->id, scan->keyspace->server->name);
+}
+
+/* The keys found that have no guard, and that no other rule gives. */
+static List *
+foreign_keys(PreviewScan *scan)
+{
+	List	   *foreign = NIL;
+
+	foreach_ptr(char, key, scan->keys)
+	{
+		MlcCall    *call = mlc_call_plain("EXISTS", "i");
+		MlcCopy		copy;
+
+		mlc_copy_key(&copy, key, strlen(key));
+		mlc_command_add(&call->cmd, copy.guard_name, copy.guard_namelen);
+		mlc_call_append(scan->keyspace->conn, call);
+	}
+	foreach_ptr(char, key, scan->keys)
+	{
+		MlcReply   *reply = mlc_conn_reply(scan->keyspace->conn);
+
+		if (reply == NULL)
+			mlc_keyspace_fail(scan->keyspace, reply);
+		else if (reply->type == MLC_REPLY_INTEGER && reply->integer > 0)
+			continue;
+		if (!is_of_other_rule(scan, key))
+			foreign = lappend(foreign, key);
+	}
+	return foreign;
+}
+
+/* Does a result hold only what aggregates give for no rows: nulls, zeros, false and empty lists? */
+static bool
+is_blank(const char *result)
+{
+	static const char *const filler = "[]{},:. 0";
+
+	for (const char *at = result + strspn(result, filler); *at != '\0'; at += strspn(at, filler))
+	{
+		const char *quote = *at == '"' ? strchr(at + 1, '"') : NULL;
+		char	   *word = pnstrdup(at, strcspn(at, filler));
+
+		if (quote && quote[1 + strspn(quote + 1, " ")] == ':')
+			at = quote + 1;
+		else if (strcmp(word, "null") == 0 || strcmp(word, "false") == 0 || strcmp(word, "f") == 0)
+			at += strlen(word);
+		else
+			return false;
+	}
+	return true;
+}
+
+/* Returns a copy for each key, with its row under this rule. */
+static MlcCopy *
+probe(MlcRule *rule, List *keys)
+{
+	MlcCopy    *copies = palloc(sizeof(MlcCopy) * list_length(keys));
+	MlcRows    *rows = mlc_rows_open_probe(rule);
+	int			n = 0;
+
+	foreach_ptr(char, key, keys)
+		mlc_copy_key(&copies[n++], key, strlen(key));
+	PushActiveSnapshot(GetLatestSnapshot());
+	mlc_rows_load(rows, copies, n);
+	PopActiveSnapshot();
+	for (int i = 0; i < n; i++)
+	{
+		if (copies[i].row.state == MLC_ROW_FOUND)
+			copies[i].row.payload = pnstrdup(copies[i].row.payload, copies[i].row.len);
+	}
+	mlc_rows_close(rows);
+	return copies;
+}
+
+/* A key that is not known to be a row's may be a login. */
+static bool
+has_row(const MlcCopy *copy)
+{
+	return copy->row.state == MLC_ROW_FOUND || copy->row.state == MLC_ROW_MANY;
+}
+
+/* The search for the rows that the key of a query is about. */
+typedef struct InputSearch
+{
+	const MlcRule *rule;
+	List	   *sources;		/* of MlcSource: those whose rows give
+								 * parameters */
+	Bitmapset  *given;			/* by all of them together */
+	char	   *sql;
+	bool		found;
+} InputSearch;
+
+static void
+run_input_query(void *arg)
+{
+	InputSearch *search = arg;
+	MlcDisguise disguise;
+
+	mlc_access_put_on(&disguise, search->rule);
+	mlc_source_pin_names();
+	PushActiveSnapshot(GetLatestSnapshot());
+	SPI_connect();
+	search->found = SPI_execute(search->sql, true, 1) == SPI_OK_SELECT && SPI_processed > 0;
+	SPI_finish();
+	PopActiveSnapshot();
+	mlc_disguise_take_off(&disguise);
+}
+
+/* In this reading of a key, does each parameter that a table can give occur in some row? */
+static bool
+has_input(const char *const *values, const size_t *lens, void *arg)
+{
+	InputSearch *search = arg;
+	Bitmapset  *missing = bms_copy(search->given);
+
+	foreach_ptr(MlcSource, source, search->sources)
+	{
+		ErrorData  *error;
+
+		if (!bms_overlap(source->given, missing))
+			continue;
+		search->sql = psprintf("SELECT FROM (%s) given WHERE true", source->given_query);
+		for (int i = bms_next_member(source->given, -1); i >= 0; i = bms_next_member(source->given, i))
+		{
+			if (!pg_verifymbstr(values[i], (int) lens[i], true))
+				return false;
+			search->sql = psprintf("%s AND %s = %s", search->sql, quote_identifier(search->rule->template->columns[i]),
+								   quote_literal_cstr(pnstrdup(values[i], lens[i])));
+		}
+
+		/* A text that the column's type cannot read is in no row. */
+		error = mlc_subxact_try(run_input_query, search);
+		if (error && ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_DATA_EXCEPTION)
+			ReThrowError(error);
+		if (error == NULL && search->found)
+			missing = bms_del_members(missing, source->given);
+	}
+	return bms_is_empty(missing);
+}
+
+/*
+ * An aggregate has a result for any key.  So the key of a query that deletes is looked up in
+ * the tables that give its parameters, and only where there is none does the result decide.
+ */
+static void
+look_for_rows(void *arg)
+{
+	MlcPreview *preview = arg;
+	MlcRule    *rule = preview->rule;
+	MlcCopy    *copies = probe(rule, preview->matches);
+	InputSearch search = {.rule = rule};
+	bool		by_input = rule->document && rule->template->verbatim;
+
+	foreach_ptr(MlcSource, source, by_input ? mlc_source_all(mlc_document_read(rule), rule->template, false) : NIL)
+	{
+		if (source->given)
+			search.sources = lappend(search.sources, source);
+		search.given = bms_add_members(search.given, source->given);
+	}
+	for (int i = 0; i < list_length(preview->matches); i++)
+	{
+		MlcRow	   *row = &copies[i].row;
+		char	   *key = list_nth(preview->matches, i);
+		bool		found = has_row(&copies[i]);
+
+		if (search.sources != NIL)
+			found = mlc_key_any_reading(rule->template, key, strlen(key), has_input, &search);
+		else if (by_input && mlc_keytype_has_text(rule->template))
+			found = false;		/* it may have a result for any text */
+		else if (found && row->state == MLC_ROW_FOUND)
+			found = !is_blank(row->payload);
+		if (found)
+			preview->with_row = lappend(preview->with_row, key);
+		else
+		{
+			preview->without_row = lappend(preview->without_row, key);
+			preview->doubtful += has_row(&copies[i]) || row->misspelled;
+		}
+	}
+}
+
+/* Only a stored document can be loaded, so the caller rolls this back. */
+static void
+look_in_time(void *arg)
+{
+	MlcPreview *preview = arg;
+
+	if (preview->declaration)
+		preview->rule = mlc_document_rehearse(preview->declaration);
+	if (mlc_access_hides_rows(preview->rule, mlc_catalog_owner(preview->rule->relid)))
+		return;
+	if (MLC_FAULT_SKIP("sample-lookup-clock"))
+		preview->lookup_timeout = PG_INT32_MAX;
+	if (!mlc_timelimit_run(look_for_rows, preview, preview->lookup_timeout))
+		preview->complete = false;
+}
+
+static void
+look_up(void *arg)
+{
+	MlcPreview *preview = arg;
+	MlcRule    *rule = preview->rule;
+
+	mlc_dry_run(look_in_time, preview);
+	preview->rule = rule;
+}
+
+ErrorData *
+mlc_preview_look_up(MlcPreview *preview)
+{
+	return mlc_subxact_try_ddl(look_up, preview);
+}
+
+void
+mlc_preview_sample(MlcPreview *preview, Oid serverid)
+{
+	PreviewScan scan = {.preview = preview};
+	List	   *keyspaces;
+	List	   *keys = NIL;
+
+	mlc_ready_check_usage(serverid);
+	keyspaces = mlc_keyspace_open(serverid, preview->patience);
+	preview->complete = true;
+	preview->seen = 0;
+	foreach_ptr(MlcKeyspace, keyspace, keyspaces)
+	{
+		scan.keyspace = keyspace;
+		preview->complete &= find_matches(&scan, preview->timeout / list_length(keyspaces),
+										  preview->most / list_length(keyspaces));
+		preview->seen += list_length(scan.keys);
+		keys = list_concat(keys, preview->foreign_only ? list_truncate(foreign_keys(&scan), scan.wanted) : scan.keys);
+		mlc_conn_close(keyspace->conn);
+	}
+	if (keys == NIL)
+		return;
+
+	/* SCAN may return a key twice. */
+	preview->matches = mlc_strings_sort_distinct(keys);
+	look_up(preview);
+}
+
+/* ---- where nothing matches ---- */
+
+/* How many runs of bytes in the template's literals does the name have, in any case? */
+static int
+nearness(const MlcTemplate *template, const char *name)
+{
+	int			shared = 0;
+
+	for (int i = 0; i < template->nparts; i++)
+	{
+		const MlcKeyPart *part = &template->parts[i];
+		int			run = i == 0 ? Min(part->len, NEAR_RUN) : NEAR_RUN;
+
+		for (int from = 0; !part->is_column && from + run <= part->len; from++)
+		{
+			const char *at = name;
+
+			while (*at != '\0' && pg_strncasecmp(at, part->text + from, run) != 0)
+				at++;
+			shared += *at != '\0';
+		}
+	}
+	return shared;
+}
+
+static bool
+keep_nearest(const char *name, void *arg)
+{
+	MlcPreview *preview = arg;
+	const MlcTemplate *template = preview->rule->template;
+	int			place = list_length(preview->nearest);
+	int			score;
+
+	if (strlen(name) > NEAR_LEN)
+		return true;
+	score = nearness(template, name);
+	if (score == 0)
+		return true;
+	while (place > 0 && nearness(template, list_nth(preview->nearest, place - 1)) < score)
+		place--;
+	if (place < NEAREST)
+		preview->nearest = list_truncate(list_insert_nth(preview->nearest, place, pstrdup(name)), NEAREST);
+	return true;
+}
+
+static void
+search_databases(PreviewScan *scan, int timeout)
+{
+	List	   *numbers = mlc_keyspace_other_databases(scan->keyspace);
+
+	for (int i = 0; i < list_length(numbers); i++)
+	{
+		int			number = list_nth_int(numbers, i);
+
+		if (!mlc_keyspace_select(scan->keyspace, number))
+			continue;
+		(void) find_matches(scan, timeout / list_length(numbers), 1);
+		if (scan->keys != NIL)
+			scan->preview->databases = list_append_unique_int(scan->preview->databases, number);
+	}
+}
+
+void
+mlc_preview_look_around(MlcPreview *preview, Oid serverid)
+{
+	List	   *keyspaces = mlc_keyspace_open(serverid, 0);
+
+	foreach_ptr(MlcKeyspace, keyspace, keyspaces)
+	{
+		PreviewScan scan = {.preview = preview,.keyspace = keyspace};
+		int			share = preview->timeout / list_length(keyspaces) / 2;
+
+		(void) mlc_keyspace_scan(keyspace, "*", share, keep_nearest, preview);
+		search_databases(&scan, share);
+		mlc_conn_close(keyspace->conn);
+	}
+}
+
+List *
+mlc_preview_servers(const MlcAttach *attach)
+{
+	List	   *all = mlc_server_all();
+	List	   *servers = NIL;
+
+	for (int i = 0; i < list_length(all); i++)
+	{
+		ForeignServer *server = GetForeignServer(list_nth_oid(all, i));
+
+		if (mlc_rule_names(attach->servers, attach->nservers, server->servername))
+			servers = lappend(servers, server);
+	}
+	return servers;
+}
+
+List *
+mlc_preview_require_servers(const MlcAttach *attach)
+{
+	List	   *servers = mlc_preview_servers(attach);
+
+	if (servers == NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("there is no such Redis server to look at"),
+				 errhint(MLC_PREVIEW_CREATE_SERVER)));
+	return servers;
+}

@@ -1,0 +1,42 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/keys/unmatched.h
+ *	  Finds the rules that match no key, although their keys seem to be in Redis.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_AUDIT_UNMATCHED_H
+#define MLC_AUDIT_UNMATCHED_H
+
+#include "postgres.h"
+
+#include "ddl/document.h"
+#include "model/rule.h"
+#include "nodes/pg_list.h"
+
+/* Why a rule deletes nothing.  The texts name no key. */
+typedef struct MlcUnmatched
+{
+	const MlcRule *rule;
+	char	   *detail;			/* sentences */
+	char	   *advice;
+} MlcUnmatched;
+
+/*
+ * For a rule that is being attached, or for rules that come to another Redis.  Returns a list of
+ * MlcUnmatched.  The declaration is as in MlcPreview.  timeout is in ms, for each of a few steps.
+ */
+extern List *mlc_unmatched_check(List *rules, const MlcDeclaration *declaration, int timeout);
+
+/*
+ * The same for health(), which is polled and may repeat itself for long.  So it reads fewer
+ * keys, wants more evidence, and judges no rule that has a server outside reachable (Oids).
+ */
+extern List *mlc_unmatched_poll(List *reachable);
+
+extern void mlc_unmatched_warn(List *unmatched);
+
+/* For a rule whose keys mlcache stores itself: warns if its template seems to have a placeholder. */
+extern void mlc_unmatched_warn_stored(const MlcRule *rule);
+
+#endif							/* MLC_AUDIT_UNMATCHED_H */
