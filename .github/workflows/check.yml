@@ -27,6 +27,12 @@ jobs:
     with:
       command: test/check
 
+  features:
+    needs: quick
+    uses: ./.github/workflows/debian.yml
+    with:
+      command: test/check features
+
   second:
     needs: quick
     uses: ./.github/workflows/debian.yml

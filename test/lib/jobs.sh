@@ -28,15 +28,19 @@ mlc_tap_jobs() { (cd "$MLC_TOP/test/t" && { compgen -G "$1*.pl" || true; }) | so
 
 mlc_tier_quick() { echo regress isolation lua tap:{030,001,011,022,272} layering format tree; }
 
-# Every feature, with its commonest faults.
-mlc_tier_first()
+# The main job: delivery, events, locks and audits.  It has four minutes with a cold build, and
+# needs only packages that every Linux has.
+mlc_tier_first() { echo regress isolation tap:{030,039,050,060,001,053} lua story tap:{011,041}; }
+
+# The linters, and every other feature with its commonest faults, on the first tier's build.
+mlc_tier_features()
 {
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,rubocop,phpcs,actionlint}
 	echo queue model-rechecks format unit tree layering build-switches
-	echo regress docs story isolation lua http tap:{040,090,103,030,050,070,001}
+	echo docs http tap:{040,090,103,070}
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,vary}
 	echo django:{querysets,pages,sessions}
-	echo tap:{401,028,071,211,034,061,190,011,202,321,012,150,160,222,272,310}
+	echo tap:{401,028,071,211,034,061,190,202,321,012,150,160,222,272,310}
 	echo tap:{394,360,330,016,196,020,300,014,032,120,240}
 	echo tap:{023,134,200,029,022,073,174,452}
 }
@@ -55,7 +59,7 @@ mlc_tier_second()
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,spans,events}
 	echo django:{commands,sharing,tasks,many_to_many}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
-	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
+	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first && mlc_tier_features)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
 }
 
 # The third tier comes in parts, each with a budget of an hour on two CPUs.  The part NAME is
@@ -161,7 +165,8 @@ mlc_matrix_jobs()				# VERSION|SUITE
 	fi
 }
 
-mlc_tier_all() { mlc_tier_first && mlc_tier_second && mlc_tier_third; }
+mlc_ci_jobs() { mlc_tier_first && mlc_tier_features && mlc_tier_second; }
+mlc_tier_all() { mlc_ci_jobs && mlc_tier_third; }
 
 mlc_lines() { tr -s ' ' '\n' | awk 'NF && !seen[$0]++'; }
 
@@ -245,7 +250,7 @@ mlc_jobs_staged()				# JOB...
 {
 	local job stage limit short
 
-	short=" $({ mlc_tier_first && mlc_tier_second; } | xargs) "
+	short=" $(mlc_ci_jobs | xargs) "
 	for job; do
 		# The longest jobs compute for over twenty minutes, and get two fifths of a CPU.
 		stage=$(mlc_stage_of "$job") limit=$((120 * MLC_PATIENCE))
