@@ -33,6 +33,7 @@
 #include "rule/equal.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
+#include "shm/trouble.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -497,13 +498,11 @@ load_keys(void *arg)
 	}
 }
 
-const MlcTroubleKind mlc_rows_unaudited = {.name = "keys not audited",.lifetime = 60};
-
 /* The auditor meets the same failure each second, so it logs only the first. */
 static void
 report_failure(const MlcRule *rule, const MlcCopy *copy, const ErrorData *error)
 {
-	bool		is_new = mlc_trouble_report(MyDatabaseId, &mlc_rows_unaudited, rule->key,
+	bool		is_new = mlc_trouble_report(MyDatabaseId, MLC_FINDING_KEYS_NOT_AUDITED, rule->key,
 											"Its loader fails for keys that are cached, so they were not compared.",
 											psprintf("SELECT * FROM mlcache.audit(%s); -- warns of the error", mlc_hint_regclass(rule->relid)));
 	bool		is_auditor = MyBackendType == B_BG_WORKER;

@@ -12,7 +12,6 @@
 
 #include "audit/copy.h"
 #include "rule/rule.h"
-#include "shm/trouble.h"
 
 typedef struct MlcRows MlcRows;
 
@@ -31,9 +30,6 @@ extern void mlc_rows_close(MlcRows *rows);
  * Payloads are good until the next call.  Raises what the loader raises.
  */
 extern void mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n);
-
-/* Reported, with the template as subject, when a loader fails for a key. */
-extern const MlcTroubleKind mlc_rows_unaudited;
 
 /* Can anybody say what the keys of the rule should hold? */
 extern bool mlc_rows_are_comparable(MlcRows *rows);

@@ -41,16 +41,12 @@
 #define SAVE_DISTANCE 1000		/* ms */
 #define LONGEST_POLL 20			/* ms, while there is work */
 
-static const MlcTroubleKind is_down = {.name = "HTTP cache down",.critical = true};
-static const MlcTroubleKind lags = {.name = "HTTP cache lags"};
-static const MlcTroubleKind is_foreign = {.name = "HTTP cache of another database",.critical = true};
-
 static void
 clear_troubles(const MlcHttpServer *server)
 {
-	mlc_trouble_clear(MyDatabaseId, &is_down, server->name);
-	mlc_trouble_clear(MyDatabaseId, &lags, server->name);
-	mlc_trouble_clear(MyDatabaseId, &is_foreign, server->name);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_HTTP_CACHE_DOWN, server->name);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_HTTP_CACHE_LAGS, server->name);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_HTTP_CACHE_TAKEN, server->name);
 }
 
 MlcPurger *
@@ -358,7 +354,7 @@ succeed(MlcPurger *purger, TimestampTz now)
 	purger->doubt = MLC_DOUBT_NONE;
 	purger->backoff = 0;
 	purger->down = false;
-	mlc_trouble_clear(MyDatabaseId, &is_down, purger->server->name);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_HTTP_CACHE_DOWN, purger->server->name);
 }
 
 static void
@@ -413,7 +409,7 @@ fail(MlcPurger *purger, const MlcHttpAnswer *answer, MlcHttpVerdict verdict,
 	if (purger->backoff > 0 && verdict != MLC_HTTP_THROTTLED)
 	{
 		purger->down = true;
-		if (mlc_trouble_report(MyDatabaseId, &is_down, server->name, complaint,
+		if (mlc_trouble_report(MyDatabaseId, MLC_FINDING_HTTP_CACHE_DOWN, server->name, complaint,
 							   mlc_complaint_advice(server, answer)))
 			ereport(WARNING,
 					(errcode(ERRCODE_CONNECTION_FAILURE),
@@ -519,9 +515,9 @@ tell_lag(MlcPurger *purger)
 	age = Max(age, late);
 	if (mlc_alert_lag == 0 || age <= mlc_alert_lag ||
 		((purger->down || server->is_foreign) && !server->paused))
-		mlc_trouble_clear(MyDatabaseId, &lags, server->name);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_HTTP_CACHE_LAGS, server->name);
 	else
-		mlc_trouble_report(MyDatabaseId, &lags, server->name,
+		mlc_trouble_report(MyDatabaseId, MLC_FINDING_HTTP_CACHE_LAGS, server->name,
 						   psprintf("A purge has been waiting for %.0f s.", age / 1000),
 						   server->paused ?
 						   psprintf("SELECT mlcache.resume(%s);", quote_literal_cstr(server->name)) :
@@ -534,7 +530,7 @@ tell_foreign(MlcPurger *purger, TimestampTz now)
 	const MlcHttpServer *server = purger->server;
 
 	if (server->is_foreign && !server->paused &&
-		mlc_trouble_report(MyDatabaseId, &is_foreign, server->name, mlc_owner_detail,
+		mlc_trouble_report(MyDatabaseId, MLC_FINDING_HTTP_CACHE_TAKEN, server->name, mlc_owner_detail,
 						   mlc_owner_advice(server)))
 		set_error(purger, mlc_owner_detail, now);
 }

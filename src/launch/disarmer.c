@@ -32,13 +32,12 @@
 #include "redis/calls_state.h"
 #include "redis/calls_strong.h"
 #include "delivery/relay/upkeep.h"
+#include "shm/trouble.h"
 #include "utils/inval.h"
 #include "utils/resowner.h"
 
 #define GRACE 1000				/* ms that a relay has to get ready */
 #define LOOK_AGAIN 200			/* ms */
-
-const MlcTroubleKind mlc_disarmer_unfed = {.name = "Redis serves without a relay",.critical = true,.lifetime = 10};
 
 /* ---- in the launcher ---- */
 
@@ -109,7 +108,7 @@ disarm_target(MlcDestination *destination, MlcTarget *target, MlcOutage outage)
 static void
 report(MlcDestination *destination, const char *error)
 {
-	(void) mlc_trouble_report(MyDatabaseId, &mlc_disarmer_unfed, destination->server->name,
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_REDIS_WITHOUT_RELAY, destination->server->name,
 							  psprintf("It may give old rows, or those of commits that were lost, until it is disarmed. %s",
 									   error[0] ? error : "That is under way."),
 							  "SELECT * FROM mlcache.check_setup();");
@@ -138,7 +137,7 @@ disarm_destination(MlcDestination *destination, MlcOutage outage)
 	if (error)
 		report(destination, error);
 	else
-		mlc_trouble_clear(MyDatabaseId, &mlc_disarmer_unfed, destination->server->name);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_REDIS_WITHOUT_RELAY, destination->server->name);
 	return done;
 }
 
@@ -178,7 +177,7 @@ mlc_disarmer_main(Datum arg)
 			break;
 		mlc_process_nap(LOOK_AGAIN);
 	}
-	mlc_trouble_clear(MyDatabaseId, &mlc_disarmer_unfed, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_REDIS_WITHOUT_RELAY, NULL);
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	if (!relay->ready)
 		relay->disarmed_for = outage;

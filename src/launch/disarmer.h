@@ -11,9 +11,6 @@
 #include "postgres.h"
 
 #include "base/process.h"
-#include "shm/trouble.h"
-
-extern const MlcTroubleKind mlc_disarmer_unfed;
 
 /* For the launcher.  failing says that several relays in a row have died. */
 extern MlcWant mlc_disarmer_wanted(MlcDemand *demand, bool failing);

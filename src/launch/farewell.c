@@ -101,7 +101,7 @@ leave(MlcVisit *visit, bool empty)
 	if (wrong == NULL && empty)
 		mlc_tenure_settle(visit, server->name);
 	else if (wrong && mlc_visit_server(visit) != NULL &&
-			 mlc_trouble_report(visit->dbid, &mlc_tenure_uncleared, server->name,
+			 mlc_trouble_report(visit->dbid, MLC_FINDING_OLD_REDIS_NOT_CLEARED, server->name,
 								psprintf("The Redis that this server has left may still give old rows to applications that ask it. %s",
 										 wrong),
 								psprintf("If it is gone for good: SELECT mlcache.forget_server(%s);",
@@ -129,7 +129,7 @@ mlc_farewell_forget(const char *name)
 		mlc_visit_remove(visit);
 		forgotten++;
 	}
-	mlc_trouble_clear(MyDatabaseId, &mlc_tenure_uncleared, name);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_OLD_REDIS_NOT_CLEARED, name);
 	return forgotten;
 }
 

@@ -36,6 +36,7 @@
 #include "writeback/merge/flush.h"
 #include "near/granter.h"
 #include "near/holds.h"
+#include "shm/trouble.h"
 #include "refill/worker.h"
 #include "delivery/remote/upstream.h"
 #include "storage/procarray.h"
@@ -82,9 +83,9 @@ typedef struct WorkerKind
 								 * so late; or NEVER */
 
 	/* What health() says while no process is free for it. */
-	const MlcTroubleKind *finding;
+	MlcFindingKind finding;
 	const char *subject;		/* NULL: the type */
-	const char *effect;
+	const char *effect;			/* NULL: it has no finding */
 	int			report_after;
 } WorkerKind;
 
@@ -116,14 +117,6 @@ static pid_t relay_pid(MlcRelayShared *relay);
 static pid_t flusher_pid(MlcRelayShared *relay);
 static pid_t refiller_pid(MlcRelayShared *relay);
 
-static const MlcTroubleKind no_slot = {.name = "no slot for the relay",.critical = true};
-static const MlcTroubleKind no_relay = {.name = "no worker for the relay",.critical = true};
-static const MlcTroubleKind no_flusher = {.name = "no worker for the flusher",.critical = true,.lifetime = 3};
-static const MlcTroubleKind no_reader = {.name = "no worker for the reader",.critical = true,.lifetime = 3};
-static const MlcTroubleKind no_refiller = {.name = "no worker for the refiller",.lifetime = 5};
-static const MlcTroubleKind no_tracker = {.name = "no worker for the tracker",.lifetime = 5};
-static const MlcTroubleKind few_workers = {.name = "too few workers"};
-
 /* Their rows. */
 #define RELAY 0
 #define READER 1
@@ -133,17 +126,17 @@ static const WorkerKind kinds[] = {
 	{
 		.type = "mlcache relay",.function = "mlc_relay_main",.scope = PER_DATABASE,.priority = PRIORITY_HIGH,
 		.wanted = relay_wanted,.pid = relay_pid,.delay = 100,.backoff = 10000,
-		.finding = &no_relay,.effect = "Nobody delivers changes.",.report_after = 2500
+		.finding = MLC_FINDING_NO_WORKER_FOR_RELAY,.effect = "Nobody delivers changes.",.report_after = 2500
 	},
 	{
 		.type = "mlcache reader",.function = "mlc_reader_main",.scope = PER_UPSTREAM,.priority = PRIORITY_HIGH,
 		.wanted = reader_wanted,.delay = 1000,
-		.finding = &no_reader,.effect = "Changes of foreign tables delete no keys."
+		.finding = MLC_FINDING_NO_WORKER_FOR_READER,.effect = "Changes of foreign tables delete no keys."
 	},
 	{
 		.type = "mlcache flusher",.function = "mlc_flusher_main",.scope = PER_DATABASE,.priority = PRIORITY_HIGH,
 		.wanted = mlc_flusher_wanted,.pid = flusher_pid,.delay = MLC_FLUSHER_RESTART,
-		.finding = &no_flusher,.effect = "Merged changes do not reach their tables."
+		.finding = MLC_FINDING_NO_WORKER_FOR_FLUSHER,.effect = "Merged changes do not reach their tables."
 	},
 	{
 		.type = MLC_KEEPER_TYPE,.start = mlc_keeper_revive,.scope = PER_KEEPER,.priority = PRIORITY_HIGH,
@@ -152,7 +145,7 @@ static const WorkerKind kinds[] = {
 	{
 		.type = "mlcache farewell",.function = "mlc_farewell_main",.scope = PER_INSTANCE,.priority = PRIORITY_HIGH,
 		.wanted = mlc_farewell_wanted,.delay = 2000,.preempt_after = 30000,
-		.finding = &mlc_tenure_uncleared,.subject = "max_worker_processes",.effect = "A Redis that was left is not cleared."
+		.finding = MLC_FINDING_OLD_REDIS_NOT_CLEARED,.subject = "max_worker_processes",.effect = "A Redis that was left is not cleared."
 	},
 	{
 		.type = "mlcache scout",.function = "mlc_scout_main",.scope = PER_INSTANCE,.priority = PRIORITY_HIGH,
@@ -161,33 +154,33 @@ static const WorkerKind kinds[] = {
 	{
 		.type = "mlcache granter",.function = "mlc_granter_main",.scope = PER_DIRECTORY,.priority = PRIORITY_HIGH,
 		.wanted = mlc_granter_wanted,.delay = 1000,
-		.finding = &mlc_granter_no_holds,.effect = "Near caches read through Redis."
+		.finding = MLC_FINDING_NO_HOLDS,.effect = "Near caches read through Redis."
 	},
 	{
 		.type = "mlcache disarmer",.function = "mlc_disarmer_main",.scope = PER_DATABASE,.priority = PRIORITY_MEDIUM,
 		.wanted = disarmer_wanted,.delay = 2000,
-		.finding = &mlc_disarmer_unfed,.subject = "max_worker_processes",
+		.finding = MLC_FINDING_REDIS_WITHOUT_RELAY,.subject = "max_worker_processes",
 		.effect = "The Redis servers are not disarmed, so they may give old rows."
 	},
 	{
 		.type = "mlcache refiller",.function = "mlc_refiller_main",.scope = PER_DATABASE,.priority = PRIORITY_MEDIUM,
 		.wanted = mlc_refiller_wanted,.pid = refiller_pid,.delay = 1000,
-		.finding = &no_refiller,.effect = "Replicated rows that are missing do not come back, and nothing is refreshed."
+		.finding = MLC_FINDING_NO_WORKER_FOR_REFILLER,.effect = "Replicated rows that are missing do not come back, and nothing is refreshed."
 	},
 	{
 		.type = "mlcache tracker",.function = "mlc_tracker_main",.scope = PER_DATABASE,.priority = PRIORITY_MEDIUM,
 		.wanted = mlc_tracker_wanted,.delay = 1000,
-		.finding = &no_tracker,.effect = "Nobody looks for gaps in subscribed tables, and bounded reads that depend on them fail."
+		.finding = MLC_FINDING_NO_WORKER_FOR_TRACKER,.effect = "Nobody looks for gaps in subscribed tables, and bounded reads that depend on them fail."
 	},
 	{
 		.type = "mlcache monitor",.function = "mlc_monitor_main",.scope = PER_DATABASE,.priority = PRIORITY_LOW,
 		.wanted = mlc_monitor_wanted,.delay = 10000,
-		.finding = &few_workers,.effect = "Nobody raises alerts there.",.report_after = 3000
+		.finding = MLC_FINDING_TOO_FEW_WORKERS,.effect = "Nobody raises alerts there.",.report_after = 3000
 	},
 	{
 		.type = "mlcache auditor",.function = "mlc_auditor_main",.scope = PER_DATABASE,.priority = PRIORITY_LOW,
 		.wanted = mlc_auditor_wanted,.delay = 10000,
-		.finding = &few_workers,.effect = "Nobody compares cached copies with rows there.",.report_after = 3000
+		.finding = MLC_FINDING_TOO_FEW_WORKERS,.effect = "Nobody compares cached copies with rows there.",.report_after = 3000
 	}
 };
 
@@ -227,10 +220,10 @@ report_slot(SupervisedDatabase *database, bool lacks)
 	const WorkerKind *kind = &kinds[RELAY];
 
 	if (lacks)
-		(void) mlc_trouble_report(database->dbid, &no_slot, kind->type,
+		(void) mlc_trouble_report(database->dbid, MLC_FINDING_NO_SLOT_FOR_RELAY, kind->type,
 								  psprintf("All replication slots are in use. %s", kind->effect), mlc_capacity_more_slots());
 	else
-		mlc_trouble_clear(database->dbid, &no_slot, kind->type);
+		mlc_trouble_clear(database->dbid, MLC_FINDING_NO_SLOT_FOR_RELAY, kind->type);
 	if (lacks && !database->lacks_slot)
 		ereport(WARNING,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
@@ -372,7 +365,7 @@ report(const WorkerKind *kind, Child *child, bool lacks, int64 now)
 			mlc_process_report_lack(WARNING, kind->type, dbid, kind->effect, advice);
 	}
 	/* One that never expires may be left from an earlier launcher. */
-	else if (reported || kind->finding->lifetime == 0)
+	else if (reported || mlc_findings[kind->finding].lifetime == 0)
 		mlc_trouble_clear(dbid, kind->finding, subject);
 }
 
@@ -405,7 +398,7 @@ supervise(int k, int number)
 	}
 	if (lacks && (!repeated || (kind->preempt_after != NEVER && now >= child->retry_at + kind->preempt_after)))
 		shortage = Min(shortage, kind->priority);
-	if (kind->finding)
+	if (kind->effect)
 		report(kind, child, lacks, now);
 }
 
@@ -506,7 +499,7 @@ publish(int number, bool room_soon)
 	for (int k = 0; k < NKINDS; k++)
 	{
 		attended |= kinds[k].scope == PER_DATABASE && runs(k, number);
-		lacks_monitor |= kinds[k].finding == &few_workers && children[k][number].reported;
+		lacks_monitor |= kinds[k].finding == MLC_FINDING_TOO_FEW_WORKERS && children[k][number].reported;
 	}
 	relay->attended = attended;
 	relay->lacks_worker = children[RELAY][number].reported ||

@@ -81,14 +81,6 @@ typedef struct Publisher
 	int			abandoned;		/* attempts to connect that have timed out */
 } Publisher;
 
-static const MlcTroubleKind stopped = {.name = "subscription stopped",.critical = true,.lifetime = 30};
-static const MlcTroubleKind lags = {.name = "subscription lags",.lifetime = 30};
-static const MlcTroubleKind unreached = {.name = "publisher not reached",.lifetime = 30};
-static const MlcTroubleKind unreplicated = {.name = "table not replicated",.critical = true,.lifetime = 30};
-static const MlcTroubleKind unpublished = {.name = "table not published",.lifetime = 30};
-static const MlcTroubleKind partial = {.name = "table published in part",.lifetime = 30};
-static const MlcTroubleKind filtered = {.name = "table copied under row security",.lifetime = 30};
-
 static MlcRelayShared *relay;
 static List *publishers = NIL;
 static TimestampTz asked_at = 0;	/* the first of them; 0: nothing is
@@ -291,7 +283,7 @@ names_of(List *relids)
 
 /* One finding for all the tables, or its end if there are none. */
 static void
-report_tables(Publisher *publisher, const MlcTroubleKind *kind, List *relids, const char *what, const char *advice)
+report_tables(Publisher *publisher, MlcFindingKind kind, List *relids, const char *what, const char *advice)
 {
 	List	   *names = names_of(relids);
 	StringInfo	list = makeStringInfo();
@@ -317,15 +309,15 @@ inspect(Publisher *publisher, const Subscription *subscription)
 	publisher->streams = coverage.slot_is_active;
 	keep_oids(&publisher->gaps, coverage.gaps);
 	foreach_ptr(char, table, gaps)
-		(void) mlc_trouble_report(MyDatabaseId, &unreplicated, table,
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_TABLE_NOT_REPLICATED, table,
 								  psprintf("Subscription %s %s.%s", quote_identifier(subscription->name),
 										   coverage.slot_is_gone ? "has lost its slot, and a new one will not bring what it has missed" :
 										   "does not bring all of its changes, or has missed some",
 										   vouches && coverage.breaks_bounds ? " Reads with min_version or max_age fail." : ""),
 								  "Copy it again, as docs/managed.md says, or stop caching it and refresh the subscription.");
-	report_tables(publisher, &filtered, coverage.filtered, "Policies of the publisher may have hidden rows of cached tables from their first copy",
+	report_tables(publisher, MLC_FINDING_COPIED_UNDER_RLS, coverage.filtered, "Policies of the publisher may have hidden rows of cached tables from their first copy",
 				  "Give the subscription's role BYPASSRLS there, and copy them again, as docs/managed.md says.");
-	report_tables(publisher, &partial, coverage.partial, "Not all of insert, update, delete and truncate are published for cached tables",
+	report_tables(publisher, MLC_FINDING_TABLE_PUBLISHED_IN_PART, coverage.partial, "Not all of insert, update, delete and truncate are published for cached tables",
 				  "If that is not meant, publish all four and copy them again, as docs/managed.md says.");
 }
 
@@ -357,13 +349,13 @@ consult(Publisher *publisher, void (*talk) (void *))
 	publisher->failed_at = error != NULL ? GetCurrentTimestamp() : 0;
 	if (error == NULL)
 	{
-		mlc_trouble_clear(MyDatabaseId, &unreached, NameStr(publisher->name));
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_PUBLISHER_NOT_REACHED, NameStr(publisher->name));
 		return;
 	}
 	if (limit.has_expired && publisher->conn == NULL)
 		publisher->abandoned++;
 	stop_awaiting(publisher);
-	(void) mlc_trouble_report(MyDatabaseId, &unreached, NameStr(publisher->name),
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_PUBLISHER_NOT_REACHED, NameStr(publisher->name),
 							  psprintf("%s The reason: %s",
 									   vouches ? "Reads with min_version or max_age fail." : "Tables and caches may lack its changes.",
 									   limit.has_expired ? "it does not answer" : error->message),
@@ -433,7 +425,7 @@ ask_all(bool anew)
 		whole &= publisher->whole;
 	}
 	if (whole)
-		mlc_trouble_clear(MyDatabaseId, &unreplicated, NULL);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_TABLE_NOT_REPLICATED, NULL);
 	if (publishers == NIL || !vouches)
 		covered = InvalidXLogRecPtr;
 
@@ -449,7 +441,7 @@ ask_all(bool anew)
 static void
 report_stopped(const char *name, bool disabled)
 {
-	(void) mlc_trouble_report(MyDatabaseId, &stopped, name,
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_STOPPED, name,
 							  "Tables and caches lack what the publisher has committed since.",
 							  disabled ? psprintf("ALTER SUBSCRIPTION %s ENABLE;", quote_identifier(name)) :
 							  "The server's log has the error of its apply worker.");
@@ -465,14 +457,14 @@ report(Publisher *publisher, MlcArrival arrival, long lag)
 	if (disabled || (arrival == MLC_ARRIVAL_STOPPED && lag > RESTARTING))
 		report_stopped(name, disabled);
 	else if (arrival == MLC_ARRIVED || (arrival == MLC_ARRIVAL_PENDING && publisher->subscription.copying))
-		mlc_trouble_clear(MyDatabaseId, &stopped, name);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_STOPPED, name);
 	if (arrival == MLC_ARRIVAL_PENDING && !disabled && mlc_alert_lag > 0 && lag > mlc_alert_lag)
-		(void) mlc_trouble_report(MyDatabaseId, &lags, name,
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_LAGS, name,
 								  publisher->subscription.copying ? "A cached table is still being copied." :
 								  psprintf("It lacks what the publisher had committed %.1f s ago.", (double) lag / 1000),
 								  "SELECT * FROM pg_stat_subscription;");
 	else if (arrival != MLC_ARRIVAL_PENDING)
-		mlc_trouble_clear(MyDatabaseId, &lags, name);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_LAGS, name);
 }
 
 /* Returns whether an answer is still on its way. */
@@ -514,7 +506,7 @@ list_tables(void *argument)
 {
 	Publisher  *publisher = argument;
 
-	report_tables(publisher, &unpublished, list_difference_oid(mlc_coverage_unsubscribed(publisher->conn), publisher->gaps),
+	report_tables(publisher, MLC_FINDING_TABLE_NOT_PUBLISHED, list_difference_oid(mlc_coverage_unsubscribed(publisher->conn), publisher->gaps),
 				  "Cached tables exist on the publisher too, but their changes do not come here",
 				  "Publish them and refresh the subscription, or stop caching them.");
 }
@@ -536,7 +528,7 @@ check_running(const List *oids)
 			continue;
 		if (mlc_subscription_arrival(&subscription, InvalidXLogRecPtr) != MLC_ARRIVAL_STOPPED || !feeds_cache(row->oid))
 		{
-			mlc_trouble_clear(MyDatabaseId, &stopped, row->name);
+			mlc_trouble_clear(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_STOPPED, row->name);
 			continue;
 		}
 		missing = lappend_oid(missing, row->oid);
@@ -589,13 +581,13 @@ forget_me(int code, Datum arg)
 static void
 forget_findings(void)
 {
-	mlc_trouble_clear(MyDatabaseId, &stopped, NULL);
-	mlc_trouble_clear(MyDatabaseId, &lags, NULL);
-	mlc_trouble_clear(MyDatabaseId, &unreached, NULL);
-	mlc_trouble_clear(MyDatabaseId, &unreplicated, NULL);
-	mlc_trouble_clear(MyDatabaseId, &unpublished, NULL);
-	mlc_trouble_clear(MyDatabaseId, &filtered, NULL);
-	mlc_trouble_clear(MyDatabaseId, &partial, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_STOPPED, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_LAGS, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_PUBLISHER_NOT_REACHED, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_TABLE_NOT_REPLICATED, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_TABLE_NOT_PUBLISHED, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_COPIED_UNDER_RLS, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_TABLE_PUBLISHED_IN_PART, NULL);
 }
 
 /* Returns the ms until the next turn.  A read that needs a turn wakes us. */

@@ -41,8 +41,6 @@
 #define LOOK_AGAIN 10			/* ms, while it may not grant yet */
 #define IDLE 5000				/* ms without a cache until it leaves */
 
-const MlcTroubleKind mlc_granter_no_holds = {.name = "no holds for near caches",.lifetime = 10};
-
 static MlcDirectory *directory;
 static MlcRelayShared *relay;
 static MlcServer *server;
@@ -103,7 +101,7 @@ take_office(void)
 static void
 give_up(MlcConn *conn, const char *why)
 {
-	if (mlc_trouble_report(MyDatabaseId, &mlc_granter_no_holds, server->name, why,
+	if (mlc_trouble_report(MyDatabaseId, MLC_FINDING_NO_HOLDS, server->name, why,
 						   mlc_near_is_forbidden(conn) ? MLC_NEAR_RIGHTS :
 						   "SELECT * FROM mlcache.stat_servers;"))
 		ereport(LOG,
@@ -185,7 +183,7 @@ open_directory(void)
 	directory->number = number;
 	directory->revoked = false;
 	LWLockRelease(mlc_holds->lock);
-	mlc_trouble_clear(MyDatabaseId, &mlc_granter_no_holds, server->name);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_NO_HOLDS, server->name);
 }
 
 /* ---- catalogs and seats ---- */

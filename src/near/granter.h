@@ -11,9 +11,6 @@
 #include "postgres.h"
 
 #include "base/process.h"
-#include "shm/trouble.h"
-
-extern const MlcTroubleKind mlc_granter_no_holds;
 
 /* For the launcher. */
 extern MlcWant mlc_granter_wanted(MlcDemand *demand);

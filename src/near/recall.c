@@ -29,8 +29,6 @@
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
-static const MlcTroubleKind deaf = {.name = "near cache is deaf",.lifetime = 60};
-
 void
 mlc_recall_note_unheld(MlcRecall *recall, int64 directory)
 {
@@ -58,7 +56,7 @@ report_deaf(const char *name)
 {
 	const char *detail = "It did not acknowledge an invalidation, so a commit waited until its hold had run out.";
 
-	if (mlc_trouble_report(MyDatabaseId, &deaf, name, detail,
+	if (mlc_trouble_report(MyDatabaseId, MLC_FINDING_NEAR_CACHE_DEAF, name, detail,
 						   "See whether that process has died, is paused or cannot reach Redis: SELECT * FROM mlcache.near_caches;"))
 		ereport(LOG,
 				(errmsg("mlcache: near cache \"%s\" is deaf", name),

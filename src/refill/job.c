@@ -35,8 +35,6 @@
 #define RELAY_WAIT 100			/* ms, before other jobs get their turn */
 #define LOCK_WAIT "20ms"		/* the same */
 
-static const MlcTroubleKind incomplete = {.name = "rows not replicated",.confidential = true};
-
 struct MlcRefill
 {
 	int32		rule;
@@ -80,7 +78,7 @@ mlc_refill_destroy(MlcRefill *job)
 void
 mlc_refill_forget_failures(void)
 {
-	mlc_trouble_clear(MyDatabaseId, &incomplete, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_ROWS_NOT_REPLICATED, NULL);
 }
 
 static MlcRefillStep
@@ -88,7 +86,7 @@ fail(MlcRefill *job, const char *reason)
 {
 	const char *subject = job->subject ? job->subject : psprintf("rule %d", job->rule);
 
-	if (mlc_trouble_report(MyDatabaseId, &incomplete, subject,
+	if (mlc_trouble_report(MyDatabaseId, MLC_FINDING_ROWS_NOT_REPLICATED, subject,
 						   psprintf("Some rows could not be loaded into Redis; they are tried again. %s", reason),
 						   "SELECT * FROM mlcache.stat_progress;"))
 		ereport(WARNING,
@@ -343,6 +341,6 @@ mlc_refill_step(MlcRefill *job, uint64 asked)
 	if (error)
 		return after_error(job, &call.round, error);
 	if (call.step == MLC_REFILL_DONE && job->subject)
-		mlc_trouble_clear(MyDatabaseId, &incomplete, job->subject);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_ROWS_NOT_REPLICATED, job->subject);
 	return call.step;
 }

@@ -19,25 +19,12 @@
 #include "miscadmin.h"
 #include "redis/conn.h"
 #include "session/refusal.h"
+#include "shm/trouble.h"
 #include "utils/builtins.h"
 
 #define CHECK_SETUP "SELECT * FROM mlcache.check_setup();"
 #define ACL_USER " -- and username, if Redis has ACL users"
 #define RULE_SUFFIX ", rule "
-
-static const MlcTroubleKind no_connection = {
-	.name = "connections fail",
-	.critical = true,
-	.lifetime = 30
-};
-
-/* An error of Redis may quote a key. */
-static const MlcTroubleKind no_quarantine = {
-	.name = "quarantine failed",
-	.critical = true,
-	.lifetime = 30,
-	.confidential = true
-};
 
 char *
 mlc_refusal_label(const char *server, const char *node)
@@ -85,11 +72,11 @@ mlc_refusal_connected(const char *server, const char *label, MlcRedisError kind,
 
 	if (error == NULL)
 	{
-		mlc_trouble_clear(MyDatabaseId, &no_connection, label);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CONNECTIONS_FAIL, label);
 		return;
 	}
 	cure = mlc_refusal_hint(server, kind);
-	(void) mlc_trouble_report(MyDatabaseId, &no_connection, label,
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CONNECTIONS_FAIL, label,
 							  psprintf("Sessions cannot connect, so they read rows and their strong commits fail or degrade: %s",
 									   error),
 							  cure ? cure : CHECK_SETUP);
@@ -100,15 +87,15 @@ mlc_refusal_quarantined(const char *label, int32 rule, const char *error)
 {
 	char		subject[sizeof(((MlcTrouble *) NULL)->subject)];
 
-	if (error == NULL && !mlc_trouble_any(&no_quarantine))
+	if (error == NULL && !mlc_trouble_any(MLC_FINDING_QUARANTINE_FAILED))
 		return;
 
 	/* The commits of other rules may succeed, and must not hide this one. */
 	snprintf(subject, sizeof(subject), "%s" RULE_SUFFIX "%d", label, rule);
 	if (error == NULL)
-		mlc_trouble_clear(MyDatabaseId, &no_quarantine, subject);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_QUARANTINE_FAILED, subject);
 	else
-		(void) mlc_trouble_report(MyDatabaseId, &no_quarantine, subject,
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_QUARANTINE_FAILED, subject,
 								  psprintf("Strong commits fail or degrade: %s", error),
 								  CHECK_SETUP " -- to go on without the cache: SELECT mlcache.disable();");
 }
@@ -116,9 +103,7 @@ mlc_refusal_quarantined(const char *label, int32 rule, const char *error)
 static bool
 is_refusal(const MlcTrouble *trouble)
 {
-	const char *name = mlc_trouble_kind(trouble->kind)->name;
-
-	return strcmp(name, no_connection.name) == 0 || strcmp(name, no_quarantine.name) == 0;
+	return trouble->kind == MLC_FINDING_CONNECTIONS_FAIL || trouble->kind == MLC_FINDING_QUARANTINE_FAILED;
 }
 
 static bool

@@ -3,12 +3,7 @@
  * shm/trouble.h
  *	  Problems that any process reports, for health() and the alerts to show.
  *
- * A module describes each kind of problem it can meet in a constant:
- *
- *		static const MlcTroubleKind refused = {
- *			.name = "password refused", .critical = true, .lifetime = 60};
- *
- * A problem is identified by its database, the name of its kind and its
+ * A problem is identified by its database, its kind (base/findinglist.h) and its
  * subject.  Nothing survives a restart of PostgreSQL, so whoever watches a
  * lasting condition reports it each time it is seen.
  *
@@ -23,28 +18,14 @@
 
 #include "postgres.h"
 
+#include "base/finding.h"
 #include "datatype/timestamp.h"
 #include "nodes/pg_list.h"
-
-#define MLC_TROUBLE_KINDS 64
-
-typedef struct MlcTroubleKind
-{
-	char		name[48];		/* the column "finding" of health() */
-	bool		critical;		/* otherwise it is a warning */
-	int			lifetime;		/* s after the last report; 0: until cleared */
-
-	/*
-	 * The texts may hold data of rows.  Anybody can listen to alerts, so
-	 * these then only point to health().
-	 */
-	bool		confidential;
-} MlcTroubleKind;
 
 typedef struct MlcTrouble
 {
 	Oid			dbid;			/* InvalidOid: it concerns all databases */
-	int			kind;			/* see mlc_trouble_kind() */
+	MlcFindingKind kind;
 	uint64		identity;		/* a hash of the subject before it was cut */
 	int64		count;			/* reports; 0: this place is free */
 	TimestampTz first_at;
@@ -62,7 +43,7 @@ extern void mlc_trouble_init(void);
  * Texts that are too long are cut.  Returns true if the problem was not in the
  * table, which is the moment to log it.
  */
-extern bool mlc_trouble_report(Oid dbid, const MlcTroubleKind *kind,
+extern bool mlc_trouble_report(Oid dbid, MlcFindingKind kind,
 							   const char *subject, const char *detail,
 							   const char *advice);
 
@@ -71,11 +52,11 @@ extern bool mlc_trouble_report(Oid dbid, const MlcTroubleKind *kind,
  * Takes no lock while there is no problem of the kind, so it may be called
  * after every success.
  */
-extern void mlc_trouble_clear(Oid dbid, const MlcTroubleKind *kind,
+extern void mlc_trouble_clear(Oid dbid, MlcFindingKind kind,
 							  const char *subject);
 
 /* May any database have a problem of this kind?  Takes no lock. */
-extern bool mlc_trouble_any(const MlcTroubleKind *kind);
+extern bool mlc_trouble_any(MlcFindingKind kind);
 
 /* Ends all problems of a database. */
 extern void mlc_trouble_forget(Oid dbid);
@@ -86,8 +67,5 @@ extern void mlc_trouble_forget(Oid dbid);
  * the database's encoding are replaced by question marks.
  */
 extern List *mlc_trouble_list(void);
-
-/* The kind that a problem names by number.  It is valid until a restart. */
-extern const MlcTroubleKind *mlc_trouble_kind(int number);
 
 #endif							/* MLC_SHM_TROUBLE_H */

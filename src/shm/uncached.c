@@ -17,12 +17,6 @@
 
 #define UNLOADED "More rows wait to be loaded from their tables than mlcache.relay_work_mem holds."
 
-static const MlcTroubleKind uncached = {
-	.name = "value not cached",
-	.lifetime = 3600,
-	.confidential = true
-};
-
 static char *
 cut(char *subject, const char *key, uint32 keylen)
 {
@@ -38,7 +32,7 @@ mlc_uncached_report(const char *key, uint32 keylen, const char *reason,
 {
 	char		subject[MLC_UNCACHED_KEY];
 
-	(void) mlc_trouble_report(MyDatabaseId, &uncached, cut(subject, key, keylen),
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_VALUE_NOT_CACHED, cut(subject, key, keylen),
 							  reason, advice ? advice :
 							  "SELECT * FROM mlcache.rules; -- correct the value, or leave its column out with attach(columns => ...)");
 }
@@ -59,7 +53,7 @@ mlc_uncached_explain(const ErrorData *error)
 bool
 mlc_uncached_any(void)
 {
-	return mlc_trouble_any(&uncached);
+	return mlc_trouble_any(MLC_FINDING_VALUE_NOT_CACHED);
 }
 
 void
@@ -67,7 +61,7 @@ mlc_uncached_clear(const char *key, uint32 keylen)
 {
 	char		subject[MLC_UNCACHED_KEY];
 
-	mlc_trouble_clear(MyDatabaseId, &uncached, cut(subject, key, keylen));
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_VALUE_NOT_CACHED, cut(subject, key, keylen));
 }
 
 /* A NULL reason stands for any. */
@@ -86,7 +80,7 @@ clear_matching(const MlcTemplate *template, const char *reason, TimestampTz unti
 		if (trouble->last_at > until || (reason && strcmp(trouble->detail, reason) != 0))
 			continue;
 		if (mlc_key_match(template, key, strlen(key), values))
-			mlc_trouble_clear(MyDatabaseId, &uncached, key);
+			mlc_trouble_clear(MyDatabaseId, MLC_FINDING_VALUE_NOT_CACHED, key);
 	}
 	list_free_deep(troubles);
 }

@@ -25,6 +25,7 @@
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "shm/progress.h"
+#include "shm/trouble.h"
 #include "utils/memutils.h"
 
 /* What matches the rule's keys and the names of their guards. */
@@ -233,7 +234,7 @@ mlc_audit_rule(MlcAudit *audit, MlcRule *rule)
 		try_part(&part);
 	}
 	if (audit->sample == 1 && audit->error == NULL && !audit->has_unloaded)
-		mlc_trouble_clear(MyDatabaseId, &mlc_rows_unaudited, rule->key);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_KEYS_NOT_AUDITED, rule->key);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
 }

@@ -43,6 +43,7 @@
 #include "rule/spi.h"
 #include "rule/watched.h"
 #include "session/refusal.h"
+#include "shm/trouble.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -634,12 +635,12 @@ check_troubles(Check *check)
 	foreach(lc, mlc_trouble_list())
 	{
 		MlcTrouble *trouble = lfirst(lc);
-		MlcFindingKind kind = MLC_FINDING_TROUBLE + trouble->kind;
+		MlcFindingKind kind = trouble->kind;
 		char	   *first = pstrdup(timestamptz_to_str(trouble->first_at));
 
 		if (mlc_refusal_is_outdated(trouble))
 			continue;
-		if (check->raised && mlc_trouble_kind(trouble->kind)->confidential)
+		if (check->raised && mlc_findings[kind].alerting == MLC_ALERTING_CONFIDENTIAL)
 			add(check, kind, get_database_name(MyDatabaseId),
 				pstrdup("The details may hold data of rows, so only health() shows them."),
 				pstrdup("SELECT * FROM mlcache.health();"));
@@ -659,26 +660,11 @@ end_indexed_troubles(void)
 {
 	foreach_ptr(MlcTrouble, trouble, mlc_trouble_list())
 	{
-		const MlcTroubleKind *kind = mlc_trouble_kind(trouble->kind);
-
-		if (strcmp(kind->name, "slow way back") != 0 || strstr(trouble->advice, "CREATE INDEX") == NULL)
+		if (trouble->kind != MLC_FINDING_SLOW_WAY_BACK || strstr(trouble->advice, "CREATE INDEX") == NULL)
 			continue;
 		if (mlc_spi_run(psprintf("SELECT FROM mlcache.document_sources WHERE key = %s AND starts_with(missing_index, %s)",
 								 mlc_spi_text(trouble->subject), mlc_spi_text(trouble->advice))) == NIL)
-			mlc_trouble_clear(MyDatabaseId, kind, trouble->subject);
-	}
-}
-
-/* While all caching is disabled no commit sets a quarantine, so no success would end the finding. */
-static void
-end_quarantine_troubles(void)
-{
-	foreach_ptr(MlcTrouble, trouble, mlc_trouble_list())
-	{
-		const MlcTroubleKind *kind = mlc_trouble_kind(trouble->kind);
-
-		if (strcmp(kind->name, "quarantine failed") == 0)
-			mlc_trouble_clear(MyDatabaseId, kind, NULL);
+			mlc_trouble_clear(MyDatabaseId, trouble->kind, trouble->subject);
 	}
 }
 
@@ -688,11 +674,7 @@ end_quarantine_troubles(void)
 static int
 rank_of(const MlcHealthFinding *finding)
 {
-	const char *severity = mlc_finding_severity(finding->kind);
-	int			level = strcmp(severity, "critical") == 0 ? 0 :
-	strcmp(severity, "warning") == 0 ? 1 : 2;
-
-	return level * (MLC_FINDING_LAST + 1) + finding->kind;
+	return mlc_findings[finding->kind].severity * MLC_FINDING_KINDS + finding->kind;
 }
 
 static int
@@ -756,8 +738,13 @@ mlc_health_check_all(void)
 	if (relay)
 		nlooks = mlc_look_at_all(relay, before, nbefore, looks);
 	end_indexed_troubles();
+
+	/*
+	 * While all caching is disabled no commit sets a quarantine, so no
+	 * success would end the finding.
+	 */
 	if (mlc_disabled_refresh())
-		end_quarantine_troubles();
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_QUARANTINE_FAILED, NULL);
 	check.findings = list_concat(mlc_health_check(relay, history, looks, nlooks, NULL), settings);
 	if (!RecoveryInProgress() && !XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_watched_any() && mlc_server_any())))
 		add(&check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),

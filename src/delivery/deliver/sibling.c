@@ -22,12 +22,7 @@
 #include "nodes/makefuncs.h"
 #include "redis/claim.h"
 #include "redis/visit.h"
-
-const MlcTroubleKind mlc_sibling_trouble = {
-	.name = "namespace used by two servers",
-	.critical = true,
-	.lifetime = 60
-};
+#include "shm/trouble.h"
 
 static MlcServer *
 with_private_namespace(const MlcServer *server, const MlcServer *sibling)
@@ -101,7 +96,7 @@ mlc_sibling_report(const MlcTarget *target)
 	const char *name = target->server->name;
 
 	if (sibling &&
-		mlc_trouble_report(MyDatabaseId, &mlc_sibling_trouble, name, sibling->detail, sibling->advice))
+		mlc_trouble_report(MyDatabaseId, MLC_FINDING_NAMESPACE_SHARED, name, sibling->detail, sibling->advice))
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_IN_USE),
 				 errmsg("mlcache: server \"%s\" shares its namespace with another server", name),

@@ -12,7 +12,6 @@
 
 #include "delivery/decode/rulebook.h"
 #include "delivery/deliver/target.h"
-#include "shm/trouble.h"
 
 /* The server that has the namespace, as the other one knows it. */
 typedef struct MlcSibling
@@ -21,8 +20,6 @@ typedef struct MlcSibling
 	char	   *detail;			/* for health() */
 	char	   *advice;
 } MlcSibling;
-
-extern const MlcTroubleKind mlc_sibling_trouble;
 
 /*
  * As mlc_server_find(), but under its private namespace if it has one.  Then *sibling is

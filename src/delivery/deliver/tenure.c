@@ -43,14 +43,6 @@
 #define ATTEMPTS 10				/* in a row, while others claim, too */
 #define THEFT_MEMORY 60000		/* ms within which two thefts are a pattern */
 
-static const MlcTroubleKind taken = {
-	.name = "Redis used by another database",
-	.critical = true,
-	.lifetime = 60
-};
-
-const MlcTroubleKind mlc_tenure_uncleared = {.name = "old Redis not cleared",.lifetime = 60};
-
 /* Of MlcRelayRule.  The rulebook also has rules that are gone. */
 static List *present = NIL;
 static uint64 loads = 0;
@@ -121,7 +113,7 @@ refuse(MlcTarget *target, const MlcClaimVerdict *verdict)
 	const char *name = target->server->name;
 	bool		by_sibling = OidIsValid(verdict->sibling);
 
-	if (mlc_trouble_report(MyDatabaseId, by_sibling ? &mlc_sibling_trouble : &taken, name, verdict->detail,
+	if (mlc_trouble_report(MyDatabaseId, by_sibling ? MLC_FINDING_NAMESPACE_SHARED : MLC_FINDING_REDIS_TAKEN, name, verdict->detail,
 						   verdict->advice))
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_IN_USE),
@@ -139,8 +131,8 @@ refuse(MlcTarget *target, const MlcClaimVerdict *verdict)
 static void
 clear_findings(const char *server)
 {
-	mlc_trouble_clear(MyDatabaseId, &taken, server);
-	mlc_trouble_clear(MyDatabaseId, &mlc_sibling_trouble, server);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_REDIS_TAKEN, server);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_NAMESPACE_SHARED, server);
 }
 
 /* Does the sibling that has its namespace deliver all of the target's changes anyway? */
@@ -424,5 +416,5 @@ void
 mlc_tenure_settle(const MlcVisit *visit, const char *name)
 {
 	mlc_visit_remove(visit);
-	mlc_trouble_clear(visit->dbid, &mlc_tenure_uncleared, name);
+	mlc_trouble_clear(visit->dbid, MLC_FINDING_OLD_REDIS_NOT_CLEARED, name);
 }

@@ -13,7 +13,6 @@
 #include "delivery/deliver/target.h"
 #include "redis/claim.h"
 #include "redis/visit.h"
-#include "shm/trouble.h"
 
 typedef struct MlcTenure
 {
@@ -27,9 +26,6 @@ typedef struct MlcTenure
 	bool		leaving;		/* all that is ours there is being removed, */
 	bool		emptied;		/* and has been */
 } MlcTenure;
-
-/* What health() says while a Redis that was left has not been emptied. */
-extern const MlcTroubleKind mlc_tenure_uncleared;
 
 /* The relay has read these rules (MlcRule) and its servers.  In a transaction. */
 extern void mlc_tenure_loaded(List *rules);

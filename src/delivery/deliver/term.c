@@ -43,8 +43,6 @@
 #define DISMISS_AGAIN 1000		/* ms between attempts to tell it */
 #define DISMISS_TIMEOUT 200		/* ms that it is given to answer */
 
-static const MlcTroubleKind run_out = {.name = "arming ran out",.lifetime = 10};
-
 /* Times are those of mlc_clock_ms(). */
 struct MlcTerm
 {
@@ -301,7 +299,7 @@ mlc_term_prolong(void)
 		if (now < target->term->retry_at || prolong(target, now))
 			continue;
 		if (now > target->term->grant->until)
-			(void) mlc_trouble_report(MyDatabaseId, &run_out, target->label,
+			(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_ARMING_RAN_OUT, target->label,
 									  psprintf("It gives no hits, since the relay cannot prolong its arming. %s",
 											   mlc_conn_error(target->term->conn)),
 									  "SELECT * FROM mlcache.check_setup();");

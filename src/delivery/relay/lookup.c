@@ -47,9 +47,6 @@
 #define REREADS 3				/* of a query that names what is not there */
 #define SLOW_SHARE 5			/* a fifth of the timeout counts as slow */
 
-static const MlcTroubleKind slow = {.name = "slow way back",.lifetime = 300};
-static const MlcTroubleKind failed = {.name = "way back failed",.lifetime = 300,.confidential = true};
-
 /* Columns of mlcache.document_sources; NULL if the source has gone. */
 static char **
 read_source(const MlcLookup *lookup, const char *columns)
@@ -273,7 +270,7 @@ report(void *arg)
 						  is_locked ? "met a locked table" :
 						  is_slow ? psprintf("took %ld ms", lookup->took) : psprintf("failed: %s", mlc_redact_message(error)),
 						  error ? " All documents were removed instead." : "");
-		if (mlc_trouble_report(MyDatabaseId, is_slow ? &slow : &failed, lookup->document->key, detail, advice))
+		if (mlc_trouble_report(MyDatabaseId, is_slow ? MLC_FINDING_SLOW_WAY_BACK : MLC_FINDING_WAY_BACK_FAILED, lookup->document->key, detail, advice))
 			ereport(LOG,
 					(errmsg("mlcache: a way back of document '%s' %s", lookup->document->key,
 							is_slow ? "is slow" : "failed"),

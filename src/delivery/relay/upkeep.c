@@ -38,6 +38,7 @@
 #include "delivery/remote/upstream.h"
 #include "rule/subscription.h"
 #include "rule/watched.h"
+#include "shm/trouble.h"
 #include "utils/acl.h"
 #include "utils/memutils.h"
 
@@ -103,7 +104,7 @@ update_destination(MlcDestination *destination)
 	{
 		/* The finding about a private namespace has the name in its texts. */
 		same = sibling == NULL;
-		mlc_trouble_clear(MyDatabaseId, &mlc_sibling_trouble, was->name);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_NAMESPACE_SHARED, was->name);
 		mlc_destination_rename(destination, is->name);
 	}
 	if (same)

@@ -46,8 +46,6 @@
 #define VISIBILITY_WAIT 3000
 #define RECONNECT MLC_UPSTREAM_LIMIT(10000, 10)
 
-static const MlcTroubleKind unfollowed = {.name = "table not followed",.critical = true};
-
 static int	number;
 static MlcUpstream upstream;	/* as it was at the start */
 static char *conninfo;
@@ -331,7 +329,7 @@ clear_findings(const MlcSelection *next)
 		MlcFollowed *now = find_rule(next, before->rule->id);
 
 		if (before->problem != NULL && (now == NULL || now->problem == NULL))
-			mlc_trouble_clear(MyDatabaseId, &unfollowed, subject_of(before));
+			mlc_trouble_clear(MyDatabaseId, MLC_FINDING_TABLE_NOT_FOLLOWED, subject_of(before));
 	}
 }
 
@@ -345,7 +343,7 @@ replace_selection(MlcSelection *next)
 	foreach_ptr(MlcFollowed, now, next->followed)
 	{
 		if (now->problem != NULL)
-			(void) mlc_trouble_report(MyDatabaseId, &unfollowed, subject_of(now), now->problem, now->fix);
+			(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_TABLE_NOT_FOLLOWED, subject_of(now), now->problem, now->fix);
 	}
 	if (last == NULL)
 		mlc_upstream_begun(number);

@@ -35,8 +35,6 @@
 #define NO_ROOM "At most " CppAsString2(MLC_MAX_UPSTREAMS) " pairs of a foreign server and a table's owner are followed."
 #define MAKE_ROOM "Give the foreign tables one owner, or start another sidecar."
 
-static const MlcTroubleKind crowded = {.name = "too many primaries",.critical = true};
-
 static MlcUpstream *upstreams;
 
 bool
@@ -149,9 +147,9 @@ mlc_upstream_list(List *rules)
 	if (servers != NIL)
 		mlc_segment_wake_launcher();
 	if (has_room)
-		mlc_trouble_clear(MyDatabaseId, &crowded, NULL);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_TOO_MANY_PRIMARIES, NULL);
 	else
-		(void) mlc_trouble_report(MyDatabaseId, &crowded, "foreign tables", NO_ROOM, MAKE_ROOM);
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_TOO_MANY_PRIMARIES, "foreign tables", NO_ROOM, MAKE_ROOM);
 }
 
 MlcWant

@@ -43,8 +43,6 @@ typedef struct VerifyTable
 	VerifyCounts cells[DATABASES];
 } VerifyTable;
 
-static const MlcTroubleKind mismatch = {.name = "result mismatch",.critical = true};
-
 static VerifyTable *table;
 static LWLock *lock;
 static double share = 0;		/* mlcache.result_verify */
@@ -149,7 +147,7 @@ mlc_verify_reset(void)
 
 	if (cell != NULL)
 		zero_counts(cell);
-	mlc_trouble_clear(MyDatabaseId, &mismatch, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_RESULT_MISMATCH, NULL);
 }
 
 /* ---- verdicts ---- */
@@ -203,7 +201,7 @@ report_mismatch(MlcText statement)
 					   masked),
 			 errhidestmt(true),
 			 errhidecontext(true)));
-	(void) mlc_trouble_report(MyDatabaseId, &mismatch, database,
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_RESULT_MISMATCH, database,
 							  "mlcache.result_verify has found a cached result that differed "
 							  "from a run of its statement. The server's log has the statement.",
 							  RecoveryInProgress() ?

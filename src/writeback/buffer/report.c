@@ -18,20 +18,13 @@
 #define NEARLY_FULL 80			/* percent */
 #define DURABLE_ADVICE "Against the next loss, write with mlcache.merge(), or: redis-cli CONFIG SET appendonly yes"
 
-static const MlcTroubleKind full = {.name = "buffer full",.lifetime = 15};
-static const MlcTroubleKind evicts = {.name = "write-back refused",.lifetime = 15};
-static const MlcTroubleKind stuck = {.name = "buffer not flushed",.critical = true,.lifetime = 15};
-static const MlcTroubleKind lost = {.name = "changes lost",.critical = true,.lifetime = 3600};
-static const MlcTroubleKind replaced = {.name = "changes may be lost",.lifetime = 600};
-static const MlcTroubleKind left = {.name = "buffer left behind",.lifetime = 3600};
-
 /* What happens once is logged each time, since a restart makes health() forget. */
 static void
-tell(const MlcTroubleKind *kind, const char *writer, const char *detail, const char *advice)
+tell(MlcFindingKind kind, const char *writer, const char *detail, const char *advice)
 {
 	(void) mlc_trouble_report(MyDatabaseId, kind, writer, detail, advice);
 	ereport(WARNING,
-			(errmsg("mlcache writer \"%s\": %s", writer, kind->name),
+			(errmsg("mlcache writer \"%s\": %s", writer, mlc_findings[kind].name),
 			 errdetail_internal("%s", detail)));
 }
 
@@ -41,16 +34,16 @@ mlc_buffer_report(const MlcBufferState *state)
 	(void) mlc_taken_raise(state->id, state->total + state->open);
 	mlc_flush_report(state->writer, state->keys, state->oldest);
 	if (state->percent >= NEARLY_FULL)
-		(void) mlc_trouble_report(MyDatabaseId, &full, state->writer,
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_BUFFER_FULL, state->writer,
 								  psprintf("The buffer in Redis was %d%% full, with changes of %lld keys. What it does not take must be written through mlcache.merge().",
 										   (int) state->percent, (long long) state->keys),
 								  "Look at mlcache.stat_writers; raise mlcache.buffer_keys or mlcache.buffer_size.");
 	if (state->evicts)
-		(void) mlc_trouble_report(MyDatabaseId, &evicts, state->writer,
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_WRITE_BACK_REFUSED, state->writer,
 								  "An allkeys-* policy could evict pending changes, so mlc_merge answers \"unarmed\".",
 								  "Only if your own keys expire, since a full Redis then refuses writes: redis-cli CONFIG SET maxmemory-policy volatile-lru");
 	else
-		mlc_trouble_clear(MyDatabaseId, &evicts, state->writer);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_WRITE_BACK_REFUSED, state->writer);
 }
 
 void
@@ -69,7 +62,7 @@ mlc_buffer_look(MlcConn *conn, const MlcServer *server)
 void
 mlc_buffer_report_lost(const char *writer, int64 changes)
 {
-	tell(&lost, writer,
+	tell(MLC_FINDING_CHANGES_LOST, writer,
 		 psprintf("Redis has lost %lld changes that it had taken and that are not in their tables. mlcache.stat_writers has the total.",
 				  (long long) changes), DURABLE_ADVICE);
 }
@@ -77,7 +70,7 @@ mlc_buffer_report_lost(const char *writer, int64 changes)
 void
 mlc_buffer_report_replaced(const char *writer, TimestampTz seen_at)
 {
-	tell(&replaced, writer,
+	tell(MLC_FINDING_CHANGES_MAY_BE_LOST, writer,
 		 psprintf("Redis was restarted or replaced. If it lacks changes that it took after %s, these cannot be counted.",
 				  seen_at ? timestamptz_to_str(seen_at) : "the last batch"), DURABLE_ADVICE);
 }
@@ -86,13 +79,13 @@ void
 mlc_buffer_report_stuck(const char *writer, const char *why)
 {
 	if (why)
-		(void) mlc_trouble_report(MyDatabaseId, &stuck, writer,
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_BUFFER_NOT_FLUSHED, writer,
 								  psprintf("Changes that this Redis may hold cannot be brought into their tables: %s.", why),
 								  "Bring the server back (see mlcache.stat_servers). Only if it is gone for good, give up those changes with DROP SERVER.");
 	else
 	{
-		mlc_trouble_clear(MyDatabaseId, &stuck, writer);
-		mlc_trouble_clear(MyDatabaseId, &left, writer);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_BUFFER_NOT_FLUSHED, writer);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_BUFFER_LEFT_BEHIND, writer);
 	}
 }
 
@@ -100,8 +93,8 @@ void
 mlc_buffer_report_left(const char *writer)
 {
 	mlc_flush_report(writer, 0, 0);
-	mlc_trouble_clear(MyDatabaseId, &stuck, writer);
-	tell(&left, writer,
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_BUFFER_NOT_FLUSHED, writer);
+	tell(MLC_FINDING_BUFFER_LEFT_BEHIND, writer,
 		 "No server leads to this buffer any more, and it could not be emptied first. Any changes that it holds stay there.",
 		 "Create a server with the former url and namespace, and call mlcache.flush().");
 }

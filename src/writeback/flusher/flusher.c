@@ -61,8 +61,6 @@ typedef struct WriterState
 	MlcStamp	served;
 } WriterState;
 
-static const MlcTroubleKind stalled = {.name = "flusher stalled",.critical = true};
-
 static MlcFlushShared *shared;
 static WriterState states[lengthof(writers)];
 static MlcPass pass;
@@ -82,10 +80,10 @@ check_progress(MlcFlushShared *its, int number, bool wanted, TimestampTz now)
 	if (!wanted || rounds[number] != before || moved_at[number] == 0 || mlc_alert_lag == 0)
 	{
 		moved_at[number] = now;
-		mlc_trouble_clear(its->dbid, &stalled, NULL);
+		mlc_trouble_clear(its->dbid, MLC_FINDING_FLUSHER_STALLED, NULL);
 	}
 	else if (TimestampDifferenceExceeds(moved_at[number], now, Max(mlc_alert_lag, MLC_FLUSHER_RESTART)))
-		(void) mlc_trouble_report(its->dbid, &stalled, "mlcache flusher",
+		(void) mlc_trouble_report(its->dbid, MLC_FINDING_FLUSHER_STALLED, "mlcache flusher",
 								  "It has not finished a batch for longer than mlcache.alert_lag.",
 								  "SELECT pid, xact_start, wait_event FROM pg_stat_activity WHERE backend_type = 'mlcache flusher';");
 }

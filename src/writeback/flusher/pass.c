@@ -50,8 +50,6 @@ typedef struct PassWork
 	MlcApplied	done;
 } PassWork;
 
-static const MlcTroubleKind failing = {.name = "batch fails",.critical = true,.lifetime = 60,.confidential = true};
-
 /* mlc_rule_changes when the whole queue was last gone through. */
 static uint64 surveyed = PG_UINT64_MAX;
 
@@ -64,11 +62,11 @@ mlc_pass_report(const char *subject, ErrorData *error)
 {
 	if (error == NULL)
 	{
-		mlc_trouble_clear(MyDatabaseId, &failing, subject);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_BATCH_FAILS, subject);
 		return;
 	}
 	mlc_redact_error(error);
-	if (mlc_trouble_report(MyDatabaseId, &failing, subject, error->message,
+	if (mlc_trouble_report(MyDatabaseId, MLC_FINDING_BATCH_FAILS, subject, error->message,
 						   error->hint ? error->hint : "The changes are kept, and tried again until the cause is removed."))
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),

@@ -36,10 +36,6 @@
 #define SMALL_BYTES 65536		/* a table of this size is not shrunk */
 #define ROW_BYTES 512			/* ample for most rows */
 
-static const MlcTroubleKind full = {.name = "merge queue is full",.lifetime = 10};
-static const MlcTroubleKind waiting = {.name = "changes wait"};
-static const MlcTroubleKind rejected = {.name = "changes rejected"};
-
 static int64 dead_rows = 0;		/* since the last vacuum */
 static uint64 idle_rounds = 0;
 static uint64 bloated_rounds = 0;
@@ -69,17 +65,17 @@ look_at_queue(bool restoring)
 	/* The running count knows nothing of rollbacks. */
 	pg_atomic_write_u64(&mlc_flush_here()->backlog, count);
 	if (count > 0 && count >= mlc_merge_queue_limit)
-		(void) mlc_trouble_report(MyDatabaseId, &full, MLC_QUEUE_WRITER,
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_MERGE_QUEUE_FULL, MLC_QUEUE_WRITER,
 								  "mlcache.merge() locks and updates rows itself until there is room.",
 								  "SELECT * FROM mlcache.stat_writers; -- or raise mlcache.merge_queue_limit");
 	if (slowest && mlc_alert_lag > 0 && age > (int64) mlc_alert_lag + mlc_flush_interval)
-		(void) mlc_trouble_report(MyDatabaseId, &waiting, MLC_QUEUE_WRITER,
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CHANGES_WAIT, MLC_QUEUE_WRITER,
 								  psprintf("A change of %s has waited for %lld s. %s", mlc_merge_table_name(slowest), (long long) age / 1000,
 										   restoring ? "The session that restored it is still open." :
 										   "Its row or table is locked, or the flusher cannot keep up."),
 								  "SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY xact_start;");
 	else
-		mlc_trouble_clear(MyDatabaseId, &waiting, NULL);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CHANGES_WAIT, NULL);
 	return oldest;
 }
 
@@ -92,11 +88,11 @@ look_at_rejected(void)
 	char	  **row = linitial(mlc_spi_run(sql));
 
 	if (row[1])
-		(void) mlc_trouble_report(MyDatabaseId, &rejected, "mlcache.rejected",
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CHANGES_REJECTED, "mlcache.rejected",
 								  psprintf("Changes of %s were refused, %s of them at least.", row[1], row[0]),
 								  "SELECT * FROM mlcache.rejected; -- then mlcache.retry(id), or DELETE them");
 	else
-		mlc_trouble_clear(MyDatabaseId, &rejected, NULL);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CHANGES_REJECTED, NULL);
 }
 
 static void
@@ -210,7 +206,7 @@ mlc_merge_upkeep(MlcStamp horizon, int64 taken)
 void
 mlc_merge_upkeep_end(void)
 {
-	mlc_trouble_clear(MyDatabaseId, &waiting, NULL);
-	mlc_trouble_clear(MyDatabaseId, &rejected, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CHANGES_WAIT, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CHANGES_REJECTED, NULL);
 	mlc_pass_report(NULL, NULL);
 }

@@ -61,10 +61,6 @@ typedef struct CompareReply
 	StringInfo	answer;
 } CompareReply;
 
-static const MlcTroubleKind differ = {.name = "sites differ",.critical = true,.lifetime = 4};
-static const MlcTroubleKind unverified = {.name = "sites not compared",.lifetime = 4};
-static const MlcTroubleKind few_workers = {.name = "no worker for the audit of sites",.lifetime = 60};
-
 static void
 compare(void *comparison)
 {
@@ -330,9 +326,9 @@ start(const char *function, BackgroundWorkerHandle **handle)
 	if (mlc_process_runs(handle))
 		return;
 	if (mlc_process_start(WORKER, function, MyDatabaseId, ObjectIdGetDatum(MyDatabaseId), handle))
-		mlc_trouble_clear(MyDatabaseId, &few_workers, NULL);
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_NO_WORKER_FOR_SITE_AUDIT, NULL);
 	else
-		(void) mlc_trouble_report(MyDatabaseId, &few_workers, WORKER, MLC_NO_WORKER NOT_COMPARED, mlc_process_advice(0));
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_NO_WORKER_FOR_SITE_AUDIT, WORKER, MLC_NO_WORKER NOT_COMPARED, mlc_process_advice(0));
 }
 
 /* Tells of the sites that the audit after a migration has left out.  True: such an audit is due. */
@@ -347,7 +343,7 @@ follow_migrations(bool auditing)
 						   " WHERE differing = 0 AND problem <> $1 AND relation IN (SELECT relation FROM mlcache.site_unverified)",
 						   "t", auditing ? UNFINISHED : "");
 	for (uint64 i = 0; i < found->numvals; i++)
-		(void) mlc_trouble_report(MyDatabaseId, &unverified, mlc_site_text(found, i, 0),
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SITES_NOT_COMPARED, mlc_site_text(found, i, 0),
 								  psprintf("The table was altered, and the audit could not compare it with that site. %s",
 										   mlc_site_text(found, i, 1)), mlc_site_text(found, i, 2));
 	return DatumGetBool(mlc_site_field(mlc_site_query("SELECT mlcache.site_follow_migrations()", ""), 0, 0));
@@ -373,7 +369,7 @@ mlc_compare_tend(void)
 		start("mlc_compare_due_main", &auditing);
 	found = mlc_site_query("SELECT * FROM mlcache.site_audit_findings()", "");
 	for (uint64 i = 0; i < found->numvals; i++)
-		(void) mlc_trouble_report(MyDatabaseId, &differ, mlc_site_text(found, i, 0),
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SITES_DIFFER, mlc_site_text(found, i, 0),
 								  mlc_site_text(found, i, 1), mlc_site_text(found, i, 2));
 	return DatumGetInt32(mlc_site_field(state, 0, 0));
 }

@@ -53,8 +53,6 @@ typedef struct Contention
 	Oid			relid;			/* of the row that it was locking, or invalid */
 } Contention;
 
-static const MlcTroubleKind held_up = {.name = "changes of sites wait for a lock"};
-
 static Contention met;
 static StringInfo row_key = NULL;	/* belongs to met.relid; NULL outside the
 									 * flusher */
@@ -158,7 +156,7 @@ note_failure(const LOCKTAG *before, int64 began)
 			met.queue_until = mlc_wait_persistence(mlc_clock_ms() - met.since + mlc_flush_interval);
 	}
 	if (began - met.since >= TELL_AFTER)
-		(void) mlc_trouble_report(MyDatabaseId, &held_up, "mlcache flusher",
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SITE_LOCK_WAIT, "mlcache flusher",
 								  "A transaction holds a row or table that the next batch needs.",
 								  "SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY xact_start;");
 }
@@ -189,7 +187,7 @@ mlc_contention_run(void (*work) (void *), void *argument)
 		return false;
 	}
 	memset(&met, 0, sizeof(met));
-	mlc_trouble_clear(MyDatabaseId, &held_up, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_SITE_LOCK_WAIT, NULL);
 	if (error)
 		ReThrowError(error);
 	return true;

@@ -50,8 +50,6 @@ typedef struct Inbox
 	List	   *forgotten;		/* the vector up to which stamps are gone */
 } Inbox;
 
-static const MlcTroubleKind unfit = {.name = "batch of a site does not fit",.critical = true,.lifetime = 5};
-
 static void
 look_at_next(InboxOrigin *origin)
 {
@@ -183,7 +181,7 @@ is_ready(const Inbox *inbox, InboxOrigin *origin)
 		return false;
 	if ((obstacle = mlc_site_wire_open(&origin->next->wire, origin->directory)) == NULL)
 		return true;
-	(void) mlc_trouble_report(MyDatabaseId, &unfit, origin->applied.site,
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SITE_BATCH_UNFIT, origin->applied.site,
 							  psprintf("The site's next batch waits, and so does all that follows it. %s", obstacle),
 							  "Run that site's migration here, too. The batch is then applied.");
 	origin->next = NULL;

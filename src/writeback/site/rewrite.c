@@ -39,8 +39,6 @@ typedef struct RewriteNote
 	bool		warned;
 } RewriteNote;
 
-static const MlcTroubleKind rewritten = {.name = "migration rewrites shared rows",.lifetime = 3600};
-
 static List *notes = NIL;		/* in TopTransactionContext */
 
 static void
@@ -127,6 +125,6 @@ mlc_rewrite_report(void)
 										  " RETURNING relation::text", "i", ASKS_FOR_FINDING);
 
 	for (uint64 i = 0; i < found->numvals; i++)
-		(void) mlc_trouble_report(MyDatabaseId, &rewritten, mlc_site_text(found, i, 0),
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SHARED_ROWS_REWRITTEN, mlc_site_text(found, i, 0),
 								  "A transaction has altered a shared table and rewritten the old values of this one. " DETAIL, ADVICE);
 }

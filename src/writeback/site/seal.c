@@ -103,8 +103,6 @@ typedef struct SealDraft
 
 int64		mlc_seal_taken = 0;
 
-static const MlcTroubleKind unsent = {.name = "change was not sent",.critical = true,.lifetime = 3600};
-
 /* ---- reading the outbox ---- */
 
 /* Replaces a string of a summary, so that a hot row takes no more memory than others. */
@@ -190,7 +188,7 @@ lock_table(Oid relid, const Sealing *sealing)
 	if (table && sealing)
 		mlc_leftover_rekey(table, sealing->source.origin);
 	else if (name && sealing)
-		(void) mlc_trouble_report(MyDatabaseId, &unsent, name, "The table was detached before a change of it was sealed.",
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CHANGE_NOT_SENT, name, "The table was detached before a change of it was sealed.",
 								  "If it is to stay shared, attach it again. It is then compared with the other sites.");
 }
 
@@ -458,7 +456,7 @@ find_row(MlcSiteRow *row, bool careful)
 		return true;
 	if (!mlc_site_store_is_bad_key(error->sqlerrcode))
 		ReThrowError(error);
-	(void) mlc_trouble_report(MyDatabaseId, &unsent, row->table->name,
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CHANGE_NOT_SENT, row->table->name,
 							  "The table's key was altered before a change of it was sealed.",
 							  "Compare the table with the other sites. mlcache.site_send() sends all of its rows.");
 	return false;

@@ -34,17 +34,15 @@
 typedef void (*SiteTask) (MlcSiteSelf *self);
 
 /* What mlcache.site_findings() can say. */
-static const MlcTroubleKind findings[] = {
-	{.name = "copy of a site",.lifetime = 4},
-	{.name = "this site was given up",.critical = true,.lifetime = 4},
-	{.name = "site was given up",.critical = true,.lifetime = 4},
-	{.name = "sites differ",.critical = true,.lifetime = 4},
-	{.name = "site is behind",.lifetime = 4},
-	{.name = "batches of a site are missing",.critical = true,.lifetime = 4},
-	{.name = "column is missing at this site",.lifetime = 4},
+static const MlcFindingKind findings[] = {
+	MLC_FINDING_COPY_OF_SITE,
+	MLC_FINDING_THIS_SITE_GIVEN_UP,
+	MLC_FINDING_SITE_GIVEN_UP,
+	MLC_FINDING_SITES_DIFFER,
+	MLC_FINDING_SITE_BEHIND,
+	MLC_FINDING_SITE_BATCHES_MISSING,
+	MLC_FINDING_SITE_COLUMN_MISSING,
 };
-
-static const MlcTroubleKind link_down = {.name = "link to a site is down",.lifetime = 4};
 
 /* A subscription that brings nothing. */
 typedef struct SiteLink
@@ -130,8 +128,8 @@ report_findings(void)
 
 	for (size_t kind = 0; kind < lengthof(findings); kind++)
 		for (uint64 i = 0; i < found->numvals; i++)
-			if (strcmp(mlc_site_text(found, i, 0), findings[kind].name) == 0)
-				(void) mlc_trouble_report(MyDatabaseId, &findings[kind], mlc_site_text(found, i, 1),
+			if (strcmp(mlc_site_text(found, i, 0), mlc_findings[findings[kind]].name) == 0)
+				(void) mlc_trouble_report(MyDatabaseId, findings[kind], mlc_site_text(found, i, 1),
 										  mlc_site_text(found, i, 2), mlc_site_text(found, i, 3));
 }
 
@@ -158,7 +156,7 @@ report_links(void)
 			if (((SiteLink *) list_nth(known, j))->oid == link->oid)
 				*link = *(SiteLink *) list_nth(known, j);
 		if (TimestampDifferenceExceeds(link->down_since, now, LINK_GRACE))
-			(void) mlc_trouble_report(MyDatabaseId, &link_down, mlc_site_text(found, i, 1),
+			(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_LINK_TO_SITE_DOWN, mlc_site_text(found, i, 1),
 									  mlc_site_text(found, i, 2), mlc_site_text(found, i, 3));
 	}
 	list_free_deep(known);

@@ -48,8 +48,6 @@ typedef struct WireTable
 	bool		rekeyed;
 } WireTable;
 
-static const MlcTroubleKind unshared = {.name = "table no longer shared",.lifetime = 600};
-
 /* ---- writing ---- */
 
 static int
@@ -234,7 +232,7 @@ find_table(WireTable *entry, const List *names)
 			entry->table = mlc_site_table_open(relid);
 		}
 		if (entry->table == NULL)
-			(void) mlc_trouble_report(MyDatabaseId, &unshared, lfirst(lc),
+			(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_TABLE_NO_LONGER_SHARED, lfirst(lc),
 									  "Other sites still change the table. It was dropped or detached here, so their changes are left out.",
 									  "Detach it everywhere, or attach it here and run mlcache.site_send() at another site.");
 		return true;
