@@ -69,6 +69,13 @@ is(entries($_), '2', "$_ is caught up after a few changes") for sort keys %redis
 
 absence('valued', 13_000);
 $t->sql("SELECT mlcache.resume('$_')") for keys %redis;
+is(entries($_), '2', "$_ is caught up if the others wait about a second") for sort keys %redis;
+
+# From here on, each change counts as ten.
+$t->set_relay_fault('relay-aside=skip', 'rewind-slow-sending=skip');
+$t->sql('TRUNCATE valued');
+absence('valued', 13_000);
+$t->sql("SELECT mlcache.resume('$_')") for keys %redis;
 is(entries('single'), '', 'values take longer, so fewer of them make a purge');
 $t->wait_armed('cluster');
 
@@ -95,7 +102,7 @@ for my $name (sort keys %redis)
 	my $position = $t->log_position;
 	my $holder = $t->hold('relay-purge');
 
-	$t->set_relay_fault('relay-aside=skip', 'relay-purge=wait', 'relay-before-applied=wait');
+	$t->set_relay_fault('relay-aside=skip', 'rewind-slow-sending=skip', 'relay-purge=wait', 'relay-before-applied=wait');
 	$t->sql("SELECT mlcache.resume('$name')");
 	$t->wait_held('relay-purge');
 	$t->put('item:1');
@@ -126,6 +133,24 @@ if (MlcTest::LONG)
 	$t->wait_armed('cluster');
 	is($t->count_log($logged->($flushed, 'purged'), $position), 1, 'masters do not have each other purged in turn');
 }
+
+# The slot holds so much WAL that reading it takes longer than a scan.
+$t->set_relay_fault('relay-aside=skip', 'rewind-slow-reading=skip');
+absence('fence', 40_000);
+
+my $holder = $t->hold('relay-purge');
+
+$t->set_relay_fault('relay-aside=skip', 'rewind-slow-reading=skip', 'relay-purge=wait');
+$t->sql("SELECT mlcache.resume('single')");
+$t->ok_soon(sub { $t->is_held('relay-purge') }, 'much WAL makes a purge, even if few changes are in it');
+
+my $events = "SELECT events FROM mlcache.stat_rules WHERE key = 'item:{id}'";
+my $before = $t->sql($events);
+
+$t->sql('UPDATE item SET n = n + 1 WHERE id = 1');
+$holder->quit;
+is(entries('single'), '', '...which removes the entries');
+is($t->sql($events) - $before, 1, '...in one piece, so that nothing is decoded twice');
 
 $t->stop;
 $_->stop for values %redis;

@@ -1,11 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * delivery/decode/rewind.c
- *	  Where decoding can begin again, and how long it then takes to catch up.
+ *	  Estimates how long decoding takes to go back and catch up.
  *
- * All servers share one decoding, so they wait while it goes back for one of them.  The slot's own
- * restart point lies a redelivery window back, or as far as a server has been away.  So the later
- * points that PostgreSQL would choose in time are kept here: see SnapBuildProcessRunningXacts().
+ * All servers share one decoding, so they wait while it goes back for one of them.  It then reads WAL
+ * from the slot's restart_lsn, which lies a redelivery window back, or as far as a server has been
+ * away, and sends the commits that the server lacks.
  *
  * The work is counted when WAL is first read.  A clock would also count the wake-ups for single
  * commits, which a second pass does not have.
@@ -14,12 +14,9 @@
  */
 #include "postgres.h"
 
-#include "base/grow.h"
+#include "base/fault.h"
 #include "delivery/decode/rewind.h"
-#include "replication/snapbuild.h"
-#include "storage/standby.h"
-#include "storage/standbydefs.h"
-#include "utils/memutils.h"
+#include "replication/slot.h"
 
 /* All in ns. */
 #define RECORD_COST 400			/* and 1 for each byte */
@@ -29,8 +26,7 @@
 #define VALUE_BYTE_COST 5
 #define LOOKUP_COST 20000
 #define MS INT64CONST(1000000)
-#define SAMPLE_EVERY (5 * MS)
-#define POINT_EVERY (50 * MS)	/* of reading */
+#define SAMPLE_EVERY (50 * MS)
 
 #define SAMPLES 2048			/* what lies further back is slow enough */
 
@@ -42,41 +38,14 @@ typedef struct RewindWork
 	int64		sending;
 } RewindWork;
 
-typedef struct RewindPoint
-{
-	XLogRecPtr	start;			/* commits after this */
-	XLogRecPtr	begin_at;		/* need no WAL before this */
-} RewindPoint;
-
 static RewindWork work;
 static RewindWork samples[SAMPLES]; /* a ring */
 static int	newest = 0;
 static bool is_new_commit = false;
 
-static RewindPoint *points = NULL;	/* oldest first */
-static int	npoints = 0;
-static int	points_size = 0;
-
-static void
-add_point(LogicalDecodingContext *ctx)
-{
-	ReorderBufferTXN *oldest = ReorderBufferGetOldestTXN(ctx->reorder);
-	int			passed = 0;
-
-	while (passed < npoints && points[passed].begin_at <= ctx->slot->data.restart_lsn)
-		passed++;
-	points = mlc_grow(TopMemoryContext, points, npoints, &points_size, sizeof(RewindPoint));
-	npoints -= passed;
-	memmove(points, points + passed, sizeof(RewindPoint) * npoints);
-	points[npoints].start = ctx->reader->EndRecPtr;
-	points[npoints++].begin_at = oldest ? oldest->restart_decoding_lsn : ctx->reorder->current_restart_decoding_lsn;
-}
-
 void
-mlc_rewind_note_record(LogicalDecodingContext *ctx)
+mlc_rewind_note_record(const XLogReaderState *record)
 {
-	XLogReaderState *record = ctx->reader;
-
 	if (record->EndRecPtr <= work.lsn)
 		return;
 	work.lsn = record->EndRecPtr;
@@ -86,9 +55,6 @@ mlc_rewind_note_record(LogicalDecodingContext *ctx)
 		newest = (newest + 1) % SAMPLES;
 		samples[newest] = work;
 	}
-	if (XLogRecGetRmid(record) == RM_STANDBY_ID && (XLogRecGetInfo(record) & ~XLR_INFO_MASK) == XLOG_RUNNING_XACTS &&
-		SnapBuildCurrentState(ctx->snapshot_builder) == SNAPBUILD_CONSISTENT)
-		add_point(ctx);
 }
 
 void
@@ -112,28 +78,6 @@ mlc_rewind_note_event(const MlcEvent *event, bool needs_lookup)
 		work.sending += REMOVAL_COST;
 }
 
-/* PostgreSQL writes a record of running transactions only every 15 s. */
-void
-mlc_rewind_prepare(void)
-{
-	static int64 logged_at = 0;
-
-	if (work.reading - logged_at < POINT_EVERY)
-		return;
-	logged_at = work.reading;
-	(void) LogStandbySnapshot();
-}
-
-XLogRecPtr
-mlc_rewind_begin_at(XLogRecPtr start)
-{
-	XLogRecPtr	begin_at = MyReplicationSlot->data.restart_lsn;
-
-	for (int i = 0; i < npoints && points[i].start <= start; i++)
-		begin_at = Max(begin_at, points[i].begin_at);
-	return begin_at;
-}
-
 /* The last sample up to the position, or else the oldest. */
 static const RewindWork *
 work_before(XLogRecPtr lsn)
@@ -148,6 +92,13 @@ work_before(XLogRecPtr lsn)
 int64
 mlc_rewind_estimate(XLogRecPtr start)
 {
-	return (work.reading - work_before(mlc_rewind_begin_at(start))->reading +
-			work.sending - work_before(start)->sending) / MS;
+	int64		reading = work.reading - work_before(MyReplicationSlot->data.restart_lsn)->reading;
+	int64		sending = work.sending - work_before(start)->sending;
+
+	/* With these, tests reach the limits after fewer rows. */
+	if (MLC_FAULT_SKIP("rewind-slow-reading"))
+		reading *= 100;
+	if (MLC_FAULT_SKIP("rewind-slow-sending"))
+		sending *= 10;
+	return (reading + sending) / MS;
 }

@@ -280,7 +280,13 @@ mlc_slot_rewind(MlcSink *sink, XLogRecPtr start)
 	mlc_decode_sink = NULL;
 	keep_rows();
 	mlc_sieve_begin(decoding);
-	XLogBeginRead(decoding->reader, mlc_rewind_begin_at(start));
+
+	/*
+	 * No later place will do, even if it had all commits after start.
+	 * PostgreSQL would not know the transactions that began before it, and
+	 * would move restart_lsn past rows that an absent server still needs.
+	 */
+	XLogBeginRead(decoding->reader, MyReplicationSlot->data.restart_lsn);
 	started_at = start;
 	read_up_to = InvalidXLogRecPtr;
 	positioned = false;
@@ -319,7 +325,7 @@ pass_oversize(void)
 	if (result != MLC_OVERSIZE_PASSED)
 		return result == MLC_OVERSIZE_MUST_READ;
 	mlc_sieve_decode(decoding, true);
-	mlc_rewind_note_record(decoding);
+	mlc_rewind_note_record(reader);
 	pfree(reader->record);
 	reader->record = NULL;
 	XLogBeginRead(reader, reader->EndRecPtr);
@@ -370,7 +376,7 @@ mlc_slot_read(void)
 	{
 		mlc_sieve_decode(decoding, false);
 		count_dead_row(decoding->reader);
-		mlc_rewind_note_record(decoding);
+		mlc_rewind_note_record(decoding->reader);
 		positioned = true;
 	}
 	else if (oversize_at != InvalidXLogRecPtr)

@@ -47,8 +47,10 @@
 #include "storage/procarray.h"
 
 #define SLICE 100				/* ms that a purge keeps other servers waiting */
-#define LONGEST_REWIND 500		/* ms, as estimated, for which they wait
+#define LONGEST_REWIND 5000		/* ms, as estimated, for which they wait
 								 * instead */
+#define WORTH_SAVING 1000		/* ms of such a wait */
+#define KEYS_A_MS 500			/* that a purge scans, roughly */
 #define COPY_WAIT 1000			/* ms after which copies of locks are overdue */
 
 struct MlcArming
@@ -288,20 +290,20 @@ discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
 	return true;
 }
 
-/* Would going back so far cost much more than going back at all? */
+/* Must decoding go back for a target at this position, and for too long? */
 static bool
 is_long_ago(MlcVersion applied)
 {
-	return mlc_rewind_estimate(applied.lsn) - mlc_rewind_estimate(mlc_intake_position().lsn) > LONGEST_REWIND;
+	return applied.lsn < mlc_intake_position().lsn && mlc_rewind_estimate(applied.lsn) > LONGEST_REWIND;
 }
 
 /*
- * Slices are for the sake of other servers.  Afterwards decoding goes back to the live masters
- * of the same cluster, which call nothing applied while one is away.  Names in another encoding
- * take a second scan.
+ * Do other servers wait, and can a purge of the target keep that short?  Afterwards decoding goes
+ * back to the live masters of the same cluster, which call nothing applied while one is away.
+ * Names in another encoding take a second scan, which cannot be sliced.
  */
 static bool
-may_purge_in_slices(const MlcTarget *target)
+can_spare_others(const MlcTarget *target)
 {
 	bool		others_wait = false;
 
@@ -314,6 +316,36 @@ may_purge_in_slices(const MlcTarget *target)
 		others_wait |= other->server != target->server;
 	}
 	return others_wait && !mlc_utf8_converts;
+}
+
+/*
+ * The others move on between slices, so the slot's WAL is read again afterwards.  Does a purge
+ * in one piece keep them waiting less?  All masters of a cluster count as equally large.
+ */
+static bool
+is_quicker_undivided(const MlcTarget *target)
+{
+	int64		rereading = mlc_rewind_estimate(mlc_intake_position().lsn);
+	int64		keys = 0;
+	MlcReply   *reply;
+
+	if (rereading <= WORTH_SAVING)
+		return false;
+	reply = mlc_command_simple(target->conn, "DBSIZE", NULL);
+	if (reply == NULL || reply->type != MLC_REPLY_INTEGER)
+		return false;
+	foreach_ptr(MlcTarget, other, mlc_targets)
+	{
+		if (other->server == target->server)
+			keys += reply->integer;
+	}
+	return rereading - keys / KEYS_A_MS > WORTH_SAVING;
+}
+
+static bool
+may_purge_in_slices(const MlcTarget *target)
+{
+	return can_spare_others(target) && !is_quicker_undivided(target);
 }
 
 static void
@@ -335,7 +367,12 @@ is_too_slow_to_catch_up(const MlcTarget *target, MlcVersion applied)
 		if (mlc_rulebook_is_held(rule, target->server->serverid))
 			return false;
 	}
-	return is_long_ago(applied) && may_purge_in_slices(target);
+	if (!is_long_ago(applied) || !can_spare_others(target))
+		return false;
+
+	/* A purge in slices saves only the sending. */
+	return mlc_rewind_estimate(applied.lsn) - mlc_rewind_estimate(mlc_intake_position().lsn) > WORTH_SAVING ||
+		is_quicker_undivided(target);
 }
 
 bool

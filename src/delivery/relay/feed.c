@@ -18,7 +18,6 @@
 #include "delivery/decode/catalogs.h"
 #include "delivery/decode/cost.h"
 #include "delivery/decode/intake.h"
-#include "delivery/decode/rewind.h"
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/aside.h"
 #include "delivery/deliver/destination.h"
@@ -371,8 +370,6 @@ mlc_feed_decode(void)
 	TimestampTz sent_at = mlc_flow_sent_at();
 
 	caught_up = decode_some();
-	if (list_length(mlc_destinations) > 1)
-		mlc_rewind_prepare();
 	if (MLC_FAULT_SKIP("relay-finish-cut"))
 		return caught_up;
 	if (must_dispatch() || mlc_flow_sent_at() != sent_at)
