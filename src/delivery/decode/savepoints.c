@@ -8,6 +8,10 @@
  * and take one bit here.  Their rows cut their tables off (large.c).  A commit or abort may name
  * subtransactions that the buffer does not know.
  *
+ * Nor may many small ones be spilled.  Each gets a file of its own, and before version 17 PostgreSQL
+ * scans all transactions to choose it.  So they get room beside that of the top transactions,
+ * and folding also begins when it is full.  A spill then finds a large transaction.
+ *
  * One that writes anything else which decoding needs, such as DDL or a message, gets its
  * place in the buffer then.
  *
@@ -27,6 +31,7 @@
 
 #define SUBTRANSACTION_BYTES 512	/* in the buffer and in a replay, roughly */
 #define FEW_SUBTRANSACTIONS 64	/* that any transaction may have there */
+#define MANY_TRANSACTIONS 1024	/* in the buffer, that make a spill slow */
 
 typedef struct Folded
 {
@@ -43,16 +48,36 @@ member_of(const Folded *folded, TransactionId xid)
 	return (int32) (xid - folded->top);
 }
 
+Size
+mlc_savepoints_room(const ReorderBuffer *buffer)
+{
+	return hash_get_num_entries(buffer->by_txn) >= MANY_TRANSACTIONS ? mlc_large_queue_limit() : 0;
+}
+
+/* Have the subtransactions of all open transactions together filled their room? */
+static bool
+is_room_full(ReorderBuffer *buffer)
+{
+	Size		room = mlc_savepoints_room(buffer);
+	Size		bytes = buffer->size;
+	dlist_iter	iter;
+
+	if (room == 0 || bytes < room)
+		return false;
+	dlist_foreach(iter, &buffer->toplevel_by_lsn)
+		bytes -= dlist_container(ReorderBufferTXN, node, iter.cur)->size;
+	return bytes >= room;
+}
+
 static bool
 is_crowded(ReorderBuffer *buffer, TransactionId top)
 {
-	ReorderBufferTXN *txn;
+	ReorderBufferTXN *txn = mlc_reorder_find(buffer, top);
 
-	if ((Size) hash_get_num_entries(buffer->by_txn) < mlc_large_queue_limit() / SUBTRANSACTION_BYTES ||
-		MLC_FAULT_SKIP("large-savepoints"))
+	if (txn == NULL || txn->nsubtxns < FEW_SUBTRANSACTIONS || MLC_FAULT_SKIP("large-savepoints"))
 		return false;
-	txn = mlc_reorder_find(buffer, top);
-	return txn != NULL && txn->nsubtxns >= FEW_SUBTRANSACTIONS;
+	return (Size) hash_get_num_entries(buffer->by_txn) >= mlc_large_queue_limit() / SUBTRANSACTION_BYTES ||
+		is_room_full(buffer);
 }
 
 static void

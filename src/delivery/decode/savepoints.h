@@ -18,6 +18,9 @@
  */
 extern bool mlc_savepoints_fold(LogicalDecodingContext *ctx);
 
+/* The bytes that the buffer must be allowed for subtransactions, above its usual limit. */
+extern Size mlc_savepoints_room(const ReorderBuffer *buffer);
+
 /* Forgets the transactions before this one, or all if it is invalid. */
 extern void mlc_savepoints_forget(TransactionId oldest);
 
