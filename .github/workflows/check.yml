@@ -45,7 +45,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [models, platforms, releases, sanitizers, sanitizers-results, long-faults, long-days, long-reads, long-results, pg-15-16, pg-17-18, pg-19]
+        part: [models, platforms, releases, sanitizers, sanitizers-results, long-faults, long-days, long-reads, long-results, pg-15-16, pg-17-18, pg-19, arm64]
     uses: ./.github/workflows/debian.yml
     with:
       command: test/check third-${{ matrix.part }}

@@ -65,7 +65,7 @@ mlc_tier_second()
 # The third tier comes in parts, each with a budget of an hour on two CPUs.  The part NAME is
 # the tier third-NAME, and .github/workflows/check.yml has a job for it.
 MLC_PARTS=(models platforms releases sanitizers sanitizers-results long-faults long-days long-reads long-results
-	pg-15-16 pg-17-18 pg-19)
+	pg-15-16 pg-17-18 pg-19 arm64)
 
 mlc_tier_third()
 {
@@ -141,6 +141,7 @@ mlc_tier_third-long-results() { echo long:tap:{362,395,398,399,322}; }
 mlc_tier_third-pg-15-16() { echo conda:{15.1,16}; }
 mlc_tier_third-pg-17-18() { echo matrix:{trixie,forky}; }
 mlc_tier_third-pg-19() { echo matrix:experimental; }
+mlc_tier_third-arm64() { echo arm64; }
 
 # The tests of the result cache, with its generators of queries.  323 is about drivers.
 mlc_result_cache_jobs()
@@ -212,8 +213,8 @@ mlc_jobs_named()				# WORD...
 mlc_stage_of()					# JOB
 {
 	case ${1#long:} in
+		matrix:* | conda:* | results:* | arm64 | fresh:check) echo 3 ;;
 		build* | fetch:* | lint:* | layering | format | tree | queue | unit | model* | fuzz* | fresh:* | package:*) echo 1 ;;
-		matrix:* | conda:* | results:*) echo 3 ;;
 		*) echo 2 ;;
 	esac
 }
