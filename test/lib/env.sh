@@ -23,7 +23,8 @@
 #	  mlc_wait_for SECONDS CMD	until CMD succeeds; fails when the time is up
 #	  mlc_until CMD	the same for MLC_PATIENCE
 #	  mlc_copy_tree DIR	copies the checkout
-#	  mlc_pg_of SUITE	prints the PostgreSQL that a Debian carries
+#	  mlc_pg_of SUITE	prints the PostgreSQL that a Debian or Ubuntu carries
+#	  mlc_os FIELD	prints a field of /etc/os-release, or nothing
 #	  mlc_mirror [-security]	prints where apt gets this system's Debian from
 #	  mlc_log, mlc_die
 #
@@ -42,6 +43,11 @@ mlc_die()
 	exit 1
 }
 
+# The bash 3.2 of a Mac must get this far.
+[ "$(uname -s)" = Linux ] || mlc_die "this needs Linux.  With Docker, run in the checkout:" \
+	"docker run --rm --init --shm-size=1g -v \"\$PWD:/mlcache\" -w /mlcache debian:12" \
+	"test/$([ "${0##*/}" = quickstart ] && echo quickstart || echo check)"
+
 # Debian keeps the servers' programs out of PATH, and python3 may be one that
 # does not see the packages' modules: the tests ask for these by variable.
 if [ -z "${MLC_PYTHON:-}" ]; then
@@ -57,6 +63,9 @@ export MLC_PYTHON
 unset PGSERVICE PGHOSTADDR
 # initdb gives a server the caller's time zone.
 export TZ=UTC
+
+# The flags of a quick build.  Outside Debian, glibc warns of _FORTIFY_SOURCE at -O0.
+export MLC_UNOPTIMIZED='-O0 -g0 -Wno-cpp'
 
 # The other two are for PostgreSQL's test modules and for pg_ctl.
 export MLC_PATIENCE=${MLC_PATIENCE:-60}
@@ -181,11 +190,17 @@ mlc_watch()						# PID LOG
 	wait "$1"
 }
 
-# Each Debian carries one PostgreSQL.
+mlc_os() { sed -n "s/[\"']//g; s/^$1=//p" "${MLC_OS_RELEASE:-/etc/os-release}" 2>/dev/null || true; }
+
+# Each Debian and Ubuntu carries one PostgreSQL.
 mlc_pg_of()
 {
 	case $1 in
+		focal) echo 12 ;;
+		bullseye) echo 13 ;;
+		jammy) echo 14 ;;
 		bookworm) echo 15 ;;
+		noble) echo 16 ;;
 		trixie) echo 17 ;;
 		forky) echo 18 ;;
 		*) return 1 ;;

@@ -36,7 +36,7 @@ mlc_tier_first() { echo regress isolation tap:{030,039,050,060,001,053} lua stor
 mlc_tier_features()
 {
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,rubocop,phpcs,actionlint}
-	echo queue model-rechecks format unit tree layering build-switches
+	echo queue model-rechecks format unit tree layering build-switches systems
 	echo docs http tap:{040,090,103,070}
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,vary}
 	echo django:{querysets,pages,sessions}
@@ -214,7 +214,7 @@ mlc_stage_of()					# JOB
 {
 	case ${1#long:} in
 		matrix:* | conda:* | results:* | arm64 | fresh:check) echo 3 ;;
-		build* | fetch:* | lint:* | layering | format | tree | queue | unit | model* | fuzz* | fresh:* | package:*) echo 1 ;;
+		build* | fetch:* | lint:* | layering | format | tree | queue | systems | unit | model* | fuzz* | fresh:* | package:*) echo 1 ;;
 		*) echo 2 ;;
 	esac
 }

@@ -9,10 +9,15 @@
 . "$MLC_TOP/test/lib/cache.sh"
 
 # Sets "sqlalchemy_path" to a directory for PYTHONPATH, or to nothing if none is needed.
+# Where there is none to be had, it ends the job as skipped.
 find_sqlalchemy()
 {
 	sqlalchemy_path=
 	! "$MLC_PYTHON" -c 'from sqlalchemy import Uuid' 2>/dev/null || return 0
+	if [ "$(mlc_os ID)" != debian ]; then
+		echo "skip: the jobs that use SQLAlchemy 2 ($MLC_PYTHON lacks it; MLC_PYTHON names another)"
+		exit 0
+	fi
 	mlc_cache sqlalchemy-trixie fetch_sqlalchemy
 	# shellcheck disable=SC2034
 	sqlalchemy_path=$MLC_CACHE/sqlalchemy-trixie
