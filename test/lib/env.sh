@@ -30,6 +30,7 @@
 #
 # A script that sources this file must not set an EXIT or ERR trap of its own.
 # When "set -e" ends it, its last line names the command that failed.
+# If it fails and MLC_LOGS is set, the logs in MLC_WORK are copied there.
 # Written for bash.
 
 MLC_TOP=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -132,7 +133,10 @@ mlc_cleanup()
 	for f in "${mlc_exit_functions[@]}"; do
 		"$f" || true
 	done
-	[ "${mlc_work_owner:-}" != $$ ] || mlc_remove_work
+	if [ "${mlc_work_owner:-}" = $$ ]; then
+		[[ $status -eq 0 || -z ${MLC_LOGS:-} ]] || mlc_copy_logs "$MLC_LOGS" || true
+		mlc_remove_work
+	fi
 	[ "$status" -eq 0 ] || [ -z "$why" ] || mlc_log "${0##*/}: $why"
 	exit "$status"
 }
@@ -142,6 +146,14 @@ trap 'mlc_why="status $? at ${BASH_SOURCE[0]:-$0}:$LINENO: ${BASH_COMMAND//[[:cn
 trap 'mlc_why=interrupted; exit 130' INT
 trap 'mlc_why=terminated; exit 143' TERM
 trap 'mlc_why="hung up"; exit 129' HUP
+
+# A server may still be writing, so tar's complaints are no failure.  GitHub takes no colon in a name.
+mlc_copy_logs()					# DIR
+{
+	mkdir -p "$1" && (cd "$MLC_WORK" &&
+		find . -type f \( -name log -o -name '*.log' -o -name 'regress_log_*' -o -name '*.diffs' \) -print0 |
+		tar --null -T - --transform 's/:/-/g' -cf -) | tar -C "$1" --no-same-owner -xf -
+} 2>/dev/null
 
 mlc_remove_work()
 {

@@ -246,10 +246,10 @@ mlc_jobs_with_needs()			# JOB...
 }
 
 # Prints what test/lib/queue reads: each job with its stage, and the seconds
-# after which it counts as hung.
+# after which it counts as hung.  A job on servers comes MLC_REPEAT times.
 mlc_jobs_staged()				# JOB...
 {
-	local job stage limit short
+	local job stage limit short run
 
 	short=" $(mlc_ci_jobs | xargs) "
 	for job; do
@@ -257,5 +257,8 @@ mlc_jobs_staged()				# JOB...
 		stage=$(mlc_stage_of "$job") limit=$((120 * MLC_PATIENCE))
 		[[ $short != *" $job "* || $stage = 3 ]] || limit=$((10 * MLC_PATIENCE))
 		echo "$job $stage $limit"
+		for ((run = 2; stage == 2 && run <= ${MLC_REPEAT:-1}; run++)); do
+			echo "$job@$run $stage $limit"
+		done
 	done
 }

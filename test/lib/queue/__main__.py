@@ -3,7 +3,8 @@
 Each line of the input is "JOB STAGE LIMIT", with the seconds after which the job counts as hung.
 A stage begins when the one before it has ended.  The jobs of stage 3 run one by one, and no
 further stage runs after a failed build.  The record holds the jobs that have passed, also those
-of earlier runs, which are then counted with this one's.
+of earlier runs, which are then counted with this one's.  JOB@2 is a second run of JOB.
+A job that fails may leave its servers' logs in MLC_LOGS, beside its own log.
 """
 from __future__ import annotations
 
@@ -59,8 +60,9 @@ class Queue:
             os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
             os.dup2(log, 1)
             os.dup2(log, 2)
-            environment = {**os.environ, "TMPDIR": str(temporary)}
-            succeeded = keep([self.step, job.name], environment, job.limit)
+            environment = {**os.environ, "TMPDIR": str(temporary),
+                           "MLC_LOGS": str(job.log.with_suffix(".servers"))}
+            succeeded = keep([self.step, job.name.partition("@")[0]], environment, job.limit)
         except Exception:
             traceback.print_exc()
         finally:
@@ -109,6 +111,8 @@ def main() -> int:
     parser.add_argument("--slots", required=True, type=int, help="how many jobs run at once")
     parser.add_argument("--logs", required=True, type=pathlib.Path)
     parser.add_argument("--record", required=True, type=pathlib.Path)
+    parser.add_argument("--if-passed", default="", help="the last advice of a run that passes")
+    parser.add_argument("--if-failed", default="", help="that of one that fails")
     options = parser.parse_args()
     if options.slots < 1:
         parser.error("at least one job must run at a time")
@@ -134,8 +138,10 @@ def main() -> int:
     finally:
         queue.stop()
     results = list(queue.results.values())
-    print("", report(results, time.monotonic() - began), sep="\n")
-    return any(result.failed for result in results)
+    failed = any(result.failed for result in results)
+    advice = options.if_failed if failed else options.if_passed
+    print("", report(results, time.monotonic() - began, advice), sep="\n")
+    return failed
 
 
 sys.exit(main())

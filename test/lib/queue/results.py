@@ -83,11 +83,11 @@ def explanation(log: str) -> str:
 
 
 def step_of(job: str) -> str:
-    form, _, rest = job.partition(":")
+    form, _, rest = job.partition("@")[0].partition(":")
     return f"{form}:{step_of(rest)}" if form in ("long", "sanitize") else form
 
 
-def report(results: list[Result], seconds: float) -> str:
+def report(results: list[Result], seconds: float, advice: str) -> str:
     """Returns the sums of each step, the notes, and last what has failed."""
     steps: dict[str, Result] = {}
     for result in results:
@@ -99,6 +99,7 @@ def report(results: list[Result], seconds: float) -> str:
     lines = [total.line() for total in sorted(steps.values(), key=lambda total: -total.cpu)]
     lines.append(f"{seconds:.0f} s in all, {sum(each.cpu for each in results):.0f} s of CPU")
     lines += sorted({note for result in results for note in result.notes})
+    lines += advice.splitlines()
     lines += [f"not ok - {result.job}: {failure[:300]}"
               for result in results for failure in result.failures[:5]]
     lines.append(f"{sum(each.passed for each in results)} passed, "

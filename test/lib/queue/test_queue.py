@@ -17,7 +17,7 @@ class Queue(unittest.TestCase):
     def setUp(self):
         self.dir = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
 
-    def start(self, jobs, slots=2, limit=PATIENCE, stages={}, under=()):
+    def start(self, jobs, slots=2, limit=PATIENCE, stages={}, under=(), more=()):
         logs = tempfile.mkdtemp(dir=self.dir)
         step = self.dir / "step"
         step.write_text(f"#!/bin/bash\ncd {self.dir}\ncase $1 in\n" + "".join(
@@ -28,7 +28,7 @@ class Queue(unittest.TestCase):
         with open(self.dir / "jobs") as lines:
             return self.enterContext(subprocess.Popen(
                 [*under, sys.executable, HERE, "--step", step, "--slots", str(slots),
-                 "--logs", logs, "--record", self.dir / "record"],
+                 "--logs", logs, "--record", self.dir / "record", *more],
                 stdin=lines, stdout=subprocess.PIPE, text=True))
 
     def ends_with(self, jobs, status, *last, **options):
@@ -54,6 +54,23 @@ class Queue(unittest.TestCase):
     def test_the_last_lines_name_what_has_failed(self):
         self.ends_with({"tap:1": "echo 'not ok 3 - t/1.pl: a case'; seq 500; exit 1", "next": ":"},
                        1, "not ok - tap:1: t/1.pl: a case", "1 passed, 1 failed")
+
+    def test_the_advice_depends_on_the_verdict(self):
+        more = "--if-passed", "go on", "--if-failed", "look"
+        self.ends_with({"job": "echo oops; false"}, 1,
+                       "look", "not ok - job: oops", "0 passed, 1 failed", more=more)
+        self.ends_with({"job": "true"}, 0, "go on", "1 passed, 0 failed", more=more)
+
+    def test_a_later_run_of_a_job_hides_no_failure(self):
+        self.ends_with({"job": "echo oops; ! mkdir once", "job@2": "false"}, 1,
+                       "not ok - job: oops", "1 passed, 1 failed", slots=1)
+
+    def test_only_a_job_that_fails_keeps_its_logs(self):
+        script = (f". {HERE}/../env.sh; mlc_work; cd $MLC_WORK; mkdir primary;"
+                  " touch primary/log primary/table; echo oops; [ $1 = good ]")
+        self.ends_with({"good": script, "bad": script}, 1, "1 passed, 1 failed")
+        self.assertEqual([path.parts[-3:] for path in self.dir.glob("*/*/primary/*")],
+                         [("bad.servers", "primary", "log")])
 
     def test_no_failure_is_lost(self):
         for script, why in (("echo '3 passed, 0 failed'; echo oops; exit 1", "oops"),
