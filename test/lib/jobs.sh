@@ -37,7 +37,7 @@ mlc_tier_features()
 {
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,rubocop,phpcs,actionlint}
 	echo queue model-rechecks format unit tree layering build-switches systems
-	echo docs http tap:{040,090,103,070}
+	echo docs http image tap:{040,090,103,070}
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,vary}
 	echo django:{querysets,pages,sessions}
 	echo tap:{401,028,071,211,034,061,190,202,321,012,150,160,222,272,310}
