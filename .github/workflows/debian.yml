@@ -1,9 +1,19 @@
-# Runs one command of check.yml on Debian, as a contributor would.
+# Runs one command of check.yml on Debian or Ubuntu, as a contributor would.
 name: debian
 
 on:
   workflow_call:
     inputs:
+      name:
+        description: Tells the cache and the logs of this run from the others.
+        type: string
+        required: true
+      image:
+        type: string
+        default: debian:12
+      runner:
+        type: string
+        default: ubuntu-latest
       command:
         type: string
         required: true
@@ -17,13 +27,14 @@ permissions:
 
 jobs:
   run:
-    runs-on: ubuntu-latest
+    runs-on: ${{ inputs.runner }}
     # An hour for the command, and the rest for installing.
     timeout-minutes: 75
     container:
-      image: debian:12
+      image: ${{ inputs.image }}
       options: ${{ inputs.options }} --shm-size=1g
     env:
+      MLC_LOGS: /tmp/mlcache-logs
       MLC_CACHE: /var/cache/mlcache
       CCACHE_DIR: /var/cache/mlcache/ccache
       CCACHE_MAXSIZE: 300M
@@ -44,7 +55,11 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: /var/cache/mlcache
-          key: ${{ inputs.command }}-${{ github.sha }}
-          restore-keys: ${{ inputs.command }}-
-      - run: test/setup
+          key: ${{ inputs.name }}-${{ github.sha }}
+          restore-keys: ${{ inputs.name }}-
       - run: ${{ inputs.command }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs of ${{ inputs.name }}, attempt ${{ github.run_attempt }}
+          path: ${{ env.MLC_LOGS }}
