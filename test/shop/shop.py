@@ -1,7 +1,8 @@
 """The readers, the progress lines and the comparison of test/shop/run.
 
 shop.py run SECONDS			two processes read through Redis, and fill it on a
-							miss; a line every few seconds says how it goes
+							miss; a line every few seconds says how it goes.
+							They go on until the file "settled" is there
 shop.py compare				compares every cached copy with its row, now that
 							nobody writes; exit status 1 for any difference
 
@@ -39,7 +40,7 @@ READS = [
 
 LEASE = 3000                    # ms
 COUNTERS = ['hit', 'absent', 'fill', 'refused', 'busy', 'unarmed']
-AFTER = 2                       # s of reading after the last write
+AFTER = 1000                    # reads of each reader after the last write has been applied
 SAMPLE = 0.1                    # s between two looks at the lag
 LINE = 3.0                      # s between two lines
 
@@ -118,15 +119,16 @@ class Reader:
         return text
 
 
-def read_for(seconds, name, counters):
+def read_until_settled(name, counters):
     reader = Reader(name, counters)
     chooser = random.Random(name)
     prefixes = [prefix for prefix, _, _ in READS]
     weights = [weight for _, weight, _ in READS]
     limits = {prefix: limit for prefix, _, limit in READS}
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        for prefix in chooser.choices(prefixes, weights, k=50):
+    settled = False
+    while not settled and multiprocessing.parent_process().is_alive():
+        settled = os.path.exists(os.environ['MLC_WORK'] + '/settled')
+        for prefix in chooser.choices(prefixes, weights, k=AFTER if settled else 50):
             reader.read(prefix, chooser.randint(1, limits[prefix]))
 
 
@@ -179,7 +181,7 @@ def percentile(ordered, p):
 
 def run(seconds):
     counters = [multiprocessing.RawArray('q', len(COUNTERS)) for _ in range(2)]
-    processes = [multiprocessing.Process(target=read_for, args=(seconds + AFTER, f'reader{i}', c))
+    processes = [multiprocessing.Process(target=read_until_settled, args=(f'reader{i}', c))
                  for i, c in enumerate(counters)]
     began = time.monotonic()
     for process in processes:
@@ -264,11 +266,6 @@ def differences(results):
 def compare():
     client = connect_redis()
     cursor = connect_sql().cursor()
-
-    # The last removals may have come after the last read.  This leaves every copy that is there.
-    reader = Reader('last', [0] * len(COUNTERS))
-    for prefix in LOADERS:
-        reader.read(prefix, 1)
     results = compare_all(client, cursor)
 
     # replicate: whatever changed must be there, and every teller has

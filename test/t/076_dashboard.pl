@@ -61,6 +61,23 @@ YAML
 	return;
 }
 
+# No alert has ever been pending, except that of missing metrics after a scrape that timed out.
+sub check_quiet
+{
+	my ($t) = @_;
+	my $alerts = 'count_over_time(ALERTS[1h])';
+	my $excused = 'count_over_time(ALERTS{alertname="MlcacheMetricsMissing"}[1h]) and on () min_over_time(up[1h]) == 0';
+	my %evaluations;
+
+	# The first two may have begun before the scrapes.
+	$t->wait_for('an evaluation of the rules', sub {
+		$evaluations{ ask('rules')->{groups}[0]{lastEvaluation} } = 1;
+		return keys %evaluations > 2;
+	});
+	return is_deeply([ map { $_->{metric}{alertname} } @{ ask('query', query => "$alerts unless ($excused)")->{result} } ],
+		[], 'all is quiet at first');
+}
+
 # As Grafana would ask, with the variables filled in.
 sub check_dashboard
 {
@@ -99,9 +116,7 @@ SQL
 	$t->sql("SELECT mlcache.get('p:1') FROM generate_series(1, 3); SELECT mlcache.audit('p')");
 	start_prometheus($t->node);
 	$t->wait_for('two scrapes', sub { series('count_over_time(mlcache_server_armed[1h]) > 1') });
-
-	# A scrape that takes over a second starts an alert, and the next ends it.
-	$t->is_soon(sub { series('ALERTS') }, 0, 'all is quiet at first');
+	check_quiet($t);
 
 	$t->redis->kill9;
 	$t->sql('UPDATE p SET n = 1');

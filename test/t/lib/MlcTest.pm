@@ -38,11 +38,12 @@ my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
 
 # new(name, cold => N, redis => [args], tables => 0/1, conf => text, url => url, server => options,
 #	  cluster => {options of MlcCluster}, sentinel => MlcSentinel, terms => 1: their armings run out,
-#	  no_refill => 1: no refill of replicated rows or evicted keys makes up for a loss)
+#	  no_refill => 1: no refill of replicated rows or evicted keys makes up for a loss,
+#	  strict => 1: wait_applied() asserts that the SQL function agrees with stat_servers)
 sub new
 {
 	my ($class, $name, %opt) = @_;
-	my $self = bless { cold => $opt{cold} // 500, name => $name, url => $opt{url}, no_refill => $opt{no_refill} }, $class;
+	my $self = bless { cold => $opt{cold} // 500, name => $name, url => $opt{url}, %opt{qw(no_refill strict)} }, $class;
 
 	# Tests hold the relay for as long as they like, and expect hits meanwhile.
 	$opt{server} = join ', ', "arming_timeout '0'", $opt{server} // ()
