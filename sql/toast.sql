@@ -24,12 +24,12 @@ SELECT left(event, 90), length(event) FROM events();
 UPDATE t SET big = NULL;
 SELECT * FROM events();
 
--- with the full row as identity the old row has it, but the new one counts
+-- with the full row as identity the old row has it
 UPDATE t SET big = repeat('z', 3000);
 ALTER TABLE t REPLICA IDENTITY FULL;
 SELECT listen() \gset
 UPDATE t SET v = 'c';
-SELECT * FROM events();
+SELECT left(event, 90), length(event) FROM events();
 DROP TABLE t;
 
 -- a key out of line

@@ -32,6 +32,7 @@
 #include "ddl/firing.h"
 #include "ddl/holder.h"
 #include "ddl/locks.h"
+#include "ddl/long_values.h"
 #include "ddl/open_writers.h"
 #include "ddl/purge.h"
 #include "ddl/ready.h"
@@ -430,6 +431,8 @@ attach_rule(void *arg)
 
 	/* The rest of the calling statement is to know the rule. */
 	CommandCounterIncrement();
+	if (attach->former == NULL || attach->former->action != rule->action)
+		mlc_long_values_notify(rule, relation);
 	table_close(relation, NoLock);
 
 	(void) mlc_segment_relay(MyDatabaseId, true);

@@ -69,6 +69,45 @@ mlc_payload_lacks_key(MlcBinding *binding, HeapTuple tuple, TupleDesc desc)
 	return false;
 }
 
+/* A TOAST pointer to a value in memory, as decoding makes for the values that WAL has. */
+static Datum
+point_to(Datum value)
+{
+	struct varatt_indirect target = {.pointer = (struct varlena *) DatumGetPointer(value)};
+	char	   *pointer = palloc(INDIRECT_POINTER_SIZE);
+
+	SET_VARTAG_EXTERNAL(pointer, VARTAG_INDIRECT);
+	memcpy(VARDATA_EXTERNAL(pointer), &target, sizeof(target));
+	return PointerGetDatum(pointer);
+}
+
+HeapTuple
+mlc_payload_complete(MlcBinding *binding, HeapTuple newtuple, HeapTuple oldtuple, TupleDesc desc, Size room)
+{
+	Datum	   *values = palloc(sizeof(Datum) * desc->natts);
+	bool	   *nulls = palloc(sizeof(bool) * desc->natts);
+	int			nkey = binding->rule->template->ncolumns;
+
+	heap_deform_tuple(newtuple, desc, values, nulls);
+	for (int i = 0; i < nkey + binding->npayload; i++)
+	{
+		int			at = (i < nkey ? binding->attnums[i] : binding->payload_attnums[i - nkey]) - 1;
+		bool		isnull;
+		Datum		old;
+
+		if (!is_external(TupleDescAttr(desc, at), values[at], nulls[at]))
+			continue;
+
+		/* The old row has NULL outside the replica identity. */
+		old = heap_getattr(oldtuple, at + 1, desc, &isnull);
+		if (isnull || VARATT_IS_EXTERNAL(DatumGetPointer(old)) || toast_raw_datum_size(old) > room)
+			break;
+		room -= toast_raw_datum_size(old);
+		values[at] = point_to(old);
+	}
+	return heap_form_tuple(desc, values, nulls);
+}
+
 /* Gives up before seconds and gigabytes are spent on what nobody will send. */
 static void
 check_size(size_t at_least)

@@ -20,6 +20,14 @@ extern bool mlc_payload_is_missing(HeapTuple tuple, TupleDesc desc,
 /* The same for any column of the key. */
 extern bool mlc_payload_lacks_key(MlcBinding *binding, HeapTuple tuple, TupleDesc desc);
 
+/*
+ * Returns the new row of an update with the missing values of key and payload taken from the old
+ * row, as far as that has them and they fit into room bytes uncompressed.  The result is in the
+ * current context, and points into the old row.
+ */
+extern HeapTuple mlc_payload_complete(MlcBinding *binding, HeapTuple newtuple, HeapTuple oldtuple,
+									  TupleDesc desc, Size room);
+
 /* Does its text depend on settings of the session, as far as types tell? */
 extern bool mlc_payload_wants_pin(MlcBinding *binding);
 

@@ -33,6 +33,14 @@ class Stream(LibraryTest):
                           for _, entry in self.r.xrange(STREAM)],
                          [(b"k", V(200)), (b"a", V(300)), (b"b", V(400))])
 
+    def test_a_run_may_have_one_more_field(self):
+        self.fcall(*self.call(1), "invalidate key 1 1 2 deleted 1", V(300), "a", "b",
+                   "truncate key 2 0 1 template  a b\n{id}", V(400),
+                   "invalidate key 1 1 1", V(500), "c")
+        self.assertEqual([entry.popitem() for _, entry in self.r.xrange(STREAM)], [
+            (b"rule", b"1"), (b"deleted", b"1"), (b"deleted", b"1"),
+            (b"template", b" a b\n{id}"), (b"rule", b"1")])
+
     def test_a_call_trims_to_the_cap(self):
         self.fcall(*self.call(1), "invalidate key 1 1 3000", V(300), *range(3000))
         self.assertIn(self.r.xlen(STREAM), range(1000, 1200))

@@ -16,6 +16,9 @@
 #include "access/htup_details.h"
 #include "delivery/decode/reorder.h"
 
+/* No replication origin gets this id. */
+#define LACKS_CHUNKS PG_UINT16_MAX
+
 ReorderBufferTXN *
 mlc_reorder_find(ReorderBuffer *buffer, TransactionId xid)
 {
@@ -61,6 +64,19 @@ mlc_reorder_discard_chunks(LogicalDecodingContext *ctx, TransactionId xid)
 
 	ReorderBufferQueueChange(ctx->reorder, xid, before, make_change(ctx, REORDER_BUFFER_CHANGE_INTERNAL_SPEC_INSERT), false);
 	ReorderBufferQueueChange(ctx->reorder, xid, before, make_change(ctx, REORDER_BUFFER_CHANGE_INTERNAL_SPEC_ABORT), false);
+}
+
+/* PostgreSQL copies the record's origin into the change, and keeps it through a spill to disk. */
+void
+mlc_reorder_note_dropped_chunks(XLogReaderState *record)
+{
+	XLogRecGetOrigin(record) = LACKS_CHUNKS;
+}
+
+bool
+mlc_reorder_lacks_chunks(const ReorderBufferChange *change)
+{
+	return change->origin_id == LACKS_CHUNKS;
 }
 
 /* It is the first column. */

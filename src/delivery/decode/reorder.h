@@ -31,6 +31,10 @@ mlc_reorder_is_witness(const ReorderBufferChange *change)
 /* Has the replay forget the TOAST chunks that the transaction has queued before the present record. */
 extern void mlc_reorder_discard_chunks(LogicalDecodingContext *ctx, TransactionId xid);
 
+/* Marks the row that is about to be queued: a value that it lacks may be a new one. */
+extern void mlc_reorder_note_dropped_chunks(XLogReaderState *record);
+extern bool mlc_reorder_lacks_chunks(const ReorderBufferChange *change);
+
 /* The id of the value that the record's TOAST chunk belongs to. */
 extern Oid	mlc_reorder_chunk_value(XLogReaderState *record);
 

@@ -117,6 +117,8 @@ mlc_rulebook_renew(MlcRelayRule *entry, const MlcRule *rule)
 		mlc_rulebook_is_outdated = true;
 	if (entry->key)
 		renew_template(entry, rule->template);
+	if (entry->key && (entry->latest_key == NULL || strcmp(entry->latest_key, rule->key) != 0))
+		entry->latest_key = MemoryContextStrdup(TopMemoryContext, rule->key);
 	entry->ttl = rule->ttl;
 	entry->origin = rule->origin;
 	entry->stale = rule->stale;

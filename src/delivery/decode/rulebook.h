@@ -19,6 +19,7 @@ typedef struct MlcRelayRule
 	int32		id;
 	MlcTemplate *template;		/* NULL: it gives no keys */
 	const char *key;			/* its text */
+	const char *latest_key;		/* the same after renames of columns */
 	const char *signature;		/* see mlc_keytype_signature() */
 	const char *former;			/* an earlier one, whose keys the next purge
 								 * takes along; or NULL */
