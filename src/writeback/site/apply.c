@@ -6,7 +6,7 @@
  * A write of ours counts as having seen what was applied when it was sealed.  For that to
  * be true, no write to a row may lie unsealed when another site's change reaches the
  * row.  The flusher has just sealed, in a transaction that held no row.  So the rows are
- * locked, the few writes that have slipped in are sealed, and then the changes are merged.
+ * locked, the writes that have slipped in are sealed, and then the changes are merged.
  * A missing row cannot be locked: if somebody has inserted it meanwhile, the outbox shows
  * that afterwards, and everything is done again.
  *
@@ -33,9 +33,6 @@
 #include "writeback/site/seal.h"
 #include "writeback/site/store.h"
 #include "utils/memutils.h"
-
-/* With more entries in the outbox, the rows are given up while it is sealed. */
-#define FEW_ENTRIES 5000
 
 /* No further part has its busy rows set aside once these take so much memory. */
 #define ASIDE_BYTES (8 * 1024 * 1024)
@@ -176,9 +173,9 @@ mlc_site_apply_require_sealed(const List *rows)
 
 /* Seals the writes that the locked rows have got since the last seal.  These may have made rows. */
 static void
-seal_late_writes(Applying *work, int64 most)
+seal_late_writes(Applying *work)
 {
-	if (work->rows != NIL && mlc_site_apply_finds_unsealed(work->rows) && mlc_seal(work->self, most) > 0)
+	if (work->rows != NIL && mlc_site_apply_finds_unsealed(work->rows) && mlc_seal(work->self) > 0)
 		mlc_site_store_lock(work->rows);
 }
 
@@ -344,7 +341,7 @@ lock_bulk(Applying *work, MlcSiteBatch *batch, MemoryContext scratch)
 			set_aside(work, changes, part, aside);
 		take_changes(work, changes, work->places[part], APPLY_ALL);
 		lock_arrivals(work);
-		seal_late_writes(work, (int64) FEW_ENTRIES * batch->parts);
+		seal_late_writes(work);
 		MemoryContextSwitchTo(outer);
 		foreach_ptr(Arrival, arrival, work->arrivals)
 		{
@@ -426,12 +423,12 @@ write_last_part(Applying *work, MlcSiteBatch *batch, int64 began)
 	mlc_site_table_become(NULL);
 	mlc_site_fault("site-before-last-part");
 	while (work->self->next < work->number - 1)
-		mlc_seal_while_merging(work->self, &batch->source, MLC_SEAL_ALL);
+		mlc_seal_while_merging(work->self, &batch->source);
 	take_changes(work, last, NULL, APPLY_ALL);
 	stuck = true;
 	mlc_contention_persist(lock_last_part, work, mlc_clock_ms() - began);
 	stuck = false;
-	mlc_seal_while_merging(work->self, &batch->source, FEW_ENTRIES);
+	mlc_seal_while_merging(work->self, &batch->source);
 	mlc_site_store_lock(work->rows);
 	write_or_postpone(work, CurrentMemoryContext);
 }
@@ -478,7 +475,7 @@ apply(void *argument)
 	if (work->arrivals != NIL)
 		mlc_site_fault("site-before-lock");
 	lock_arrivals(work);
-	seal_late_writes(work, FEW_ENTRIES);
+	seal_late_writes(work);
 	work->number = work->self->next;
 	if (work->rows)
 		untangle(work, write_part(work));

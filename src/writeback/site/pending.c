@@ -71,7 +71,7 @@ recall_sealed(MlcSiteSelf *self, List *rows)
 			ereport(ERROR,
 					(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 					 errmsg("could not serialize access due to a change that is not sealed yet")));
-		(void) mlc_seal(self, MLC_SEAL_ALL);
+		(void) mlc_seal(self);
 		mlc_site_store_lock(rows);
 	}
 	for (int i = 0; i < list_length(rows); i++)

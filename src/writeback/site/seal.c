@@ -664,10 +664,10 @@ mlc_seal_refuse_merge(void)
 }
 
 static bool
-has_more_entries_than(int64 count, bool with_restatements)
+has_entries(bool with_restatements)
 {
-	return mlc_site_query("SELECT FROM " MLC_OUTBOX_IN_USE " WHERE event <> 'r' OR $3 = 1 OFFSET $2 LIMIT 1",
-						  "tii", mlc_pages_in_use(), count, (int64) with_restatements)->numvals > 0;
+	return mlc_site_query("SELECT FROM " MLC_OUTBOX_IN_USE " WHERE event <> 'r' OR $2 = 1 LIMIT 1",
+						  "ti", mlc_pages_in_use(), (int64) with_restatements)->numvals > 0;
 }
 
 /*
@@ -689,7 +689,7 @@ modest_transactions(void)
 }
 
 static int64
-seal(MlcSiteSelf *self, const MlcSiteSource *incoming, int64 most)
+seal(MlcSiteSelf *self, const MlcSiteSource *incoming)
 {
 	static bool failed = false; /* an error leaves it true */
 	Sealing		sealing = {.source = {self->id, self->next, NIL, true},.incoming = incoming,.parts = 1,.careful = failed};
@@ -698,12 +698,9 @@ seal(MlcSiteSelf *self, const MlcSiteSource *incoming, int64 most)
 	bool		restates = incoming == NULL;
 
 	sealing.last.wire.context = sealing.other.wire.context = CurrentMemoryContext;
-	if (has_more_entries_than(0, restates))
+	if (has_entries(restates))
 	{
-		/* Count after the snapshot, or a large commit could slip in between. */
 		push_snapshot(&sealing);
-		if (most != MLC_SEAL_ALL && has_more_entries_than(most, restates))
-			mlc_seal_refuse_merge();
 		sealing.modest = modest_transactions();
 		failed = true;
 		drain(restates ? "true" : "event <> 'r'", seal_row, &sealing);
@@ -724,16 +721,16 @@ seal(MlcSiteSelf *self, const MlcSiteSource *incoming, int64 most)
 }
 
 int64
-mlc_seal(MlcSiteSelf *self, int64 most)
+mlc_seal(MlcSiteSelf *self)
 {
-	return seal(self, NULL, most);
+	return seal(self, NULL);
 }
 
 void
-mlc_seal_while_merging(MlcSiteSelf *self, const MlcSiteSource *incoming, int64 most)
+mlc_seal_while_merging(MlcSiteSelf *self, const MlcSiteSource *incoming)
 {
 	self->must_speak = true;
-	(void) seal(self, incoming, most);
+	(void) seal(self, incoming);
 }
 
 void

@@ -18,17 +18,11 @@
 /* Entries that have left the outbox.  The flusher resets it when it plans a vacuum. */
 extern int64 mlc_seal_taken;
 
-/* In place of a limit. */
-#define MLC_SEAL_ALL PG_INT64_MAX
-
-/*
- * Seals what is committed, and raises self->next.  Returns the number of changes.  A caller
- * that holds rows limits the entries; with more than most, it gets 40001.
- */
-extern int64 mlc_seal(MlcSiteSelf *self, int64 most);
+/* Seals what is committed, and raises self->next.  Returns the number of changes. */
+extern int64 mlc_seal(MlcSiteSelf *self);
 
 /* The same when a part of the incoming batch has been merged.  It always makes one batch. */
-extern void mlc_seal_while_merging(MlcSiteSelf *self, const MlcSiteSource *incoming, int64 most);
+extern void mlc_seal_while_merging(MlcSiteSelf *self, const MlcSiteSource *incoming);
 
 /* Raises 40001, since a write of ours must be sealed before the merge is tried again. */
 extern void mlc_seal_refuse_merge(void);

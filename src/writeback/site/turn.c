@@ -104,7 +104,7 @@ static void
 seal(MlcSiteSelf *self)
 {
 	if (is_active(self))
-		(void) mlc_seal(self, MLC_SEAL_ALL);
+		(void) mlc_seal(self);
 }
 
 static void

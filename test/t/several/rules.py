@@ -183,7 +183,7 @@ def test_a_row_that_appears_while_it_is_applied():
     same((len(losers(ams, 70)), ams("SELECT count(*) FROM mlcache.rejected")), (1, 0))
 
 
-def test_a_large_outbox_is_sealed_while_no_row_is_held():
+def test_an_import_does_not_undo_the_batch_that_is_being_applied():
     for site in ALL:
         site("CREATE TABLE log (id int PRIMARY KEY);"
              "SELECT mlcache.attach('log', key => 'log:{id}', merge => '{}')")
@@ -194,9 +194,10 @@ def test_a_large_outbox_is_sealed_while_no_row_is_held():
         ams("INSERT INTO log SELECT generate_series(1, 5100);"
             "UPDATE item SET n = n + 1 WHERE id = 28")
     same(item(28, "n"), (102,))
+    # One transaction has sealed the import and applied the other site's change.
     same(ams.rows("SELECT count(s) FROM mlcache.site_batch b LEFT JOIN mlcache.site_stamp s"
                   " ON s.xmin = b.xmin AND relation = 'item'::regclass"
-                  " WHERE rows > 5100 GROUP BY b.number"), [(0,)])
+                  " WHERE rows > 5100 GROUP BY b.number"), [(1,)])
 
 
 def test_writes_between_the_parts_of_a_batch():
