@@ -360,8 +360,8 @@ change_rules(List *tables, const char *sql)
 	" SELECT %d, %u::oid, '#', 'invalidate', 'eventual', 'wal', loader, on_unreachable, servers, " NEW_SECRET \
 	" FROM mlcache.rule WHERE id = %d"
 
-static void
-add_stopgap(const MlcRule *rule, Oid relid)
+void
+mlc_document_add_stopgap(const MlcRule *rule, Oid relid)
 {
 	int32		id;
 
@@ -374,6 +374,9 @@ add_stopgap(const MlcRule *rule, Oid relid)
 	(void) mlc_spi_run(psprintf(ADD_STOPGAP, id, relid, rule->id));
 	CommandCounterIncrement();
 	mlc_open_writers_note(mlc_rule_read(id));
+
+	/* The table's changes have been missed so far. */
+	mlc_document_empty(rule);
 }
 
 static bool
@@ -441,7 +444,10 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result)
 	changing = list_copy(gaining);
 	foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
 	{
-		if (!bms_is_member(source->id, kept))
+		/* A stopgap goes as it came, without a lock. */
+		bool		needs_lock = source->capture != MLC_CAPTURE_WAL || strcmp(source->key, "#") != 0;
+
+		if (needs_lock && !bms_is_member(source->id, kept))
 			changing = list_append_unique_oid(changing, source->relid);
 	}
 
@@ -451,7 +457,7 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result)
 	{
 		mlc_document_unfollow(rule);
 		foreach(lc, gaining)
-			add_stopgap(rule, lfirst_oid(lc));
+			mlc_document_add_stopgap(rule, lfirst_oid(lc));
 		return false;
 	}
 
@@ -497,7 +503,12 @@ mlc_document_unfollow(const MlcRule *rule)
 			unfit = list_append_unique_oid(unfit, source->relid);
 		}
 		else if (source->filter || source->ncolumns > 0)
+		{
 			(void) mlc_spi_run(psprintf("UPDATE mlcache.rule SET columns = NULL, filter = NULL WHERE id = %d", source->id));
+
+			/* Open transactions have passed over changes that may count now. */
+			mlc_open_writers_note(source);
+		}
 	}
 
 	/* The statement that took a column from these tables has locked them. */

@@ -78,6 +78,9 @@ extern MlcTree *mlc_document_read(const MlcRule *rule);
  */
 extern bool mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result);
 
+/* Has each change of the table empty an unfollowed document.  It takes no lock on the table. */
+extern void mlc_document_add_stopgap(const MlcRule *rule, Oid relid);
+
 /* Stops the caching of a document, and leaves its sources nothing that could fail a write. */
 extern void mlc_document_unfollow(const MlcRule *rule);
 

@@ -43,6 +43,7 @@
 #include "ddl/locks.h"
 #include "ddl/obstacles.h"
 #include "ddl/rebind.h"
+#include "ddl/unfollowed.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "rule/access.h"
@@ -99,6 +100,7 @@ typedef struct Renewal
 	List	   *borrowed;		/* locks that the step releases */
 	bool		followed;		/* the analysis has succeeded */
 	bool		put_off;		/* the monitor is to finish it */
+	bool		locked_out;		/* a lock has kept it from being analyzed */
 } Renewal;
 
 /*
@@ -360,6 +362,11 @@ is_concerned(Renewal *renewal)
 		return false;
 	row = linitial(rows);
 	renewal->direct = row[0][0] == 't';
+
+	/* An unfollowed document has no relations in its row. */
+	if (change->relations != NIL && mlc_spi_is_unfollowed(rule->id))
+		renewal->direct = list_length(list_difference_oid(change->relations, mlc_unfollowed_relations(rule))) <
+			list_length(change->relations);
 	foreach_ptr(MlcUse, use, change->functions != NIL ? mlc_uses_of_rule(rule)->all : NIL)
 		renewal->direct |= use->class == ProcedureRelationId && list_member_oid(change->functions, use->object);
 	if (renewal->direct || change->anything || (change->retyped && uses_any(rule, change->retyped)))
@@ -467,7 +474,7 @@ follow_view(Renewal *renewal)
 
 	if (error && (mlc_subxact_is_transient(error) || (!renewal->was_unfollowed && is_refused(renewal, error))))
 		ReThrowError(error);
-	if (error && !renewal->was_unfollowed)
+	if (error && (!renewal->was_unfollowed || mlc_written_is_put_off(renewal->rule->id)))
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
 				 renewal->rule->template->verbatim ?
@@ -509,7 +516,7 @@ run_step(Renewal *renewal, void (*step) (Renewal *))
 	if (renewal->change->may_lock)
 		step_with_tables(renewal);
 	else if (!mlc_locks_run_briefly(step_with_tables, renewal))
-		renewal->put_off = true;
+		renewal->put_off = renewal->locked_out = true;
 }
 
 /*
@@ -568,10 +575,17 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 				(rule->template->verbatim ?
 				 errmsg("query '%s' deletes more keys until a background worker has followed this change", rule->key) :
 				 errmsg("document '%s' is not cached until a background worker has followed this change", rule->key),
-				 errhint("If its tables are never idle, or the monitor is off: SELECT mlcache.repair_rules();")));
+				 errhint("If its tables always have long transactions, or the monitor is off: SELECT mlcache.repair_rules();")));
 	if (!renewal.followed)
 		mlc_document_unfollow(rule);
-	if (renewal.changed || renewal.followed == unfollowed)
+	if (renewal.locked_out && due)
+		mlc_unfollowed_add_stopgaps(rule, change->relations, change->functions);
+
+	/*
+	 * DDL that leaves it to the monitor may have changed its values.  The
+	 * purge also wakes the monitor.
+	 */
+	if (renewal.changed || renewal.followed == unfollowed || (renewal.put_off && !change->repairs))
 		mlc_document_empty(rule);
 }
 
@@ -705,6 +719,7 @@ typedef struct CatchUp
 {
 	int32		last;			/* the document that it has come to, or 0 */
 	bool		any_left;
+	List	   *missed;			/* locks that it has waited for in vain */
 	uint64		changes;		/* mlc_rule_changes when it began */
 	int			rest;			/* calls to let pass after it; -1: all */
 	int			rested;
@@ -714,10 +729,11 @@ typedef struct Check
 {
 	MlcRule    *rule;
 	DdlChange	change;
+	List	  **missed;			/* of the pass */
 	bool		finished;
 } Check;
 
-/* Whoever has locked a table may need the view next, so we never wait for one while we hold the other. */
+/* Whoever has locked a table may need the view next, so we give both up if one is busy. */
 static void
 check_locked(void *arg)
 {
@@ -735,7 +751,7 @@ check_one(void *arg)
 	Check	   *check = arg;
 
 	check->change.may_lock = true;
-	check->finished = mlc_locks_run_briefly(check_locked, check);
+	check->finished = mlc_locks_run_in_background(check_locked, check, check->missed);
 	check->change.may_lock = false;
 	if (!check->finished)
 		(void) mlc_locks_run_briefly(check_locked, check);
@@ -743,9 +759,9 @@ check_one(void *arg)
 
 /* False if it is worth another try. */
 static bool
-check_document(int32 id)
+check_document(int32 id, List **missed)
 {
-	Check		check = {.rule = mlc_rule_read(id),.change.repairs = true};
+	Check		check = {.rule = mlc_rule_read(id),.change.repairs = true,.missed = missed};
 	ErrorData  *error;
 
 	if (check.rule == NULL || get_rel_name(check.rule->relid) == NULL)
@@ -782,6 +798,8 @@ mlc_document_catch_up(void)
 	if (next == NIL)
 	{
 		pass.last = 0;
+		list_free_deep(pass.missed);
+		pass.missed = NIL;
 		pass.rest = pass.any_left ? Min(2 * pass.rest + 1, LONGEST_REST) : -1;
 		return false;
 	}
@@ -790,6 +808,6 @@ mlc_document_catch_up(void)
 	/* An error must not lose the document. */
 	any_left = pass.any_left;
 	pass.any_left = true;
-	pass.any_left = !check_document(pass.last) || any_left;
+	pass.any_left = !check_document(pass.last, &pass.missed) || any_left;
 	return true;
 }

@@ -33,9 +33,9 @@ extern void mlc_document_put_back(List *all);
 
 /*
  * Finishes what a migration could not wait for, and looks for drift in what an older
- * dump has brought.  It takes one document, in a transaction of its own, and queues for
- * no table.  True if it is to be called again at once.  While tables stay in use, it lets more
- * and more calls pass.
+ * dump has brought.  It takes one document, in a transaction of its own, and queues briefly
+ * for its tables.  True if it is to be called again at once.  While tables stay in use, it lets
+ * more and more calls pass.
  */
 extern bool mlc_document_catch_up(void);
 

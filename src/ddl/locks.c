@@ -43,6 +43,8 @@
 #define BRIEF_PATIENCE 100		/* ms */
 #define CHECKS 10				/* for a deadlock, in each deadlock_timeout */
 #define REST 4					/* times as long as an attempt has waited */
+#define MAX_ORDERS 5			/* in which background work queues for its
+								 * locks */
 #define MAX_CLASHES 20			/* see is_clash() */
 
 /* Work that needs locks, and what its attempts have found out. */
@@ -50,11 +52,12 @@ typedef struct LockedWork
 {
 	void		(*work) (void *);
 	void	   *arg;
-	bool		brief;			/* it never stands in a queue */
+	bool		brief;			/* no wait is longer than BRIEF_PATIENCE */
 	bool		divisible;		/* the user can do it one table at a time */
 	MemoryContext context;		/* of the locks */
 	List	   *locks;			/* all that it has asked for */
 	MlcTableLock *busy;			/* the one that has ended the last attempt */
+	bool		started;		/* that attempt got all locks known before it */
 	int			patience;		/* ms that an attempt waits for them */
 	int64		began;			/* mlc_clock_ms() */
 } LockedWork;
@@ -302,7 +305,7 @@ queue_for(const MlcTableLock *lock, int patience)
 	AtEOXact_GUC(true, nestlevel);
 }
 
-/* Waits for so many ms in all. */
+/* Waits for so many ms in all, or for each lock if the work is brief. */
 static void
 take_all(LockedWork *work, List *locks, int patience)
 {
@@ -312,7 +315,7 @@ take_all(LockedWork *work, List *locks, int patience)
 	{
 		work->busy = lock;
 		if (!take_if_free(lock))
-			queue_for(lock, (int) (began + patience - mlc_clock_ms()));
+			queue_for(lock, work->brief ? patience : (int) (began + patience - mlc_clock_ms()));
 		if (work->divisible)
 			patience = Min(patience, DeadlockTimeout / 2);
 	}
@@ -327,7 +330,9 @@ attempt_in_subtransaction(void *arg)
 
 	if (work->brief)
 		mlc_locks_limit_waits(BRIEF_PATIENCE);
+	work->started = false;
 	take_all(work, work->locks, work->patience);
+	work->started = true;
 	if (work->work)
 		work->work(work->arg);
 
@@ -401,6 +406,20 @@ await_holders(void *arg)
 	pfree(holders);
 }
 
+/* False if the order stays as it is. */
+static bool
+put_busy_first(LockedWork *work)
+{
+	if (work->busy == linitial(work->locks))
+		return false;
+
+	/* Writers lock a partition after its parent, and so must we. */
+	if (get_rel_relispartition(work->busy->relid) && work->patience <= DeadlockTimeout)
+		return false;
+	work->locks = lcons(work->busy, list_delete_ptr(work->locks, work->busy));
+	return true;
+}
+
 static void
 give_way(LockedWork *work, int64 attempt_began)
 {
@@ -424,10 +443,7 @@ give_way(LockedWork *work, int64 attempt_began)
 	work->patience = Max(FIRST_PATIENCE, 2 * Min(work->patience, INT_MAX / 2));
 	if (left > 0)
 		work->patience = Min(work->patience, left);
-
-	/* Writers lock a partition after its parent, and so must we. */
-	if (!get_rel_relispartition(work->busy->relid) || work->patience > DeadlockTimeout)
-		work->locks = lcons(work->busy, list_delete_ptr(work->locks, work->busy));
+	(void) put_busy_first(work);
 }
 
 /* Transactions that take two tables in opposite orders may never leave both free. */
@@ -533,6 +549,53 @@ mlc_locks_run_briefly(void (*work) (void *), void *arg)
 	if (error == NULL)
 		return true;
 	failed_at = mlc_clock_ms();
+	return false;
+}
+
+static bool
+includes_any(List *locks, List *others)
+{
+	foreach_ptr(MlcTableLock, lock, locks)
+	{
+		foreach_ptr(MlcTableLock, other, others)
+		{
+			if (lock->relid == other->relid && covers(lock->mode, other->mode))
+				return true;
+		}
+	}
+	return false;
+}
+
+bool
+mlc_locks_run_in_background(void (*work) (void *), void *arg, List **missed)
+{
+	LockedWork	locked = {.work = work,.arg = arg,.brief = true,.patience = BRIEF_PATIENCE};
+	int			orders = 0;
+	ErrorData  *error;
+	MemoryContext old;
+
+	while ((error = attempt(&locked)) != NULL)
+	{
+		FreeErrorData(error);
+
+		/* Whoever keeps even readers out is a migration, and is left to end. */
+		if (locked.busy == NULL || locked.busy->mode == AccessShareLock || includes_any(locked.locks, *missed))
+			return false;
+
+		/*
+		 * The holders may have waited for a lock that we had taken before, so
+		 * another order is worth a try.
+		 */
+		if (!put_busy_first(&locked) && !locked.started)
+			break;
+		if (!locked.started && ++orders == MAX_ORDERS)
+			break;
+	}
+	if (error == NULL)
+		return true;
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	*missed = mlc_locks_add(*missed, locked.busy->relid, locked.busy->mode);
+	MemoryContextSwitchTo(old);
 	return false;
 }
 

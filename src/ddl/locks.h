@@ -48,6 +48,13 @@ extern Datum mlc_locks_call(PGFunction body, FunctionCallInfo fcinfo);
  */
 extern bool mlc_locks_run_briefly(void (*work) (void *), void *arg);
 
+/*
+ * The same for a worker that holds no lock.  It queues up to 100 ms for each, so it gets past
+ * short transactions that always overlap.  A lock that it has waited for in vain is added to
+ * *missed, in TopMemoryContext.  Work that needs one of those does not queue.
+ */
+extern bool mlc_locks_run_in_background(void (*work) (void *), void *arg, List **missed);
+
 /* Takes locks for the work under way.  Outside any, it waits as mlc_locks_run() does. */
 extern void mlc_locks_need(List *locks);
 extern void mlc_locks_need_one(Oid relid, LOCKMODE mode);

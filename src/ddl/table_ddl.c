@@ -30,6 +30,7 @@
 #include "ddl/identity.h"
 #include "ddl/purge.h"
 #include "ddl/table_ddl.h"
+#include "ddl/unfollowed.h"
 #include "ddl/unique.h"
 #include "miscadmin.h"
 #include "optimizer/optimizer.h"
@@ -152,10 +153,13 @@ warn_of_widened_key(const MlcRule *rule, List *widened)
 	}
 }
 
-static bool
-stores_rows(const MlcRule *rule)
+static void
+check_table(const MlcRule *rule)
 {
-	return rule->tag == NULL && !mlc_rule_only_deletes(rule);
+	bool		stores_rows = rule->tag == NULL && !mlc_rule_only_deletes(rule);
+
+	if (!mlc_unfollowed_is_obsolete(rule))
+		mlc_check_table(rule->relid, stores_rows);
 }
 
 static void
@@ -174,7 +178,7 @@ check_rule(MlcRule *rule, bool with_filter)
 	/* pg_depend does not protect a filter that is not bound yet. */
 	if (rule->filter && !rule->document && with_filter && !keyless)
 		(void) mlc_bound_filter(rule);
-	mlc_check_table(rule->relid, stores_rows(rule));
+	check_table(rule);
 
 	/* Otherwise a new policy could bar a server, and end all deletions there. */
 	if (relation->rd_rel->relrowsecurity && rule->tag == NULL)
@@ -203,7 +207,7 @@ follow_parents(const MlcAltered *table, DdlOutcome *outcome)
 	foreach(lc, table->joined)
 	{
 		foreach_ptr(MlcRule, rule, mlc_rule_with_ancestors(lfirst_oid(lc)))
-			mlc_check_table(rule->relid, stores_rows(rule));
+			check_table(rule);
 	}
 	foreach(lc, with_rows ? parents : NIL)
 	{

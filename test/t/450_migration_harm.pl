@@ -189,7 +189,6 @@ is(locks_on('north.product, north.ranking, north.brand') =~ s/.*\|AccessShareLoc
 $application->run(q{BEGIN; UPDATE north.brand SET name = 'late'});
 $migration->run('COMMIT');
 like($t->sql(q{SELECT detail FROM mlcache.health() WHERE subject = 'north:{id}'}), qr/migration.*not cached/, 'health() says why');
-is($migration->error_of(monitor_never_queues('north.brand')), '', 'the monitor does not queue behind the writer');
 $application->run('COMMIT');
 $t->is_soon($followed, 0, 'and follows the function afterwards');
 is_cached('north:1', "late$place", 'the document is cached again');

@@ -144,11 +144,11 @@ put_off_obstacle(const MlcRule *rule)
 			appendStringInfo(tables, "%s%s", tables->len > 0 ? ", " : "", table_name(source->relid));
 	}
 	obstacle.detail = psprintf("A migration has changed its query without locking all its tables."
-							   " The monitor follows that once no transaction uses them. Until then %s.",
+							   " The monitor follows that once no long transaction uses them. Until then %s.",
 							   !rule->template->verbatim ? "it is not cached" :
 							   psprintf("it deletes more keys than it must%s%s", tables->len > 0 ? ": all at each change of " : "", tables->data));
 	obstacle.advice = pstrdup(mlc_monitor_enabled ?
-							  "End the long transactions on its tables. If they are never idle: SELECT mlcache.repair_rules();" :
+							  "End the long transactions on its tables. If one is always open: SELECT mlcache.repair_rules();" :
 							  "The monitor is turned off, so: SELECT mlcache.repair_rules();");
 	return obstacle;
 }

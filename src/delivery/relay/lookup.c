@@ -168,7 +168,8 @@ search(MlcLookup *lookup, MlcBatch *batch, MlcVersion version)
 		uint64		changes = mlc_rule_changes;
 		char	  **row = read_source(lookup, "detail, depth");
 
-		if (row == NULL)
+		/* After DDL that is not followed, the old way may miss documents. */
+		if (row == NULL || mlc_spi_is_unfollowed(lookup->document->id))
 			return false;
 		if (lookup->sql)
 			pfree(lookup->sql);
