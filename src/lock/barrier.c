@@ -228,7 +228,7 @@ tell_servers(XLogRecPtr lsn, bool for_program)
 	{
 		if (has_passed(server->serverid, lsn))
 			continue;
-		foreach_ptr(MlcLink, link, mlc_link_is_cluster(server) ? mlc_link_nodes(server) : list_make1(server))
+		foreach_ptr(MlcLink, link, mlc_link_is_cluster(server) ? mlc_link_serving_nodes(server) : list_make1(server))
 		{
 			MlcReply   *reply;
 

@@ -95,7 +95,10 @@ recover(MlcLink *link, List *replies)
 	{
 		char	   *error;
 
-		if (mlc_cluster_is_redirect(reply) || mlc_cluster_has_moved(reply))
+		/* A call without a key is not redirected by a demoted master. */
+		bool		is_demoted = mlc_link_is_cluster(link) && reply->error == MLC_REDIS_READONLY;
+
+		if (is_demoted || mlc_cluster_is_redirect(reply) || mlc_cluster_has_moved(reply))
 		{
 			mlc_link_moved(link);
 			return true;

@@ -9,7 +9,7 @@
  *
  * Of a Redis Cluster there is a connection for each master that is used.  The
  * map of slots is asked for when it is needed first, when a node said that a
- * key is elsewhere, and after a connection failed.
+ * key is elsewhere, after a connection failed, and when the relay has seen it change.
  *
  * A circuit breaker (Nygard, "Release It!", 2007) stands before it: open after
  * a failure, half-open once the pause is over, when a single read tries.
@@ -23,7 +23,9 @@
 #include "postgres.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "common/hashfn.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
@@ -34,6 +36,7 @@
 #include "session/link.h"
 #include "session/refusal.h"
 #include "shm/delivery.h"
+#include "shm/grants.h"
 #include "utils/hsearch.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
@@ -43,6 +46,7 @@
 #define FIRST_PAUSE 50			/* ms */
 #define COST_FACTOR 10			/* wariness, in times of what the failure took */
 #define EXPECTED_SILENCE 1000	/* ms of wariness on the relay's word */
+#define RECHECK_PAUSE 1000		/* ms that a map is kept which lacks a master */
 
 #define MAX_LINKS (2 * MLC_MAX_NODES)
 
@@ -58,6 +62,8 @@ struct MlcLinkCluster
 	MemoryContext map_context;	/* of map; NULL: there is none yet */
 	MlcClusterMap *map;
 	bool		old;			/* the map is to be asked for anew */
+	uint32		generation;		/* the relay's, from before it was asked for */
+	int64		recheck_at;		/* mlc_clock_ms() at which it is old; 0: never */
 	TimestampTz retry_at;		/* not before; 0: no failure */
 	TimestampTz wary_until;		/* until then nodes are hardly waited for */
 	int			nnodes;			/* masters met so far */
@@ -272,6 +278,38 @@ free_connection(MlcLinkCluster *cluster)
 	return NULL;
 }
 
+/* The masters (MlcNode) that the relay has and the session's map lacks. */
+static List *
+missing_masters(const MlcLinkCluster *cluster)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	List	   *missing = NIL;
+
+	if (relay == NULL)
+		return NIL;
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	for (int i = 0; i < MLC_MAX_TARGETS; i++)
+	{
+		const MlcTargetStat *stat = &relay->targets[i];
+		const char *colon = strrchr(stat->node, ':');
+		MlcNode    *node;
+		bool		is_known = false;
+
+		/* A long address has been cut. */
+		if (stat->serverid != cluster->whole->serverid || colon == NULL || strlen(stat->node) == MLC_NODE_LEN - 1)
+			continue;
+		node = palloc0(sizeof(MlcNode));
+		node->host = pnstrdup(stat->node, colon - stat->node);
+		node->port = atoi(colon + 1);
+		for (int j = 0; cluster->map && j < cluster->map->nnodes; j++)
+			is_known |= mlc_cluster_same_node(node, &cluster->map->nodes[j]);
+		if (!is_known)
+			missing = lappend(missing, node);
+	}
+	LWLockRelease(mlc_shared->lock);
+	return missing;
+}
+
 /* Where nobody answers, the old map stays; the next try is after a pause. */
 static void
 ask_for_map(MlcLinkCluster *cluster)
@@ -318,6 +356,9 @@ ask_for_map(MlcLinkCluster *cluster)
 	cluster->old = false;
 	cluster->retry_at = cluster->wary_until = 0;
 	mlc_link_good(cluster->whole);
+
+	/* The node that has answered may not have heard the news yet. */
+	cluster->recheck_at = missing_masters(cluster) != NIL ? mlc_clock_ms() + RECHECK_PAUSE : 0;
 }
 
 /* An entry for a node that was not met yet, or -1. */
@@ -367,7 +408,13 @@ static MlcClusterMap *
 map_of(MlcLink *link)
 {
 	MlcLinkCluster *cluster = link->cluster;
+	uint32		generation = mlc_grants_map_generation(cluster->whole->place);
 
+	if (generation != cluster->generation && !MLC_FAULT_SKIP("link-generation"))
+		cluster->old = true;
+	cluster->generation = generation;
+	if (cluster->recheck_at != 0 && mlc_clock_ms() >= cluster->recheck_at)
+		cluster->old = true;
 	if (cluster->map == NULL || cluster->old)
 		ask_for_map(cluster);
 	return cluster->map;
@@ -446,6 +493,21 @@ mlc_link_nodes(MlcLink *link)
 		MlcLink    *node = node_link(link->cluster, &map->nodes[i]);
 
 		if (node)
+			all = lappend(all, node);
+	}
+	return all;
+}
+
+List *
+mlc_link_serving_nodes(MlcLink *link)
+{
+	List	   *all = mlc_link_nodes(link);
+
+	foreach_ptr(MlcNode, master, all != NIL ? missing_masters(link->cluster) : NIL)
+	{
+		MlcLink    *node = node_link(link->cluster, master);
+
+		if (node && !MLC_FAULT_SKIP("link-serving"))
 			all = lappend(all, node);
 	}
 	return all;

@@ -85,6 +85,9 @@ extern MlcLink *mlc_link_ask(MlcLink *link, const MlcReply *answer);
 /* The links to all masters of a cluster, NIL where no node tells. */
 extern List *mlc_link_nodes(MlcLink *link);
 
+/* The same with every node that the relay may have armed, even if the map comes from one that lags. */
+extern List *mlc_link_serving_nodes(MlcLink *link);
+
 /* Is it a cluster, or one of its masters? */
 #define mlc_link_is_cluster(link) ((link)->cluster != NULL)
 

@@ -20,6 +20,7 @@
 
 #define MAX_GRANTS 1024
 #define MAX_CLAIMS 4096
+#define MAX_MAPS 256
 #define TIME_MASK ((UINT64CONST(1) << 40) - 1)
 
 static struct
@@ -29,6 +30,8 @@ static struct
 
 	/* the high bits of a claim's hash above a time; anybody writes them */
 	pg_atomic_uint64 ours[MAX_CLAIMS];
+
+	pg_atomic_uint32 map_generations[MAX_MAPS]; /* relays raise them */
 }		   *table = NULL;
 
 static LWLock *lock = NULL;
@@ -209,4 +212,16 @@ mlc_grants_is_ours(uint64 claim)
 
 	return (word & ~TIME_MASK) == (claim & ~TIME_MASK) &&
 		(word & TIME_MASK) > (mlc_clock_ms() & TIME_MASK);
+}
+
+void
+mlc_grants_raise_map_generation(uint64 place)
+{
+	pg_atomic_fetch_add_u32(&table->map_generations[place % MAX_MAPS], 1);
+}
+
+uint32
+mlc_grants_map_generation(uint64 place)
+{
+	return table ? pg_atomic_read_u32(&table->map_generations[place % MAX_MAPS]) : 0;
 }

@@ -67,4 +67,11 @@ extern int64 mlc_grants_others_serve(Oid serverid, uint64 node, bool revoke,
 extern void mlc_grants_set_ours(uint64 claim, int64 until);
 extern bool mlc_grants_is_ours(uint64 claim);
 
+/*
+ * The generation of a cluster's map, by the place of its server.  The relay raises it when the
+ * map changes.  Clusters that share a counter cost each other a question.
+ */
+extern void mlc_grants_raise_map_generation(uint64 place);
+extern uint32 mlc_grants_map_generation(uint64 place);
+
 #endif							/* MLC_SHM_GRANTS_H */

@@ -182,7 +182,7 @@ for my $follows (0, 1)
 	my $skip = $follows ? '' : 'strong-elsewhere=skip,';
 	my $holder = $t->hold('strong-after-quarantine');
 
-	$writer->begin("SET mlcache.fault_points = '${skip}strong-after-quarantine=wait'; UPDATE s SET n = 3 WHERE id <= 20");
+	$writer->begin("SET mlcache.fault_points = '${skip}link-generation=skip,strong-after-quarantine=wait'; UPDATE s SET n = 3 WHERE id <= 20");
 	$t->wait_held('strong-after-quarantine');
 	is(marked('s', 20) == 20 ? 1 : 0, $follows, $follows ? 'every key is marked where its guard is' : 'some need a redirection');
 	$holder->quit;

@@ -17,6 +17,7 @@
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/joining.h"
 #include "delivery/deliver/pipeline.h"
+#include "shm/grants.h"
 #include "utils/memutils.h"
 
 bool
@@ -171,6 +172,7 @@ note_moves(MlcGroup *group, const MlcClusterMap *new)
 		has_given[old->owner[hash_slot]] |= now_at[old->owner[hash_slot]] != new->owner[hash_slot];
 	if (memchr(has_given, true, sizeof(has_given)))
 	{
+		mlc_grants_raise_map_generation(group->destination.server->place);
 		group->destination.moved_at = mlc_clock_ms();
 		group->listing.step = 0;
 		if (group->listing.token[0] != '\0')
@@ -342,6 +344,7 @@ assign(MlcGroup *group, MlcTarget *target, int node)
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	snprintf(target->stat->node, MLC_NODE_LEN, "%s:%d", address->host, address->port);
 	LWLockRelease(mlc_shared->lock);
+	mlc_grants_raise_map_generation(target->server->place);
 }
 
 /* Until there is a map, the first target stands for the whole cluster. */
