@@ -13,13 +13,15 @@ const { OwnStorage } = require('./context');
 const { checkInteger } = require('./options');
 const { currentLoan, hasRoom, isPool } = require('./pool');
 const { select } = require('./postgres');
-const { messageOf } = require('./redis');
+const { Redis, messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 
 /** @import * as api from './index' */
 
 const QUEUED_MS = 4000; // how long a waiter stays in the wait-for graph without asking again
 const MOMENT = 50; // ms that a holder's read waits for an exhausted pool
+const MOVE_PAUSE = 20; // ms between tries while the locks move in a cluster
+const DRIVER_TRIES = 1600; // ms for which a cluster of ioredis repeats a call meanwhile
 // Before 1.4, a free key is NULL for a version that the relay has not applied yet.
 const PRESENT = `(SELECT CASE WHEN extversion !~ '^1[.][0-3]$' THEN mlcache.fill_version() ELSE '' END
 FROM pg_extension WHERE extname = 'mlcache')`;
@@ -108,6 +110,7 @@ class Lock {
   /** @type {Hold | null} */
   #hold = null;
   #counted = false; // among the users of the hold
+  #granted = false; // so Redis may have a record to renew or release
   #redis;
   #database;
   #warn;
@@ -120,7 +123,7 @@ class Lock {
     if (redis.client === null) throw new LockError('locks need a Redis, and this cache has none');
     checkInteger('ttl', ttl);
     if (wait !== Infinity) checkInteger('wait', wait, 0);
-    this.#redis = redis;
+    this.#redis = redis.isCluster && redis.isIoredis ? new Redis(redis.client, redis.timeout + DRIVER_TRIES) : redis;
     this.#database = database;
     this.#warn = warn;
     this.name = name;
@@ -142,7 +145,7 @@ class Lock {
     // Before the first await, so that it reaches the caller.
     own.enterWith([...(own.getStore() ?? []).filter((lock) => lock.#acquiring || Lock.isHeld(lock)), this]);
     this.#acquiring = true;
-    this.#refused = false;
+    this.#refused = this.#granted = false;
     this.token = this.#hold = null;
     acquiring += 1;
     try {
@@ -207,6 +210,7 @@ class Lock {
     const hold = holds.get(this.#key);
     if (!hold) return null;
     this.ttl = Math.max(this.ttl, hold.ttl);
+    this.#granted = true;
     if (await this.#prolong(hold)) return this.mode === 'S' || hold.mode === 'X' ? hold : null;
     holds.delete(this.#key);
     return null;
@@ -257,6 +261,7 @@ class Lock {
         'mlc_lock', this.name, this.owner, this.mode, this.ttl, waits ? QUEUED_MS : 0);
       if (answer === 'deadlock') throw new Deadlock(cycle);
       if (answer === 'ok') {
+        this.#granted = true;
         const token = await this.#drawToken();
         if (await this.#holds('mlc_renew', this.ttl)) {
           return { token: BigInt(token), mode: this.mode, ttl: this.ttl, until: 0, users: new Map() };
@@ -290,11 +295,22 @@ class Lock {
   }
 
   /**
-   * Calls a function that tells whether the lock was held.
+   * Calls a function that tells whether the lock was held. Waits for the end of a move of the
+   * locks' hash slot, for as long as a lock lasts.
    * @param {string} name @param {number[]} args
    */
   async #holds(name, ...args) {
-    return Number(await this.#call(name, this.name, this.owner, ...args)) === 1;
+    const giveUp = performance.now() + this.ttl;
+    for (;;) {
+      try {
+        return Number(await this.#call(name, this.name, this.owner, ...args)) === 1;
+      } catch (error) {
+        // ioredis repeats the call by itself, and in the end raises an error of its own.
+        const isMoving = /TRYAGAIN|Too many Cluster redirections/.test(messageOf(error));
+        if (!this.#granted || !isMoving || performance.now() >= giveUp) throw error;
+      }
+      await sleep(MOVE_PAUSE);
+    }
   }
 
   /** @param {string} name @param {(string | number)[]} args */

@@ -16,6 +16,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 
+from redis.exceptions import TryAgainError
+
 from . import _clock as time
 from ._database import is_exhausted
 from ._io import REDIS_ERRORS, Argument, Io, log
@@ -25,6 +27,7 @@ from ._requests import look_again
 
 QUEUED_MS = 4000        # how long a waiter stays in the wait-for graph without asking again
 MOMENT = 0.05           # seconds that a holder's read waits for an exhausted pool
+MOVE_PAUSE = 0.02       # seconds between tries while the locks move in a cluster
 # Before 1.4, a free key is NULL for a version that the relay has not applied yet.
 PRESENT = """SELECT CASE WHEN extversion !~ '^1[.][0-3]$' THEN mlcache.fill_version() ELSE '' END
 FROM pg_extension WHERE extname = 'mlcache'"""
@@ -77,6 +80,11 @@ def _any_held() -> bool:
         while _holds and not next(iter(_holds.values())).is_live():
             _holds.popitem(last=False)
         return bool(_holds)
+
+
+def _is_moving(error: Exception) -> bool:
+    """RedisCluster repeats a call after TRYAGAIN, and in the end raises an error of its own."""
+    return isinstance(error, TryAgainError) or "TTL exhausted" in str(error)
 
 
 class Floor:
@@ -140,6 +148,7 @@ class BaseLock:
         self._namespace = ""
         self._hold: Hold | None = None
         self._counted = False       # among the users of the hold
+        self._granted = False       # so Redis may have a record to renew or release
         # Two threads or tasks that shared this object would be one owner to Redis.
         self._in_use = threading.Lock()
 
@@ -147,6 +156,7 @@ class BaseLock:
         if not self._in_use.acquire(blocking=False):
             raise LockError(f"lock {self.name!r} is in use: each holder needs one of its own")
         self.token = self._hold = None
+        self._granted = False
         try:
             self._namespace, = await select(self._io, "SELECT mlcache.lock_namespace()")
             if hold := await self._join() or await self._contend():
@@ -165,7 +175,7 @@ class BaseLock:
         """What the owner holds already, if that is enough."""
         if not (hold := _holds.get(self._key)):
             return None
-        self._ttl = max(self._ttl, hold.ttl)
+        self._ttl, self._granted = max(self._ttl, hold.ttl), True
         if await self._prolong(hold):
             return hold if self._mode in ("S", hold.mode) else None
         with _mutex:
@@ -224,6 +234,7 @@ class BaseLock:
             if reply[0] == "deadlock":
                 raise Deadlock(reply[1])
             if reply[0] == "ok":
+                self._granted = True
                 token = await self._draw_token()
                 if await self._call("mlc_renew", self.name, self.owner, self._ttl):
                     return Hold(token, self._mode, self._ttl)
@@ -288,6 +299,14 @@ class BaseLock:
             raise LockLost(f"lock {self.name!r} is not held")
 
     async def _call(self, function: str, *args: Argument) -> Any:
-        # The key only leads a cluster's client to the master that has the locks.
-        return await self._io.redis("FCALL", function, 1, "mlc:lock:" + self._namespace,
-                                    self._namespace, *args)
+        """Waits for the end of a move of the locks' hash slot, for as long as a lock lasts."""
+        give_up = time.monotonic() + self._ttl / 1000
+        while True:
+            try:
+                # The key only leads a cluster's client to the master that has the locks.
+                return await self._io.redis("FCALL", function, 1, "mlc:lock:" + self._namespace,
+                                            self._namespace, *args)
+            except REDIS_ERRORS as error:
+                if not (self._granted and _is_moving(error)) or time.monotonic() >= give_up:
+                    raise
+            await self._io.sleep(MOVE_PAUSE)

@@ -28,6 +28,8 @@
 -- is in one slot; a key that is given only says which ("mlc:lock:{db5}").
 -- That key never exists.  So while the slot moves key by key, both masters refuse
 -- to look for it among others, which is how a request ends before it has written.
+-- A call with that key is sent on to the receiving master.  It must create no key there
+-- that has yet to arrive, since MIGRATE would then fail.
 --
 -- "mlc:waits:<ns>", owner -> "mode|deadline|since|kind asked|name", is the
 -- wait-for graph; asked is when the waiter last asked.
@@ -39,7 +41,8 @@
 
 -- By namespace.  swept: the time of the last sweep, and the pause until the next one.
 -- awaited: see held.is_awaited().  programs: has a program used a lock?
-local held = {swept = {}, awaited = {}, programs = {}}
+-- unfinished: see held.finish_releases().
+local held = {swept = {}, awaited = {}, programs = {}, unfinished = {}}
 
 do
 
@@ -471,10 +474,41 @@ function held.is_late(ns, name, owner, serial, has_holders, now)
 	return lead > 0 or held.recall_release(name, owner, serial) ~= nil
 end
 
+function held.is_moving(refusal)
+	return find(refusal.err, 'non local key', 1, true) or find(refusal.err, 'during rehashing', 1, true)
+end
+
+-- -> an error if the slot is moving and one of a lock's hashes is not here, or else nil.  Only a call
+-- with a key can reach the receiving master.  Most drivers repeat it by themselves after TRYAGAIN.
+function held.refuse_split(keys, ns, name)
+	if #keys == 0 or not held.absent_key(ns) then
+		return nil
+	end
+	local hashes = {lock_key(ns, name), intent_key(ns, '')}
+	for _, path in ipairs(paths_above(name)) do
+		hashes[#hashes + 1] = intent_key(ns, path)
+	end
+	local found = redis.pcall('EXISTS', unpack(hashes))
+	if type(found) ~= 'table' then
+		return nil
+	end
+	return held.is_moving(found) and redis.error_reply('TRYAGAIN the hash slot of the locks is moving') or found
+end
+
+-- After a move, removes the intents of the locks that were released before those had arrived.
+function held.finish_releases(ns, now)
+	for _, release in ipairs(held.unfinished[ns]) do
+		if not held.find(ns, release.name, release.owner, now) then
+			held.remove(redis.call, ns, release.name, release.owner)
+		end
+	end
+	held.unfinished[ns] = nil
+end
+
 -- The answer to a request whose look_around() Redis has refused.  A call with a key was routed
 -- here, so the slot is moving.  One without may have come to the wrong master, where waiting is no use.
 function held.answer_refusal(refusal, has_key, wait)
-	if not find(refusal.err, 'non local key', 1, true) and not find(refusal.err, 'during rehashing', 1, true) then
+	if not held.is_moving(refusal) then
 		return refusal
 	end
 	return has_key and wait > 0 and {'busy', 20} or
@@ -504,6 +538,9 @@ local function mlc_lock(keys, args)
 	local has_holders, has_waiters, refusal = look_around(ns, name, above, key, waits)
 	if refusal then
 		return held.answer_refusal(refusal, #keys > 0, wait)
+	end
+	if held.unfinished[ns] then
+		held.finish_releases(ns, now)
 	end
 	held.sweep(ns, now)
 	if inside and held.is_late(ns, name, owner, serial, has_holders, now) then
@@ -573,6 +610,13 @@ local function mlc_unlock(keys, args)
 	local ns, owner = need_name('namespace', args[1]), need_name('owner', args[3])
 	local name, serial = need_lock_name(args[2]), need_serial(args[4])
 	local holder = find_holder(ns, name, owner, serial, now_ms())
+	local refusal = held.refuse_split(keys, ns, name)
+	if refusal and not holder then
+		return refusal
+	elseif refusal then
+		held.unfinished[ns] = held.unfinished[ns] or {}
+		table.insert(held.unfinished[ns], {name = name, owner = owner})
+	end
 	if holder then
 		held.remove(redis.call, ns, name, owner)
 	end
@@ -594,6 +638,10 @@ local function mlc_renew(keys, args)
 	local ns, owner = need_name('namespace', args[1]), need_name('owner', args[3])
 	local name, ttl = need_lock_name(args[2]), need_ms('ttl', args[4], 1)
 	local serial, now = need_serial(args[5]), now_ms()
+	local refusal = held.refuse_split(keys, ns, name)
+	if refusal then
+		return refusal
+	end
 	local holder = find_holder(ns, name, owner, serial, now)
 	if not holder then
 		return 0
@@ -612,7 +660,8 @@ local function mlc_lock_wait(keys, args)
 	local name, mode = need_lock_name(args[2]), need_mode(args[4])
 	local absent = held.absent_key(ns)
 	if absent then
-		redis.call('EXISTS', absent)		-- a wait that was half entered would not be checked for a cycle again
+		-- A wait that was half entered would not be checked for a cycle again.
+		redis.call('EXISTS', absent, 'mlc:waits:' .. ns)
 	end
 	local cycle = enter_wait(ns, name, owner, mode, 'm', need_ms('wait', args[5], 1), now_ms())
 	return cycle and {'deadlock', cycle} or {'ok'}

@@ -12,6 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
+import redis
 from mlctest import TIMEOUTS, main, until
 from rig import REDIS, Failed, applied, configure, sql
 from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
@@ -95,7 +96,44 @@ class Anywhere(Scenario):
         self.assertEqual(sql("SELECT count(*) FROM mlcache.lock_holders(%s)", self.key), 0)
 
 
+@contextlib.contextmanager
+def moving_locks():
+    """Begins to move the locks' hash slot.  Yields a function that counts the refusals."""
+    first = redis.Redis("127.0.0.1", CLUSTER, decode_responses=True)
+    slot = first.execute_command("CLUSTER", "KEYSLOT", sql("SELECT mlcache.lock_namespace()"))
+    ranges = first.execute_command("CLUSTER", "SLOTS")
+    old = next(node for low, high, node in ranges if low <= slot <= high)
+    new = next(node for _, _, node in ranges if node[2] != old[2])
+    source, receiver = (redis.Redis(*node[:2]) for node in (old, new))
+
+    def refusals():
+        return int(re.sub(r"\D", "", str(receiver.info("errorstats").get("errorstat_TRYAGAIN", 0))))
+
+    before = refusals()
+    receiver.execute_command("CLUSTER", "SETSLOT", slot, "IMPORTING", old[2])
+    source.execute_command("CLUSTER", "SETSLOT", slot, "MIGRATING", new[2])
+    try:
+        yield lambda: refusals() - before
+    finally:
+        while keys := source.execute_command("CLUSTER", "GETKEYSINSLOT", slot, 100):
+            source.migrate(*new[:2], keys, 0, 60000)
+        for node in receiver, source:
+            node.execute_command("CLUSTER", "SETSLOT", slot, "NODE", new[2])
+
+
 class InCluster(Anywhere):
+    def test_a_lock_outlasts_the_move_of_its_hash_slot(self):
+        self.open(pool=False)
+        self.cache.new_lock("a", self.key, ttl=600)
+        self.assertTrue(self.cache.on_lock("a", "acquire"))
+        for method, holders in ("renew", 1), ("release", 0):
+            with moving_locks() as refusals:
+                self.cache.begin("on_lock", "a", method)
+                until(lambda: refusals() > 17)      # more than a driver's own tries
+            self.cache.answer()
+            self.assertEqual(sql("SELECT count(*) FROM mlcache.lock_holders(%s)", self.key),
+                             holders)
+
     def test_the_near_cache_is_off(self):
         self.open()
         self.all_read("old", near=True)
