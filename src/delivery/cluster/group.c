@@ -315,6 +315,7 @@ send_stream(MlcGroup *group, MlcBatch *batch)
 		group->stream_waits = true;
 		return false;
 	}
+	MLC_FAULT("relay-before-stream");
 	group->owes_gap |= group->stream_waits && has_given_up;
 	group->stream_waits = false;
 	group->gap_is_sent = group->owes_gap;

@@ -191,6 +191,30 @@ sub fail_over
 	return $replica;
 }
 
+# Until a master's replica has all that the master has now.  Returns the replica.
+sub wait_replicated
+{
+	my ($self, $node) = @_;
+	my ($replica) = $self->replicas_of($node);
+	my $offset = $node->info('replication', 'master_repl_offset');
+
+	$self->wait_for('the replica', sub {
+		$replica->info('replication', 'master_link_status') eq 'up' && $replica->info('replication', 'slave_repl_offset') >= $offset;
+	});
+	return $replica;
+}
+
+# A master and its replica change places, without an election.  Returns the new master.
+sub hand_over
+{
+	my ($self, $node) = @_;
+	my $replica = $self->wait_replicated($node);
+
+	$replica->command('CLUSTER', 'FAILOVER', 'TAKEOVER');
+	$self->wait_for('everybody to know the new master', sub { !grep { !knows_master($_, $replica) } $self->running });
+	return $replica;
+}
+
 sub replicas_of
 {
 	my ($self, $node) = @_;
