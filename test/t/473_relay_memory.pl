@@ -75,6 +75,8 @@ for (
 	[ 'a huge value that is compressed', 'packed', 'delivered', "UPDATE packed SET body = $huge WHERE id = 1" ],
 	[ 'a huge old row without a rule', 'whole', 'delivered',
 		"BEGIN; INSERT INTO unruled VALUES (1, 0, $huge); DELETE FROM unruled; UPDATE whole SET body = $huge WHERE id = 1; COMMIT" ],
+	[ 'a huge old row on an all-visible page', 'whole', 'purged',
+		'VACUUM (FREEZE, PROCESS_TOAST false) whole; UPDATE whole SET n = 4 WHERE id = 1' ],
 	[ 'a huge old row', 'whole', 'purged', "BEGIN; SAVEPOINT s; UPDATE whole SET body = $wide WHERE id = 1; COMMIT" ],
 	[ 'many values', 'doc', 'purged',
 		"INSERT INTO doc SELECT g, 0, $wide FROM generate_series(1, $many) g ON CONFLICT (id) DO UPDATE SET body = excluded.body" ],

@@ -20,7 +20,7 @@
 #include "delivery/decode/oversize.h"
 #include "miscadmin.h"
 
-#define HEAD_BYTES 256			/* hold all headers of a record of the heap */
+#define HEAD_BYTES 1024			/* hold the headers of any record */
 
 typedef struct OversizeHead
 {
@@ -97,11 +97,12 @@ read_block_header(const char *at, MlcRelFile * file)
 	return at + sizeof(BlockNumber);
 }
 
-/* False: it is no update or deletion.  These have one or two blocks, of the same file. */
+/* False: it is no update or deletion.  Block 0 of these is in the table, however many follow. */
 static bool
 read_head(const char *at, OversizeHead *head)
 {
 	uint8		op;
+	MlcRelFile	other;
 
 	memcpy(&head->record, at, SizeOfXLogRecord);
 	op = head->record.xl_info & XLOG_HEAP_OPMASK;
@@ -110,8 +111,11 @@ read_head(const char *at, OversizeHead *head)
 		(op != XLOG_HEAP_DELETE && op != XLOG_HEAP_UPDATE && op != XLOG_HEAP_HOT_UPDATE))
 		return false;
 	at = read_block_header(at + 1, &head->file);
-	if (*at == 1)
-		at = read_block_header(at + 1, &head->file);
+	for (int id = 1; id <= XLR_MAX_BLOCK_ID; id++)
+	{
+		if (*at == id)
+			at = read_block_header(at + 1, &other);
+	}
 	if ((uint8) *at == XLR_BLOCK_ID_ORIGIN)
 		at += 1 + sizeof(MlcOriginId);
 	if ((uint8) *at == XLR_BLOCK_ID_TOPLEVEL_XID)
