@@ -260,26 +260,32 @@ mlc_conn_check_closed(MlcConn *conn)
 	return true;
 }
 
+/* Once all output is written, begins its buffer anew, or frees a large one. */
+static void
+recycle_output(MlcConn *conn)
+{
+	if (conn->out_start < conn->out_end)
+		return;
+	conn->out_start = conn->out_end = 0;
+	if (conn->out_size > KEEP_SIZE)
+	{
+		free(conn->out);
+		conn->out = NULL;
+		conn->out_size = 0;
+	}
+}
+
 /* Makes room for more bytes at the end of the output.	False: no memory. */
 static bool
 reserve(MlcConn *conn, size_t more)
 {
 	size_t		used = conn->out_end - conn->out_start;
-	size_t		size = Max(conn->out_size, 4096);
+	size_t		size;
 	char	   *bigger;
 
 	Assert(more > 0);
-	if (used == 0)
-	{
-		conn->out_start = conn->out_end = 0;
-		if (conn->out_size > KEEP_SIZE)
-		{
-			free(conn->out);
-			conn->out = NULL;
-			conn->out_size = 0;
-			size = 4096;
-		}
-	}
+	recycle_output(conn);
+	size = Max(conn->out_size, 4096);
 	if (conn->out_end + more <= conn->out_size)
 		return true;
 	if (conn->out_start >= conn->out_size / 2 && used > 0)
@@ -383,6 +389,7 @@ mlc_conn_push(MlcConn *conn)
 {
 	if (conn->redis != NULL && !conn->dead)
 		(void) mlc_wire_write(conn);
+	recycle_output(conn);
 	return mlc_conn_receive(conn);
 }
 

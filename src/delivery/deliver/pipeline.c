@@ -12,6 +12,7 @@
 
 #include "base/fault.h"
 #include "base/grow.h"
+#include "delivery/decode/large.h"
 #include "delivery/deliver/pipeline.h"
 #include "miscadmin.h"
 #include "redis/size.h"
@@ -36,6 +37,7 @@ struct MlcPipeline
 	int			nanswered;
 	int			npushed;		/* nasked at the last push */
 	uint64		nearlier;		/* commands before the last reset */
+	size_t		buffered;		/* bytes queued since the output was empty */
 	bool		held;
 	bool		met_refusal;
 	TimestampTz silent_since;
@@ -69,6 +71,7 @@ mlc_pipeline_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg)
 {
 	MlcPipeline *pipeline = target->pipeline;
 	Awaited		awaited = {call->function, call->answer, reader, arg};
+	size_t		unsent = mlc_conn_unsent(target->conn);
 
 	if (pipeline->nasked == 0)
 		pipeline->silent_since = GetCurrentTimestamp();
@@ -76,6 +79,9 @@ mlc_pipeline_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg)
 								 &pipeline->size, sizeof(Awaited));
 	pipeline->awaited[pipeline->nasked++] = awaited;
 	mlc_call_append(target->conn, call);
+	if (unsent == 0)
+		pipeline->buffered = 0;
+	pipeline->buffered += mlc_conn_unsent(target->conn) - unsent;
 
 	/*
 	 * Redis need not wait for the last command.  The next push meets any
@@ -83,6 +89,14 @@ mlc_pipeline_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg)
 	 */
 	if (mlc_conn_unsent(target->conn) >= SEND_BYTES && !pipeline->held)
 		(void) mlc_conn_push(target->conn);
+}
+
+bool
+mlc_pipeline_is_full(MlcTarget *target)
+{
+	if (target->pipeline->held || !mlc_conn_is_open(target->conn) || mlc_conn_unsent(target->conn) == 0)
+		return false;
+	return target->pipeline->buffered * list_length(mlc_targets) > mlc_large_queue_limit();
 }
 
 MemoryContext

@@ -28,6 +28,9 @@ extern void mlc_pipeline_reset(MlcTarget *target);
 /* Queues a call and frees it.  Without a reader, any reply but an error is good. */
 extern void mlc_pipeline_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg);
 
+/* Has its output outgrown its share of memory?  It stays full until all is written, but never while held. */
+extern bool mlc_pipeline_is_full(MlcTarget *target);
+
 /* Memory for a reader's arg.  It lasts until everything has been answered. */
 extern MemoryContext mlc_pipeline_context(MlcTarget *target);
 

@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "delivery/deliver/dialect.h"
@@ -15,9 +16,13 @@
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/send.h"
 #include "delivery/deliver/stream.h"
+#include "delivery/deliver/term.h"
 #include "redis/index.h"
 #include "redis/size.h"
 #include "utils/memutils.h"
+
+#define WAIT_STEP 50			/* ms between two looks at the terms */
+#define LONGEST_STALL 5000		/* ms that others wait for a full socket */
 
 List *
 mlc_send_select(MlcTarget *target, const MlcBatch *batch)
@@ -78,6 +83,36 @@ fit_all(MlcTarget *target, List *events, bool oom, bool streamed)
 	return events;
 }
 
+/*
+ * Waits until a full output is written, or each server would hold a copy of a large batch.
+ * Replies stay in the input buffer, and the next push meets a lost connection.
+ */
+static void
+wait_for_room(MlcTarget *target)
+{
+	MlcConn    *conn = target->conn;
+	int			timeout = target->options.timeout;
+	int64		progress_at;
+
+	if (!mlc_pipeline_is_full(target) || MLC_FAULT_SKIP("large-output"))
+		return;
+	if (list_length(mlc_targets) > 1)
+		timeout = Min(timeout, LONGEST_STALL);
+	progress_at = mlc_clock_ms();
+	while (mlc_pipeline_is_full(target))
+	{
+		size_t		unsent = mlc_conn_unsent(conn);
+
+		mlc_term_prolong();
+		if (!mlc_conn_wait_for(conn, WAIT_STEP) || !mlc_conn_push(conn))
+			return;
+		if (mlc_conn_unsent(conn) < unsent)
+			progress_at = mlc_clock_ms();
+		else if (mlc_clock_ms() - progress_at > timeout + mlc_size_patience(conn))
+			mlc_target_fail_as(target, MLC_REDIS_NO_CONNECTION, "Redis did not answer in time.");
+	}
+}
+
 static void
 queue_parcels(MlcTarget *target, List *parcels)
 {
@@ -89,6 +124,7 @@ queue_parcels(MlcTarget *target, List *parcels)
 	{
 		target->dialect->queue(target, parcel);
 		MemoryContextReset(context);
+		wait_for_room(target);
 	}
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
@@ -128,6 +164,7 @@ void
 mlc_send_flush(MlcTarget *target, bool complete)
 {
 	MLC_FAULT("relay-before-send");
+	wait_for_room(target);
 	if (!mlc_pipeline_push(target))
 		return;
 	MLC_FAULT("relay-after-send");
