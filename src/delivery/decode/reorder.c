@@ -50,8 +50,9 @@ mlc_reorder_keep_block(LogicalDecodingContext *ctx)
 void
 mlc_reorder_queue_witness(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file)
 {
-	ReorderBufferChange *change = make_change(ctx, REORDER_BUFFER_CHANGE_UPDATE);
+	ReorderBufferChange *change = make_change(ctx, REORDER_BUFFER_CHANGE_DELETE);
 
+	change->origin_id = MLC_WITNESS_ORIGIN;
 	MLC_CHANGE_FILE(change) = file;
 	ReorderBufferQueueChange(ctx->reorder, xid, ctx->reader->ReadRecPtr, change, false);
 }

@@ -19,13 +19,20 @@ extern ReorderBufferTXN *mlc_reorder_find(ReorderBuffer *buffer, TransactionId x
 /* Spares a new buffer the making of a block of memory for each small transaction. */
 extern void mlc_reorder_keep_block(LogicalDecodingContext *ctx);
 
-/* Queues a witness: an update of the file that has no new tuple, which only those of catalogs lack. */
+/* PostgreSQL gives this number to no replication origin. */
+#define MLC_WITNESS_ORIGIN PG_UINT16_MAX
+
+/*
+ * Queues a witness: a deletion without a key, as a table without a replica identity has them.
+ * So every PostgreSQL replays it.
+ */
 extern void mlc_reorder_queue_witness(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file);
 
 static inline bool
 mlc_reorder_is_witness(const ReorderBufferChange *change)
 {
-	return change->action == REORDER_BUFFER_CHANGE_UPDATE && change->data.tp.newtuple == NULL;
+	return change->action == REORDER_BUFFER_CHANGE_DELETE && change->data.tp.oldtuple == NULL &&
+		change->origin_id == MLC_WITNESS_ORIGIN;
 }
 
 /* Has the replay forget the TOAST chunks that the transaction has queued before the present record. */

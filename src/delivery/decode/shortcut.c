@@ -125,8 +125,8 @@ mlc_shortcut_learn(MlcRelFile file, Relation relation)
 static bool
 is_row(const ReorderBufferChange *change)
 {
-	return change->action == REORDER_BUFFER_CHANGE_INSERT || change->action == REORDER_BUFFER_CHANGE_DELETE ||
-		(change->action == REORDER_BUFFER_CHANGE_UPDATE && !mlc_reorder_is_witness(change));
+	return change->action == REORDER_BUFFER_CHANGE_INSERT || change->action == REORDER_BUFFER_CHANGE_UPDATE ||
+		(change->action == REORDER_BUFFER_CHANGE_DELETE && !mlc_reorder_is_witness(change));
 }
 
 /* Returns how many rows the transaction has, or -1 if it is not plain. */

@@ -21,6 +21,9 @@ extern void mlc_sieve_begin(LogicalDecodingContext *ctx);
  */
 extern void mlc_sieve_decode(LogicalDecodingContext *ctx, bool stands_in);
 
+/* Has the reorder buffer turned out to be not as expected?  Then no row may be replaced by a stand-in. */
+extern bool mlc_sieve_is_off(void);
+
 /* A relation has changed. */
 extern void mlc_sieve_invalidated(void);
 

@@ -100,7 +100,8 @@ read_page_within_limit(XLogReaderState *state, XLogRecPtr targetPagePtr, int req
 {
 	int			count = read_page(state, targetPagePtr, reqLen, targetRecPtr, cur_page);
 
-	if (count < 0 || targetRecPtr == must_read || !mlc_oversize_continues(cur_page, targetPagePtr, targetRecPtr))
+	if (count < 0 || targetRecPtr == must_read || mlc_sieve_is_off() ||
+		!mlc_oversize_continues(cur_page, targetPagePtr, targetRecPtr))
 		return count;
 	oversize_at = targetRecPtr;
 	ran_out = true;

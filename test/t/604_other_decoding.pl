@@ -1,0 +1,59 @@
+# Where PostgreSQL decodes otherwise than the relay assumes, the result is the slow way or a purge.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use Test::More;
+
+my $t = MlcKeys->new('assumed', conf => 'mlcache.relay_work_mem = 16MB');
+
+$t->apply(<<'SQL');
+CREATE TABLE fence (n int);
+CREATE TABLE wide (id int PRIMARY KEY, n int, body text);
+ALTER TABLE wide ALTER body SET STORAGE EXTERNAL, REPLICA IDENTITY FULL;
+INSERT INTO wide VALUES (0, 0, ''), (1, 0, repeat('x', 5000000));
+CREATE TABLE thin (id int PRIMARY KEY, n int);
+INSERT INTO thin VALUES (1, 0);
+SELECT mlcache.attach('wide', 'wide:{id}'), mlcache.attach('thin', 'thin:{id}', action => 'update')
+SQL
+
+# The entries that are left after a change of row 1, whose record is too long to be read.
+sub left_by_long_record
+{
+	$t->wait_published;
+	$t->put('wide:0', 'wide:1');
+	$t->sql('UPDATE wide SET n = n + 1 WHERE id = 1');
+	$t->wait_published;
+	return $t->present('wide:0', 'wide:1');
+}
+
+# The entry of a row whose change is rolled back, in a savepoint that is folded.
+sub after_folded_rollback
+{
+	$t->fill_key('thin:1');
+	$t->sql(<<'SQL');
+BEGIN;
+DO $$ BEGIN FOR i IN 1 .. 17000 LOOP BEGIN INSERT INTO fence VALUES (i); EXCEPTION WHEN unique_violation THEN END; END LOOP; END $$;
+SAVEPOINT a; UPDATE thin SET n = 7; ROLLBACK TO a;
+COMMIT
+SQL
+	$t->wait_published;
+	return $t->redis->command('GET', 'thin:1');
+}
+
+is(left_by_long_record(), '', 'a long record purges its rule');
+
+$t->set_relay_fault('sieve-filter=skip', 'sieve-guard=skip');
+is(left_by_long_record(), '', '...also if its stand-in is queued');
+is(after_folded_rollback(), '{"id":1,"n":7}', 'without the filter and the guard, a row that was rolled back is cached');
+$t->set_relay_fault('sieve-filter=skip');
+is(after_folded_rollback(), undef, 'the guard makes a purge of that');
+
+$t->set_relay_fault('sieve-top=skip');
+$t->sql('BEGIN; INSERT INTO fence VALUES (0); SAVEPOINT a; INSERT INTO fence VALUES (0); COMMIT');
+$t->wait_log(qr/reorder buffer of this PostgreSQL is not as expected/);
+is(left_by_long_record(), 'wide:0', 'with an unexpected reorder buffer, a long record is read and delivered');
+
+$t->stop;
+done_testing();
