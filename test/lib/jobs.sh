@@ -157,7 +157,7 @@ mlc_matrix_jobs()				# VERSION|SUITE
 	[[ $1 =~ ^(16|trixie|forky)$ ]] || echo long:build-clang
 	echo regress isolation sidecar:{scenes,start}
 	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,425,426,440,450,451,452}
-	echo tap:{013,473,600,601,602,604}
+	echo tap:{013,473,600,601,602,604,650}
 
 	# The second tier runs the others on PostgreSQL 18.
 	if [ "$1" = forky ]; then

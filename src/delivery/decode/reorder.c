@@ -16,9 +16,6 @@
 #include "access/htup_details.h"
 #include "delivery/decode/reorder.h"
 
-/* No replication origin gets this id. */
-#define LACKS_CHUNKS PG_UINT16_MAX
-
 ReorderBufferTXN *
 mlc_reorder_find(ReorderBuffer *buffer, TransactionId xid)
 {
@@ -52,7 +49,7 @@ mlc_reorder_queue_witness(LogicalDecodingContext *ctx, TransactionId xid, MlcRel
 {
 	ReorderBufferChange *change = make_change(ctx, REORDER_BUFFER_CHANGE_DELETE);
 
-	change->origin_id = MLC_WITNESS_ORIGIN;
+	change->origin_id = MLC_MARK_ORIGIN;
 	MLC_CHANGE_FILE(change) = file;
 	ReorderBufferQueueChange(ctx->reorder, xid, ctx->reader->ReadRecPtr, change, false);
 }
@@ -69,15 +66,15 @@ mlc_reorder_discard_chunks(LogicalDecodingContext *ctx, TransactionId xid)
 
 /* PostgreSQL copies the record's origin into the change, and keeps it through a spill to disk. */
 void
-mlc_reorder_note_dropped_chunks(XLogReaderState *record)
+mlc_reorder_note_all_chunks(XLogReaderState *record)
 {
-	XLogRecGetOrigin(record) = LACKS_CHUNKS;
+	XLogRecGetOrigin(record) = MLC_MARK_ORIGIN;
 }
 
 bool
-mlc_reorder_lacks_chunks(const ReorderBufferChange *change)
+mlc_reorder_has_all_chunks(const ReorderBufferChange *change)
 {
-	return change->origin_id == LACKS_CHUNKS;
+	return change->origin_id == MLC_MARK_ORIGIN;
 }
 
 /* It is the first column. */

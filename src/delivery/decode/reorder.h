@@ -19,8 +19,8 @@ extern ReorderBufferTXN *mlc_reorder_find(ReorderBuffer *buffer, TransactionId x
 /* Spares a new buffer the making of a block of memory for each small transaction. */
 extern void mlc_reorder_keep_block(LogicalDecodingContext *ctx);
 
-/* PostgreSQL gives this number to no replication origin. */
-#define MLC_WITNESS_ORIGIN PG_UINT16_MAX
+/* PostgreSQL gives this number to no replication origin, so it can mark a change. */
+#define MLC_MARK_ORIGIN PG_UINT16_MAX
 
 /*
  * Queues a witness: a deletion without a key, as a table without a replica identity has them.
@@ -32,15 +32,15 @@ static inline bool
 mlc_reorder_is_witness(const ReorderBufferChange *change)
 {
 	return change->action == REORDER_BUFFER_CHANGE_DELETE && change->data.tp.oldtuple == NULL &&
-		change->origin_id == MLC_WITNESS_ORIGIN;
+		change->origin_id == MLC_MARK_ORIGIN;
 }
 
 /* Has the replay forget the TOAST chunks that the transaction has queued before the present record. */
 extern void mlc_reorder_discard_chunks(LogicalDecodingContext *ctx, TransactionId xid);
 
-/* Marks the row that is about to be queued: a value that it lacks may be a new one. */
-extern void mlc_reorder_note_dropped_chunks(XLogReaderState *record);
-extern bool mlc_reorder_lacks_chunks(const ReorderBufferChange *change);
+/* Marks the new row that is about to be queued: any value that it lacks is unchanged. */
+extern void mlc_reorder_note_all_chunks(XLogReaderState *record);
+extern bool mlc_reorder_has_all_chunks(const ReorderBufferChange *change);
 
 /* The id of the value that the record's TOAST chunk belongs to. */
 extern Oid	mlc_reorder_chunk_value(XLogReaderState *record);
