@@ -21,6 +21,14 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.audit(regclass, double precision, boolean)
 IS 'compares a table''s cached values with its rows, and returns a row for each bad entry. With repair, it removes those entries when the transaction commits';
 
+CREATE FUNCTION mlcache.compare(relation regclass, key text, copies jsonb DEFAULT NULL,
+	sample double precision DEFAULT 1, servers name[] DEFAULT NULL)
+RETURNS TABLE (server name, key text, class text, field text, equal bigint, compared bigint)
+AS 'MODULE_PATHNAME', 'mlc_sql_compare'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.compare
+IS 'compares the values that an application has cached with their rows, and needs no rule';
+
 CREATE FUNCTION mlcache.health(
 	OUT severity text, OUT subject text, OUT finding text, OUT detail text,
 	OUT advice text)

@@ -15,6 +15,7 @@
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
 #include "access/table.h"
 #include "access/tableam.h"
 #include "audit/rows.h"
@@ -34,6 +35,7 @@
 #include "rule/hint.h"
 #include "rule/rule.h"
 #include "shm/trouble.h"
+#include "utils/acl.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -70,6 +72,7 @@ struct MlcRows
 	bool		has_failed;		/* the loader, and that has been said */
 	bool		probes;			/* it only asks whether there are rows */
 	bool		is_sample;		/* no audit: its keys may be anybody's */
+	bool		as_caller;		/* not as the owner */
 	bool		hidden;			/* row security applies even to the owner */
 	SPIPlanPtr	plan;			/* of the join; NULL: key by key */
 	MlcRemoteProbe *remote;		/* takes the place of the join */
@@ -84,10 +87,16 @@ struct MlcRows
 #define ATT_PAYLOAD 4
 #define JOIN_NUMBER 5
 
-/* As the owner; and the few keys of a page are looked up, whatever it costs. */
+/* Usually as the owner; and the few keys of a page are looked up, whatever it costs. */
 static void
 put_on(MlcDisguise *disguise, MlcRows *rows)
 {
+	if (rows->as_caller)
+	{
+		GetUserIdAndSecContext(&disguise->userid, &disguise->sec_context);
+		disguise->nestlevel = mlc_disguise_pin_formats();
+		return;
+	}
 	mlc_disguise_put_on(disguise, rows->rule->relid);
 	if (rows->probes)
 		return;					/* there may be no index */
@@ -95,6 +104,32 @@ put_on(MlcDisguise *disguise, MlcRows *rows)
 							 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	(void) set_config_option("enable_mergejoin", "off", PGC_USERSET,
 							 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+}
+
+/*
+ * The select list for the caller's own join, which groups by key since no index need be unique.
+ * A key with several rows gets a null.  Columns come as text, so that no cast to json is run.
+ */
+static void
+append_caller_targets(MlcRows *rows, StringInfo query)
+{
+	MlcRule    *rule = rows->rule;
+	bool		has_xmin = rows->relation->rd_rel->relkind != RELKIND_FOREIGN_TABLE &&
+	pg_class_aclcheck(rule->relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK;
+
+	appendStringInfo(query, "SELECT %s::pg_catalog.xid, '(0,1)'::pg_catalog.tid, 0::pg_catalog.oid,"
+					 " CASE WHEN pg_catalog.count(*) OPERATOR(pg_catalog.=) 1"
+					 " THEN pg_catalog.min((SELECT pg_catalog.row_to_json(t.*)::pg_catalog.text FROM (SELECT ",
+					 has_xmin ? "pg_catalog.min(r.xmin::pg_catalog.text)" : "'0'");
+	for (int i = 0; i < rule->ncolumns; i++)
+	{
+		const char *name = quote_identifier(rule->columns[i]);
+
+		appendStringInfo(query, "%sCASE WHEN r.%s IS NOT NULL THEN pg_catalog.concat(r.%s) END AS %s", i > 0 ? ", " : "", name, name, name);
+	}
+	appendStringInfoString(query, ") t)) END, k.n");
+	for (int i = 0; i < rows->ncolumns && !rows->exact; i++)
+		appendStringInfo(query, ", pg_catalog.min(pg_catalog.concat(r.%s))", quote_identifier(rule->template->columns[i]));
 }
 
 static char *
@@ -113,6 +148,8 @@ join_query(MlcRows *rows)
 			appendStringInfo(&query, ", pg_catalog.concat(r.%s) COLLATE pg_catalog.\"C\"",
 							 quote_identifier(rule->template->columns[i]));
 	}
+	else if (rows->as_caller)
+		append_caller_targets(rows, &query);
 	else
 	{
 		appendStringInfoString(&query, "SELECT r.xmin, r.ctid, r.tableoid, ");
@@ -141,7 +178,7 @@ join_query(MlcRows *rows)
 			appendStringInfo(&query, " AND r.%s OPERATOR(pg_catalog.=) ANY ($%d)",
 							 quote_identifier(rule->template->columns[i]), i + 1);
 	}
-	appendStringInfoChar(&query, ')');
+	appendStringInfoString(&query, rows->as_caller ? ") GROUP BY k.n" : ")");
 	return query.data;
 }
 
@@ -193,22 +230,26 @@ look_at_columns(MlcRows *rows)
 
 		column->type = att->atttypid;
 		column->typmod = att->atttypmod;
-		column->array_type = get_array_type(att->atttypid);
+
+		/* A SELECT would not run the checks of a domain as the caller. */
+		if (rows->as_caller)
+			column->type = getBaseTypeAndTypmod(column->type, &column->typmod);
+		column->array_type = get_array_type(column->type);
 		get_typlenbyvalalign(att->atttypid, &column->len, &column->byval,
 							 &column->align);
-		getTypeInputInfo(att->atttypid, &function, &column->ioparam);
+		getTypeInputInfo(column->type, &function, &column->ioparam);
 		fmgr_info_cxt(function, &column->input, rows->context);
 		getTypeOutputInfo(att->atttypid, &function, &varlena);
 		fmgr_info_cxt(function, &column->output, rows->context);
 		rows->exact = rows->exact &&
 			mlc_equal_is_exact(att->atttypid, att->attcollation);
 	}
-	rows->comparable = rows->rule->loader != NULL ||
+	rows->comparable = rows->as_caller || rows->rule->loader != NULL ||
 		mlc_unique_covers(rows->relation, binding.attnums, rows->ncolumns);
 }
 
 static MlcRows *
-open_rows(MlcRule *rule, bool probes)
+open_rows(MlcRule *rule, bool probes, bool as_caller)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext,
 												  "mlcache audit rows",
@@ -218,6 +259,7 @@ open_rows(MlcRule *rule, bool probes)
 	MlcDisguise disguise;
 
 	rows->rule = rule;
+	rows->as_caller = as_caller;
 	rows->context = context;
 	rows->batch = AllocSetContextCreate(context, "mlcache audit batch",
 										ALLOCSET_DEFAULT_SIZES);
@@ -228,7 +270,7 @@ open_rows(MlcRule *rule, bool probes)
 	rows->probes = probes || (rule->template->verbatim && !rows->comparable);
 	put_on(&disguise, rows);
 	SPI_connect();
-	rows->hidden = rule->template->verbatim && mlc_access_hides_rows(rule, GetUserId());
+	rows->hidden = !as_caller && rule->template->verbatim && mlc_access_hides_rows(rule, GetUserId());
 	if (rule->loader == NULL && rows->ncolumns > 0 && !rows->hidden)
 		prepare_join(rows);
 	if (rows->plan && rows->probes && rows->relation->rd_rel->relkind == RELKIND_FOREIGN_TABLE)
@@ -244,13 +286,19 @@ open_rows(MlcRule *rule, bool probes)
 MlcRows *
 mlc_rows_open(MlcRule *rule)
 {
-	return open_rows(rule, false);
+	return open_rows(rule, false, false);
 }
 
 MlcRows *
 mlc_rows_open_probe(MlcRule *rule)
 {
-	return open_rows(rule, true);
+	return open_rows(rule, true, false);
+}
+
+MlcRows *
+mlc_rows_open_as_caller(MlcRule *rule)
+{
+	return open_rows(rule, false, true);
 }
 
 void
@@ -411,8 +459,9 @@ take_row(MlcRows *rows, HeapTuple tuple, MlcCopy **copies)
 	bool		isnull;
 	int64		number = DatumGetInt64(SPI_getbinval(tuple, desc, rows->probes ? 1 : JOIN_NUMBER, &isnull));
 	MlcCopy    *copy = copies[number - 1];
+	bool		has_many = rows->as_caller && heap_attisnull(tuple, ATT_PAYLOAD, desc);
 
-	if (!rows->exact)
+	if (!rows->exact && !has_many)
 	{
 		char	   *texts[MLC_KEY_MAX_COLUMNS];
 
@@ -422,7 +471,7 @@ take_row(MlcRows *rows, HeapTuple tuple, MlcCopy **copies)
 		if (copy->row.misspelled)
 			return;
 	}
-	if (copy->row.state == MLC_ROW_NONE && !rows->probes)
+	if (copy->row.state == MLC_ROW_NONE && !rows->probes && !has_many)
 		read_row(tuple, desc, &copy->row);
 	else
 		copy->row.state = MLC_ROW_MANY;
@@ -491,7 +540,7 @@ load_keys(void *arg)
 	for (; keys->next < keys->nkeys; keys->next++)
 	{
 		/* A key with an array has no join, and a loader needs a stored rule. */
-		if (keys->rows->probes && keys->rows->rule->loader == NULL)
+		if ((keys->rows->probes || keys->rows->as_caller) && keys->rows->rule->loader == NULL)
 			keys->wanted[keys->next]->row.state = MLC_ROW_UNKNOWN;
 		else
 			load_one(keys->rows, keys->wanted[keys->next]);

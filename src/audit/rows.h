@@ -23,6 +23,12 @@ extern MlcRows *mlc_rows_open(MlcRule *rule);
 
 /* The same where it only matters whether a key has rows.  It then may get MLC_ROW_MANY. */
 extern MlcRows *mlc_rows_open_probe(MlcRule *rule);
+
+/*
+ * The same under the caller's own privileges and policies, for a rule that need not be stored.
+ * A payload has the texts of rule->columns.
+ */
+extern MlcRows *mlc_rows_open_as_caller(MlcRule *rule);
 extern void mlc_rows_close(MlcRows *rows);
 
 /*

@@ -725,17 +725,28 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 }
 
 MlcRule *
-mlc_check_draft(const MlcAttach *attach)
+mlc_check_key(const MlcAttach *attach)
 {
 	Relation	relation = relation_open(attach->relid, AccessShareLock);
 	MlcRule    *rule = palloc0(sizeof(MlcRule));
 
-	check_table(attach->relid, !mlc_template_is_verbatim(attach->action));
 	rule->id = attach->former ? attach->former->id : 0;
 	rule->relid = attach->relid;
 	rule->key = pstrdup(attach->key);
 	rule->action = parse_action(attach->action);
 	rule->template = check_template(attach, relation);
+	relation_close(relation, AccessShareLock);
+	return rule;
+}
+
+MlcRule *
+mlc_check_draft(const MlcAttach *attach)
+{
+	Relation	relation = relation_open(attach->relid, AccessShareLock);
+	MlcRule    *rule;
+
+	check_table(attach->relid, !mlc_template_is_verbatim(attach->action));
+	rule = mlc_check_key(attach);
 	relation_close(relation, AccessShareLock);
 	return rule;
 }

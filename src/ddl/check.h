@@ -63,4 +63,7 @@ extern void mlc_check_delete(const MlcAttach *attach);
 /* Checks only the owner, table, action and key, and returns a rule that has no more than these. */
 extern MlcRule *mlc_check_draft(const MlcAttach *attach);
 
+/* The same without the checks of owner and table. */
+extern MlcRule *mlc_check_key(const MlcAttach *attach);
+
 #endif							/* MLC_DDL_CHECK_H */

@@ -238,7 +238,7 @@ mlc_jobs_with_needs()			# JOB...
 				release:*) echo "build-$job" fetch:npm ;;
 				sites:*) echo "build-release:${job#*:}" ;;
 				clients:alchemy | clients:spans | clients:sessions | tap:410) echo fetch:npm fetch:sqlalchemy ;;
-				clients:* | history | tap:323 | tap:405) echo fetch:npm ;;
+				clients:* | history | tap:323 | tap:405 | tap:661) echo fetch:npm ;;
 				django:many_to_many | django:suite*) echo fetch:django ;;
 			esac
 		done

@@ -18,6 +18,7 @@
 #include "postgres.h"
 
 #include "audit/compare/audit.h"
+#include "audit/compare/verbatim.h"
 #include "audit/compare/walk.h"
 #include "base/list.h"
 #include "base/subxact.h"
@@ -81,16 +82,13 @@ audit_node(MlcAudit *audit, MlcRule *rule, MlcLink *server, MlcLink *link,
 	walk.total = mlc_remote_size(&remote);
 	mlc_seen_begin(&walk.seen);
 	keep = rule->action == MLC_OP_REPLICATE && rule->ttl == 0;
-	by_row = !rule->template->verbatim && mlc_rows_can_walk(walk.rows) &&
+	by_row = mlc_rows_can_walk(walk.rows) &&
 		(keep || mlc_ordered_pays(&walk));
 	walk.rows_expected = by_row ? mlc_rows_estimate(walk.rows) : 0;
 	mlc_progress_begin("audit", rule->relid, walk.total + walk.rows_expected);
 	if (by_row)
 		mlc_ordered_walk(&walk, keep);
-	if (rule->template->verbatim)
-		mlc_verbatim_walk(&walk);
-	else
-		mlc_cached_walk(&walk);
+	mlc_cached_walk(&walk);
 	mlc_progress_end();
 	mlc_rows_close(walk.rows);
 	MemoryContextSwitchTo(old);
@@ -198,6 +196,8 @@ audit_part(void *arg)
 
 	if (part->server == NULL)
 		walk_l1(part->audit, part->rule, part->l1_seen);
+	else if (part->rule->template->verbatim)
+		mlc_verbatim_audit(part->audit, part->rule, part->server, older_rules(part->rule));
 	else
 		foreach_ptr(MlcLink, node, mlc_remote_nodes(part->server, part->audit->timeout))
 			audit_node(part->audit, part->rule, part->server, node, part->l1_seen);

@@ -13,7 +13,6 @@
 #include "access/relation.h"
 #include "audit/compare/fields.h"
 #include "base/list.h"
-#include "base/subxact.h"
 #include "catalog/pg_type.h"
 #include "model/printed.h"
 #include "rule/rule.h"
@@ -23,13 +22,6 @@
 #include "utils/rel.h"
 
 #define EXACT_LIMIT "9007199254740992"	/* of an integer that was a double */
-
-typedef struct FieldObjects
-{
-	const MlcCopy *copy;
-	Jsonb	   *entry;
-	Jsonb	   *row;
-} FieldObjects;
 
 static Oid
 field_type(Oid type)
@@ -66,8 +58,7 @@ mlc_fields_of(const MlcRule *rule)
 		field = palloc(sizeof(MlcField));
 		field->name = pstrdup(NameStr(column->attname));
 		field->type = field_type(column->atttypid);
-		if (OidIsValid(field->type))
-			fields = lappend(fields, field);
+		fields = lappend(fields, field);
 	}
 	relation_close(relation, NoLock);
 	return fields;
@@ -102,35 +93,34 @@ field_text(Jsonb *object, const MlcField *field)
 	return NULL;
 }
 
-static void
-parse_objects(void *arg)
+static bool
+has_value(Jsonb *object, const MlcField *field, bool if_null)
 {
-	FieldObjects *objects = arg;
+	JsonbValue	value;
 
-	objects->entry = mlc_copy_parse_json(objects->copy->entry, objects->copy->entrylen);
-	objects->row = mlc_copy_parse_json(objects->copy->row.payload, objects->copy->row.len);
+	return getKeyJsonValueFromContainer(&object->root, field->name, (int) strlen(field->name), &value) &&
+		(value.type != jbvNull || if_null);
 }
 
 MlcVerdict
-mlc_fields_compare(List *fields, const MlcCopy *copy, const char **differs)
+mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, const char **differs)
 {
-	FieldObjects objects = {.copy = copy};
 	MlcVerdict	verdict = MLC_VERDICT_NOTHING;
+	bool		has_unread = false;
 
-	Assert(copy->row.state == MLC_ROW_FOUND);
-	if (fields == NIL || copy->entry == NULL || !mlc_copy_is_json(copy->entry, copy->entrylen))
-		return MLC_VERDICT_NOTHING;
-
-	/* jsonb refuses some valid JSON. */
-	if (mlc_subxact_try(parse_objects, &objects) != NULL || !JB_ROOT_IS_OBJECT(objects.entry))
+	if (!JB_ROOT_IS_OBJECT(value))
 		return MLC_VERDICT_NOTHING;
 	foreach_ptr(MlcField, field, fields)
 	{
-		const char *cached = field_text(objects.entry, field);
-		const char *stored = field_text(objects.row, field);
+		const char *cached = field_text(value, field);
+		const char *stored = field_text(row, field);
 
 		if (cached == NULL || stored == NULL)
+		{
+			/* Two nulls are equal.  Any other pair may hide an old value. */
+			has_unread |= has_value(value, field, has_value(row, field, false));
 			continue;
+		}
 		if (strcmp(cached, stored) != 0)
 		{
 			*differs = field->name;
@@ -138,5 +128,5 @@ mlc_fields_compare(List *fields, const MlcCopy *copy, const char **differs)
 		}
 		verdict = MLC_VERDICT_FRESH;
 	}
-	return verdict;
+	return has_unread ? MLC_VERDICT_NOTHING : verdict;
 }

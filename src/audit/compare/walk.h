@@ -80,12 +80,6 @@ extern void mlc_cached_walk(MlcWalk *walk);
 /* The same for some names. */
 extern void mlc_cached_names(MlcWalk *walk, MlcReply **names, size_t n);
 
-/* Over the keys of a rule with the action "delete" (verbatim.c). */
-extern void mlc_verbatim_walk(MlcWalk *walk);
-
-/* The same for some names, if each key of the rule stands for one row. */
-extern void mlc_verbatim_names(MlcWalk *walk, MlcReply **names, size_t n);
-
 /* By rows in order: is it worth it? (ordered.c) */
 extern bool mlc_ordered_pays(MlcWalk *walk);
 

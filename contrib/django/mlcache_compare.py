@@ -1,0 +1,79 @@
+"""Compares the values in Django's Redis cache with their rows.  See docs/audit.md.
+
+Copy this file into an app's management/commands, and run
+
+    python manage.py mlcache_compare shop_product ':1:product:{id}'
+"""
+import json
+import re
+import time
+from argparse import ArgumentParser
+from itertools import islice
+from typing import Any
+
+from django.core.cache import caches
+from django.core.management.base import BaseCommand
+from django.db import connections, models
+
+BATCH = 2000  # keys that vote together
+MOST_BYTES = 65536  # of one value, so that a batch fits into a jsonb
+COMPARE = "SELECT key, class, field, equal, compared FROM mlcache.compare(%s, %s, %s)"
+
+
+def plain(value: Any) -> Any:
+    """What JSON has in place of an object.  A deferred field is not loaded."""
+    if isinstance(value, models.Model):
+        return {field.column: field.get_prep_value(vars(value)[field.attname])
+                for field in value._meta.concrete_fields if field.attname in vars(value)}
+    return getattr(value, "__dict__", None) or str(value)
+
+
+class Command(BaseCommand):
+    help = "Prints the cached keys of a template whose values differ from their rows."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument("table")
+        parser.add_argument("template")
+        parser.add_argument("--cache", default="default")
+        parser.add_argument("--database", default="default")
+
+    def handle(self, table: str, template: str, **options: Any) -> None:
+        cache = caches[options["cache"]]
+        self.database = connections[options["database"]]
+        if hasattr(cache, "client"):  # django-redis
+            self.redis, self.decode = cache.client.get_client(), cache.client.decode
+        else:
+            self.redis = cache._cache.get_client(write=True)
+            self.decode = cache._cache._serializer.loads
+        names = self.redis.scan_iter(re.sub(r"\{.*\}|[\\[]", "*", template), count=1000)
+        total = 0
+        while keys := [name.decode(errors="replace") for name in islice(names, BATCH)]:
+            first = second = self.look(table, template, keys)
+            if first:
+                time.sleep(1)  # A deletion may be on its way.
+                second = self.look(table, template, keys)
+            for line in sorted(second[same] for same in first.keys() & second.keys()):
+                self.stdout.write(line)
+            total += len(keys)
+            self.stderr.write(f"{''.join(self.notices)}{total} keys read")
+
+    def read(self, stored: bytes) -> Any:
+        """None stands for a value that cannot be handed over, which counts as not comparable."""
+        try:
+            text = json.dumps(self.decode(stored), default=plain, ensure_ascii=False)
+            return text if len(text.encode()) <= MOST_BYTES else None
+        except Exception as error:  # Unpickling can raise anything.
+            self.stderr.write(f"a value was not decoded: {type(error).__name__}")
+            return None
+
+    def look(self, table: str, template: str, keys: list[str]) -> dict[tuple[str, ...], str]:
+        """Returns a line for each finding, by its key, field and cached value."""
+        copies = {key: self.read(stored) for key, stored in zip(keys, self.redis.mget(keys))
+                  if stored is not None and "\0" not in key}
+        with self.database.cursor() as cursor:
+            # psycopg2 collects the totals here.
+            self.notices = getattr(self.database.connection, "notices", [])
+            self.notices.clear()
+            cursor.execute(COMPARE, [table, template, json.dumps(copies)])
+            return {(row[0], row[2], copies[row[0]]):
+                    " ".join(str(cell) for cell in row if cell is not None) for row in cursor}

@@ -1,0 +1,102 @@
+<?php
+
+// Compares the values in Laravel's Redis cache with their rows.  It needs phpredis.  See docs/audit.md.
+// Copy this file into app/Console/Commands, and run
+//
+//   php artisan mlcache:compare products 'laravel-database-laravel-cache-product.{id}'
+
+namespace App\Console\Commands;
+
+use DateTimeInterface;
+use Illuminate\Cache\RedisStore;
+use Illuminate\Console\Command;
+use Illuminate\Database\Eloquent\Model;
+use Illuminate\Support\Collection;
+use Illuminate\Support\LazyCollection;
+use Throwable;
+
+class MlcacheCompare extends Command
+{
+    private const BATCH = 2000; // keys that vote together
+    private const MOST_BYTES = 65536; // of one value, so that a batch fits into a jsonb
+    private const MOST_LEVELS = 16;
+    private const COMPARE = 'SELECT key, class, field, equal, compared FROM mlcache.compare(?, ?, ?)';
+
+    protected $signature = 'mlcache:compare {table} {template} {--store=redis}';
+    protected $description = 'Print the cached keys of a template whose values differ from their rows';
+
+    private RedisStore $store;
+
+    public function handle(): void
+    {
+        $this->store = $this->laravel['cache']->store($this->option('store'))->getStore();
+        $total = 0;
+        foreach (LazyCollection::make(fn () => yield from $this->keys())->chunk(self::BATCH) as $batch) {
+            $keys = $batch->all();
+            if ($found = $this->look($keys)) {
+                sleep(1); // A deletion may be on its way.
+                $this->output->writeln(array_intersect_key($this->look($keys), $found), $this->output::OUTPUT_RAW);
+            }
+            fprintf(STDERR, "%d keys read\n", $total += count($keys));
+        }
+    }
+
+    private function keys(): iterable
+    {
+        $glob = preg_replace('/\{.*\}|[\\\\[]/', '*', $this->argument('template'));
+        $cursor = '0';
+        do {
+            [$cursor, $keys] = $this->store->connection()->executeRaw(['SCAN', $cursor, 'MATCH', $glob, 'COUNT', 1000]);
+            foreach ($keys as $key) {
+                if (preg_match('/^[^\x00]*$/u', $key)) {
+                    yield $key;
+                }
+            }
+        } while ($cursor !== '0');
+    }
+
+    // A model gives its columns as it has loaded them, without casts and accessors.
+    private function plain(mixed $value, int $level = 0): mixed
+    {
+        return match (true) {
+            $level > self::MOST_LEVELS => [],
+            $value instanceof Model => array_filter($value->getAttributes(), fn ($field) => !is_resource($field)),
+            $value instanceof DateTimeInterface => $value->format('Y-m-d\TH:i:s.uP'),
+            $value instanceof Collection => $this->plain($value->all(), $level + 1),
+            is_array($value) => array_map(fn ($inner) => $this->plain($inner, $level + 1), $value),
+            default => $value,
+        };
+    }
+
+    // Returns the JSON of each value that is still cached, or null if it cannot be handed over.
+    private function read(array $keys): array
+    {
+        $prefix = $this->store->connection()->_prefix($this->store->getPrefix());
+        $copies = [];
+        foreach ($keys as $key) {
+            try {
+                $value = str_starts_with($key, $prefix) ? $this->store->get(substr($key, strlen($prefix))) : null;
+                if ($value !== null) {
+                    $json = json_encode($this->plain($value), JSON_THROW_ON_ERROR | JSON_UNESCAPED_UNICODE);
+                    $copies[$key] = strlen($json) <= self::MOST_BYTES ? $json : null;
+                }
+            } catch (Throwable $error) {
+                fprintf(STDERR, "a value was not decoded: %s\n", $error::class);
+                $copies[$key] = null;
+            }
+        }
+        return $copies;
+    }
+
+    // Returns a line for each finding, by its key, field and cached value.
+    private function look(array $keys): array
+    {
+        $copies = $this->read($keys);
+        $arguments = [$this->argument('table'), $this->argument('template'), json_encode((object) $copies)];
+        $lines = [];
+        foreach ($this->laravel['db']->selectFromWriteConnection(self::COMPARE, $arguments) as $row) {
+            $lines[serialize([$row->key, $row->field, $copies[$row->key]])] = rtrim(implode(' ', (array) $row));
+        }
+        return $lines;
+    }
+}

@@ -1,0 +1,73 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/compare/comparison.h
+ *	  Compares an application's values with their rows, in two looks.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_AUDIT_COMPARISON_H
+#define MLC_AUDIT_COMPARISON_H
+
+#include "postgres.h"
+
+#include "audit/compare/remote.h"
+#include "audit/compare/vote.h"
+#include "audit/rows.h"
+#include "utils/tuplestore.h"
+
+#define MLC_COMPARISON_PAGE 128 /* keys */
+
+typedef enum MlcValueClass
+{
+	MLC_VALUE_FRESH,
+	MLC_VALUE_STALE,
+	MLC_VALUE_DIFFERS,
+	MLC_VALUE_ORPHAN,
+	MLC_VALUE_INCOMPARABLE,
+	MLC_VALUE_CHANGED,			/* or deleted, while it was looked at */
+	MLC_VALUE_CLASSES
+} MlcValueClass;
+
+typedef struct MlcOutcome
+{
+	const MlcCopy *copy;
+	MlcValueClass class;
+	List	   *matches;		/* of MlcFieldMatch */
+	const char *stale_field;
+} MlcOutcome;
+
+typedef struct MlcComparison
+{
+	/* set by the caller */
+	MlcRows    *rows;
+	MlcRowColumns *columns;
+	Jsonb	   *given;			/* an object of keys and values; NULL: they
+								 * are in Redis */
+	bool		by_vote;		/* use object.c and vote.c */
+	List	   *plain_fields;	/* for fields.c, which needs no vote; or NIL */
+
+	/* If set, it gets each page with its rows, and may change their states. */
+	void		(*review_rows) (void *arg, MlcCopy *copies, int n);
+
+	/* Gets each key once.  The outcome lasts for the call. */
+	void		(*report) (void *arg, const MlcOutcome *outcome);
+	void	   *arg;
+
+	HTAB	   *votes;
+	int64		nsuspects;		/* keys that wait for the second look */
+	Tuplestorestate *suspects;
+	TupleDesc	suspect_desc;
+	MemoryContext key_context;
+} MlcComparison;
+
+/* In the current context. */
+extern void mlc_comparison_begin(MlcComparison *comparison);
+
+/* The first look at a page of keys.  remote must last until the end, and is NULL for given values. */
+extern void mlc_comparison_look(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copies, int n);
+
+/* The second look.  It adds each suspect to the progress. */
+extern void mlc_comparison_look_again(MlcComparison *comparison);
+extern void mlc_comparison_end(MlcComparison *comparison);
+
+#endif							/* MLC_AUDIT_COMPARISON_H */

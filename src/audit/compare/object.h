@@ -1,0 +1,54 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/compare/object.h
+ *	  Finds the object in a cached value that stands for a row, and compares its fields.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_AUDIT_OBJECT_H
+#define MLC_AUDIT_OBJECT_H
+
+#include "postgres.h"
+
+#include "audit/compare/scalar.h"
+#include "model/rule.h"
+#include "nodes/pg_list.h"
+
+#define MLC_VALUE_MAX_BYTES 1048576
+
+typedef struct MlcRowColumn
+{
+	char	   *name;
+	char	   *folded;			/* in lower case, without underscores */
+	MlcComparator comparator;	/* NULL: its type is not compared */
+	bool		identifies;		/* of the primary key, or without one of the
+								 * template */
+	bool		was_compared;
+} MlcRowColumn;
+
+typedef struct MlcRowColumns
+{
+	int			count;
+	MlcRowColumn *sorted;		/* by folded */
+} MlcRowColumns;
+
+/* A field that could be compared. */
+typedef struct MlcFieldMatch
+{
+	MlcRowColumn *column;
+	uint64		ballot;			/* the same for this field in other values */
+	bool		is_equal;
+	bool		may_be_stale;	/* it differs plainly, in a copy of most
+								 * columns */
+} MlcFieldMatch;
+
+/* Of the rule's table, which is locked. */
+extern MlcRowColumns *mlc_object_columns(const MlcRule *rule);
+
+/* Returns the JSON object, array or string in a text, or NULL if there is none or jsonb refuses it. */
+extern Jsonb *mlc_object_parse(const char *text, size_t len);
+
+/* Returns a list of MlcFieldMatch.  The row is an object, and may lack columns. */
+extern List *mlc_object_compare(const MlcRowColumns *columns, Jsonb *value, Jsonb *row);
+
+#endif							/* MLC_AUDIT_OBJECT_H */

@@ -1,0 +1,299 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/compare/scalar.c
+ *	  Compares one field of a cached value with its column.
+ *
+ * Libraries spell one value in many ways: 1.50 as "1.5", true as 1, a time in another zone.
+ * A field that does not read as the column's type says nothing.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <float.h>
+#include <math.h>
+
+#include "audit/compare/scalar.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_type.h"
+#include "mb/pg_wchar.h"
+#include "utils/builtins.h"
+#include "utils/datetime.h"
+#include "utils/formatting.h"
+#include "utils/lsyscache.h"
+
+#define SHORTEST_CUT 20			/* characters of a text that may have been cut */
+#define DOUBLE_ERROR 1e-15		/* relative, of a number that was a double */
+#define PRINTED_ERROR 1e-13		/* of one that PHP has printed with 14 digits */
+#define FLOAT_ERROR 1e-6
+#define ZONE_STEP (15 * SECS_PER_MINUTE)
+#define FARTHEST_ZONE (14 * SECS_PER_HOUR)
+#define UUID_DIGITS 32
+#define ELLIPSIS "\xe2\x80\xa6" /* in UTF-8 */
+
+/* A date, a time of day, or both. */
+typedef struct Moment
+{
+	bool		has_date;
+	bool		has_time;
+	bool		has_offset;
+	int			day;			/* Julian */
+	int64		time;			/* microseconds, less the offset */
+	int64		unit;			/* of its last digit that is not zero */
+} Moment;
+
+static MlcAgreement
+agreement(bool is_equal)
+{
+	return is_equal ? MLC_AGREE_EQUAL : MLC_AGREE_UNEQUAL;
+}
+
+/* ---- numbers and booleans ---- */
+
+static bool
+read_number(const char *text, double *number)
+{
+	char	   *end;
+
+	*number = strtod(text, &end);
+	return end > text && *end == '\0' && isfinite(*number);
+}
+
+static MlcAgreement
+compare_within(const char *cached, const char *stored, double equal, double similar)
+{
+	double		a;
+	double		b;
+
+	if (!read_number(cached, &a) || !read_number(stored, &b))
+		return MLC_AGREE_UNKNOWN;
+	if (fabs(a - b) <= fabs(b) * equal)
+		return MLC_AGREE_EQUAL;
+	return fabs(a - b) <= fabs(b) * similar ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
+}
+
+/* JavaScript rounds long integers, but their last digits may also have changed. */
+static MlcAgreement
+compare_integer(const char *cached, const char *stored)
+{
+	MlcAgreement result = compare_within(cached, stored, 0, DOUBLE_ERROR);
+
+	return result == MLC_AGREE_EQUAL && strlen(stored) > DBL_DIG && strcmp(cached, stored) != 0 ? MLC_AGREE_SIMILAR : result;
+}
+
+static MlcAgreement
+compare_numeric(const char *cached, const char *stored)
+{
+	return compare_within(cached, stored, DOUBLE_ERROR, PRINTED_ERROR);
+}
+
+static MlcAgreement
+compare_double(const char *cached, const char *stored)
+{
+	return compare_within(cached, stored, PRINTED_ERROR, FLOAT_ERROR);
+}
+
+static MlcAgreement
+compare_float(const char *cached, const char *stored)
+{
+	return compare_within(cached, stored, FLOAT_ERROR, FLOAT_ERROR);
+}
+
+static MlcAgreement
+compare_boolean(const char *cached, const char *stored)
+{
+	bool		a;
+	bool		b;
+
+	return parse_bool(cached, &a) && parse_bool(stored, &b) ? agreement(a == b) : MLC_AGREE_UNKNOWN;
+}
+
+/* ---- texts ---- */
+
+/* The text in lower case, without blanks and punctuation. */
+static char *
+letters_of(const char *text)
+{
+	char	   *letters = str_tolower(text, strlen(text), DEFAULT_COLLATION_OID);
+	char	   *to = letters;
+
+	for (const char *at = letters; *at != '\0'; at++)
+	{
+		if (strncmp(at, ELLIPSIS, strlen(ELLIPSIS)) == 0)
+			at += strlen(ELLIPSIS) - 1;
+		else if (IS_HIGHBIT_SET(*at) || isalnum((unsigned char) *at))
+			*to++ = *at;
+	}
+	*to = '\0';
+	return letters;
+}
+
+static MlcAgreement
+compare_text(const char *cached, const char *stored)
+{
+	bool		may_be_cut;
+	char	   *a;
+	char	   *b;
+
+	if (strcmp(cached, stored) == 0)
+		return MLC_AGREE_EQUAL;
+	may_be_cut = pg_mbstrlen(cached) >= SHORTEST_CUT || strstr(cached, "...") || strstr(cached, ELLIPSIS);
+	a = letters_of(cached);
+	b = letters_of(stored);
+	return (may_be_cut ? strncmp(a, b, strlen(a)) : strcmp(a, b)) == 0 ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
+}
+
+static MlcAgreement
+compare_uuid(const char *cached, const char *stored)
+{
+	char	   *digits = letters_of(cached);
+
+	return strlen(digits) == UUID_DIGITS ? agreement(strcmp(digits, letters_of(stored)) == 0) : MLC_AGREE_UNKNOWN;
+}
+
+/* ---- dates and times ---- */
+
+/* Passes over text of this shape, in which 9 is a digit.  Its runs of digits go to numbers. */
+static bool
+read_shape(const char **at, const char *shape, int *numbers)
+{
+	const char *text = *at;
+
+	for (*numbers = 0; *shape != '\0'; shape++, text++)
+	{
+		if (*shape == '9' ? !isdigit((unsigned char) *text) : *text != *shape)
+			return false;
+		if (*shape == '9')
+			*numbers = *numbers * 10 + (*text - '0');
+		else
+			*++numbers = 0;
+	}
+	*at = text;
+	return true;
+}
+
+/* Reads what follows the seconds.  Returns false unless that is the rest of the text. */
+static bool
+read_fraction_and_offset(const char *at, Moment *moment)
+{
+	int64		unit = USECS_PER_SEC;
+	int			sign;
+	int			hours;
+	int			minutes = 0;
+
+	for (at += *at == '.'; isdigit((unsigned char) *at); at++)
+	{
+		unit /= 10;
+		moment->time += (*at - '0') * unit;
+		if (*at != '0')
+			moment->unit = Max(unit, 2);
+	}
+	at += *at == ' ';
+	moment->has_offset = *at != '\0';
+	if (*at != '+' && *at != '-')
+		return *at == '\0' || strcmp(at, "Z") == 0 || strcmp(at, "UTC") == 0;
+	sign = *at++ == '-' ? -1 : 1;
+	if (!read_shape(&at, "99", &hours))
+		return false;
+	at += *at == ':';
+	(void) read_shape(&at, "99", &minutes);
+	moment->time -= sign * (hours * USECS_PER_HOUR + minutes * USECS_PER_MINUTE);
+	return *at == '\0';
+}
+
+/* Takes only ISO 8601.  PostgreSQL's own parser would guess at 1/2/3, and take "now". */
+static bool
+read_moment(const char *at, Moment *moment)
+{
+	int			parts[3];
+
+	memset(moment, 0, sizeof(Moment));
+	moment->unit = USECS_PER_SEC;
+	moment->has_date = read_shape(&at, "9999-99-99", parts);
+	if (moment->has_date)
+	{
+		moment->day = date2j(parts[0], parts[1], parts[2]);
+		if (*at == '\0')
+			return true;
+		at += *at == 'T' || *at == ' ';
+	}
+	moment->has_time = read_shape(&at, "99:99:99", parts);
+	if (!moment->has_time)
+		return false;
+	moment->time = parts[0] * USECS_PER_HOUR + parts[1] * USECS_PER_MINUTE + parts[2] * USECS_PER_SEC;
+	return read_fraction_and_offset(at, moment);
+}
+
+/* A driver may turn a date into its local midnight, and give a time of day some date. */
+static MlcAgreement
+compare_moment(const char *cached, const char *stored)
+{
+	const int64 step = (int64) ZONE_STEP * USECS_PER_SEC;
+	Moment		a;
+	Moment		b;
+	int64		apart;
+
+	if (!read_moment(cached, &a) || !read_moment(stored, &b) || (b.has_date && !a.has_date) || (b.has_time && !a.has_time))
+		return MLC_AGREE_UNKNOWN;
+	apart = llabs(a.time - b.time + (b.has_date ? (a.day - b.day) * USECS_PER_DAY : 0));
+	if (!b.has_date || (a.has_offset && b.has_offset))
+		return agreement(apart < a.unit);
+	return agreement(apart < (int64) FARTHEST_ZONE * USECS_PER_SEC + a.unit && Min(apart % step, step - apart % step) < a.unit);
+}
+
+/* ---- any type ---- */
+
+MlcComparator
+mlc_scalar_comparator(Oid type)
+{
+	char		category;
+	bool		is_preferred;
+
+	switch (getBaseType(type))
+	{
+		case INT2OID:
+		case INT4OID:
+		case INT8OID:
+			return compare_integer;
+		case NUMERICOID:
+			return compare_numeric;
+		case FLOAT8OID:
+			return compare_double;
+		case FLOAT4OID:
+			return compare_float;
+		case BOOLOID:
+			return compare_boolean;
+		case UUIDOID:
+			return compare_uuid;
+		case DATEOID:
+		case TIMEOID:
+		case TIMESTAMPOID:
+		case TIMESTAMPTZOID:
+			return compare_moment;
+		default:
+			get_type_category_preferred(type, &category, &is_preferred);
+			return category == TYPCATEGORY_STRING || category == TYPCATEGORY_ENUM ? compare_text : NULL;
+	}
+}
+
+static const char *
+text_of(const JsonbValue *value)
+{
+	if (value->type == jbvString)
+		return pnstrdup(value->val.string.val, value->val.string.len);
+	if (value->type == jbvNumeric)
+		return numeric_normalize(value->val.numeric);
+	return value->val.boolean ? "true" : "false";
+}
+
+MlcAgreement
+mlc_scalar_compare(MlcComparator comparator, const JsonbValue *cached, const JsonbValue *stored)
+{
+	if (cached->type == jbvBinary || stored->type == jbvBinary)
+		return MLC_AGREE_UNKNOWN;
+	if (cached->type == jbvNull || stored->type == jbvNull)
+		return agreement(cached->type == stored->type);
+	if (comparator == compare_text && cached->type != jbvString)
+		return MLC_AGREE_UNKNOWN;
+	return comparator(text_of(cached), text_of(stored));
+}

@@ -1,0 +1,32 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/compare/scalar.h
+ *	  Compares one field of a cached value with its column.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_AUDIT_SCALAR_H
+#define MLC_AUDIT_SCALAR_H
+
+#include "postgres.h"
+
+#include "utils/jsonb.h"
+
+typedef enum MlcAgreement
+{
+	MLC_AGREE_UNKNOWN,
+	MLC_AGREE_EQUAL,
+	MLC_AGREE_SIMILAR,			/* not equal, but maybe only formatted */
+	MLC_AGREE_UNEQUAL
+} MlcAgreement;
+
+/* Compares the texts of two values, neither of which is NULL. */
+typedef MlcAgreement (*MlcComparator) (const char *cached, const char *stored);
+
+/* Returns NULL for a type that is not compared. */
+extern MlcComparator mlc_scalar_comparator(Oid type);
+
+/* stored is the column's value as JSON or as its text, under pinned formats. */
+extern MlcAgreement mlc_scalar_compare(MlcComparator comparator, const JsonbValue *cached, const JsonbValue *stored);
+
+#endif							/* MLC_AUDIT_SCALAR_H */

@@ -1,0 +1,121 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/compare/sources.c
+ *	  Gives a comparison the keys of a template: those in Redis, or those that a caller has handed over.
+ *
+ * Both go page by page, so memory does not grow with the number of keys, and both show progress.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "audit/compare/sources.h"
+#include "base/list.h"
+#include "miscadmin.h"
+#include "shm/progress.h"
+#include "utils/memutils.h"
+
+static bool
+name_copy(MlcCopy *copy, MlcWalk *walk, const char *name, size_t len)
+{
+	bool		is_guard;
+
+	return mlc_copy_name(copy, walk->rule, name, len, &is_guard) && !is_guard;
+}
+
+void
+mlc_sources_names(MlcComparison *comparison, MlcWalk *walk, MlcRemote *remote, MlcReply **names, size_t n)
+{
+	MlcCopy    *copies = palloc(sizeof(MlcCopy) * n);
+	int			picked = 0;
+
+	for (size_t i = 0; i < n; i++)
+	{
+		MlcCopy    *copy = &copies[picked];
+
+		if (!name_copy(copy, walk, names[i]->str, names[i]->len) || mlc_seen_has(&walk->seen, copy->hash) ||
+			!mlc_walk_is_ours(walk, copy) || !mlc_walk_in_sample(walk->audit, copy->key, copy->keylen))
+			continue;
+		mlc_seen_add(&walk->seen, copy->hash);
+		picked++;
+	}
+	mlc_comparison_look(comparison, remote, copies, picked);
+	remote->compared += picked;
+}
+
+void
+mlc_sources_scan(MlcComparison *comparison, MlcWalk *walk, MlcLink *server, const char *activity)
+{
+	StringInfo	glob = makeStringInfo();
+	List	   *remotes = NIL;
+	int64		total = 0;
+	int64		done = 0;
+
+	foreach_ptr(MlcLink, node, mlc_remote_nodes(server, walk->audit->timeout))
+	{
+		MlcRemote  *remote = palloc(sizeof(MlcRemote));
+
+		mlc_remote_open(remote, node, walk->audit->timeout);
+		total += mlc_remote_size(remote);
+		remotes = lappend(remotes, remote);
+	}
+	mlc_key_glob(walk->rule->template, glob);
+	mlc_seen_begin(&walk->seen);
+	mlc_progress_begin(activity, walk->rule->relid, total);
+	foreach_ptr(MlcRemote, remote, remotes)
+	{
+		MlcScan		scan = {0};
+
+		while (mlc_cursor_loop(&scan, true))
+		{
+			int64		step = Min(MLC_COMPARISON_PAGE, total - done);
+			MlcRemotePage page;
+
+			mlc_remote_ask_page(remote, &scan.cursor, glob->data, MLC_COMPARISON_PAGE);
+			mlc_remote_page(remote, &scan.cursor, &page);
+			mlc_sources_names(comparison, walk, remote, page.names, page.n);
+			mlc_progress_add(step);
+			done += step;
+		}
+	}
+	mlc_progress_total(done + comparison->nsuspects);
+}
+
+int64
+mlc_sources_given(MlcComparison *comparison, MlcWalk *walk)
+{
+	JsonbIterator *iterator = JsonbIteratorInit(&comparison->given->root);
+	MlcCopy    *copies = palloc(sizeof(MlcCopy) * MLC_COMPARISON_PAGE);
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache given values", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext old = MemoryContextSwitchTo(context);
+	int64		total = JB_ROOT_COUNT(comparison->given);
+	int64		unmatched = 0;
+	JsonbValue	name;
+	JsonbValue	value;
+
+	mlc_progress_begin("compare", walk->rule->relid, total);
+	(void) JsonbIteratorNext(&iterator, &value, true);
+	for (int64 done = 0; done < total; done += MLC_COMPARISON_PAGE)
+	{
+		int64		step = Min(MLC_COMPARISON_PAGE, total - done);
+		int			picked = 0;
+
+		CHECK_FOR_INTERRUPTS();
+		for (int i = 0; i < step; i++)
+		{
+			(void) JsonbIteratorNext(&iterator, &name, true);
+			(void) JsonbIteratorNext(&iterator, &value, true);
+			if (!name_copy(&copies[picked], walk, name.val.string.val, name.val.string.len))
+				unmatched++;
+			else if (mlc_walk_in_sample(walk->audit, name.val.string.val, name.val.string.len))
+				picked++;
+		}
+		mlc_comparison_look(comparison, NULL, copies, picked);
+		mlc_progress_add(step);
+		MemoryContextReset(context);
+	}
+	mlc_progress_total(total + comparison->nsuspects);
+	MemoryContextSwitchTo(old);
+	MemoryContextDelete(context);
+	return unmatched;
+}

@@ -1,0 +1,148 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/compare/values.c
+ *	  Reads the strings and hashes that an application has stored.
+ *
+ * It asks for sizes first, so that a large value is never fetched.  An ACL may forbid that.  A
+ * string is then dropped once it has come, and a hash is only asked for the names of the columns.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "audit/compare/values.h"
+#include "base/list.h"
+#include "mb/pg_wchar.h"
+#include "utils/json.h"
+
+#define MOST_HASH_FIELDS 2000
+
+/* The next command for a key. */
+typedef enum ValueStep
+{
+	STEP_STRLEN,
+	STEP_GET,
+	STEP_HLEN,
+	STEP_MEMORY,
+	STEP_HGETALL,
+	STEP_HMGET,
+	STEP_DONE
+} ValueStep;
+
+static MlcCommand *
+command_for(ValueStep step, const MlcCopy *copy, const MlcRowColumns *columns)
+{
+	static const char *const names[] = {"STRLEN", "GET", "HLEN", "MEMORY", "HGETALL", "HMGET"};
+	MlcCommand *cmd = mlc_call_args(names[step], strlen(names[step]));
+
+	if (step == STEP_MEMORY)
+		mlc_command_add_cstr(cmd, "USAGE");
+	mlc_command_add(cmd, copy->key, copy->keylen);
+	if (step == STEP_MEMORY)
+	{
+		mlc_command_add_cstr(cmd, "SAMPLES");
+		mlc_command_add_cstr(cmd, "0");
+	}
+	for (int i = 0; step == STEP_HMGET && i < columns->count; i++)
+		mlc_command_add_cstr(cmd, columns->sorted[i].name);
+	return cmd;
+}
+
+static bool
+is_text(const MlcReply *reply)
+{
+	return reply->type == MLC_REPLY_STRING && reply->len <= MLC_VALUE_MAX_BYTES && pg_verifymbstr(reply->str, (int) reply->len, true);
+}
+
+static void
+add_field(StringInfo json, const char *name, const MlcReply *value)
+{
+	if (!is_text(value) || json->len > MLC_VALUE_MAX_BYTES)
+		return;
+	if (json->len > 1)
+		appendStringInfoChar(json, ',');
+	escape_json(json, name);
+	appendStringInfoChar(json, ':');
+	escape_json(json, value->str);
+}
+
+static void
+take_hash(ValueStep step, MlcCopy *copy, const MlcRowColumns *columns, const MlcReply *reply)
+{
+	StringInfo	json = makeStringInfo();
+
+	appendStringInfoChar(json, '{');
+	for (size_t i = 0; i < reply->nelements; i++)
+	{
+		if (step == STEP_HMGET && i < (size_t) columns->count)
+			add_field(json, columns->sorted[i].name, reply->elements[i]);
+		else if (step == STEP_HGETALL && i % 2 == 1 && is_text(reply->elements[i - 1]))
+			add_field(json, reply->elements[i - 1]->str, reply->elements[i]);
+	}
+	appendStringInfoChar(json, '}');
+	copy->entry = json->data;
+	copy->entrylen = json->len;
+}
+
+static ValueStep
+take_reply(ValueStep step, MlcCopy *copy, const MlcRowColumns *columns, const MlcReply *reply)
+{
+	bool		has_size = reply->type == MLC_REPLY_INTEGER;
+
+	if (step == STEP_HLEN)
+		return has_size && reply->integer <= MOST_HASH_FIELDS ? STEP_MEMORY : STEP_HMGET;
+	if (has_size && reply->integer > MLC_VALUE_MAX_BYTES)
+		return STEP_DONE;
+	if (step == STEP_STRLEN)
+		return STEP_GET;
+	if (step == STEP_MEMORY)
+		return has_size ? STEP_HGETALL : STEP_HMGET;
+	if (reply->type == MLC_REPLY_ARRAY)
+		take_hash(step, copy, columns, reply);
+	else if (reply->type == MLC_REPLY_STRING)
+	{
+		copy->entry = reply->str;
+		copy->entrylen = reply->len;
+	}
+	return STEP_DONE;
+}
+
+/* Takes the next step for all keys in one pipeline.  Returns false if none has one. */
+static bool
+advance(MlcRemote *remote, const MlcRowColumns *columns, MlcCopy *copies, ValueStep *steps, int n)
+{
+	List	   *commands = NIL;
+	List	   *replies;
+
+	for (int i = 0; i < n; i++)
+	{
+		if (steps[i] != STEP_DONE)
+			commands = lappend(commands, command_for(steps[i], &copies[i], columns));
+	}
+	replies = mlc_remote_commands(remote, commands);
+	for (int i = 0, next = 0; i < n; i++)
+	{
+		if (steps[i] != STEP_DONE)
+			steps[i] = take_reply(steps[i], &copies[i], columns, list_nth(replies, next++));
+	}
+	return commands != NIL;
+}
+
+void
+mlc_values_read(MlcRemote *remote, const MlcRowColumns *columns, MlcCopy *copies, int n)
+{
+	MlcCopy   **asked = palloc(sizeof(MlcCopy *) * n);
+	const char **types = palloc(sizeof(char *) * n);
+	ValueStep  *steps = palloc(sizeof(ValueStep) * n);
+
+	for (int i = 0; i < n; i++)
+		asked[i] = &copies[i];
+	mlc_remote_types(remote, asked, n, types);
+	for (int i = 0; i < n; i++)
+	{
+		copies[i].type = types[i];
+		steps[i] = strcmp(types[i], "string") == 0 ? STEP_STRLEN : strcmp(types[i], "hash") == 0 ? STEP_HLEN : STEP_DONE;
+	}
+	while (advance(remote, columns, copies, steps, n))
+		continue;
+}

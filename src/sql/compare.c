@@ -1,0 +1,241 @@
+/*-------------------------------------------------------------------------
+ *
+ * sql/compare.c
+ *	  SQL: compare.
+ *
+ * Rows are read with the caller's own privileges.  Whoever can fill a table could still test
+ * guesses about any value in Redis, so a walk over Redis is for those who may see all its keys.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/relation.h"
+#include "audit/compare/sources.h"
+#include "audit/keys/keyspace.h"
+#include "audit/keys/preview.h"
+#include "base/clock.h"
+#include "base/compat.h"
+#include "base/list.h"
+#include "base/process.h"
+#include "catalog/pg_inherits.h"
+#include "common/pg_prng.h"
+#include "ddl/ready.h"
+#include "foreign/foreign.h"
+#include "funcapi.h"
+#include "miscadmin.h"
+#include "rule/access.h"
+#include "shm/progress.h"
+#include "shm/segment.h"
+#include "sql/attach.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+
+#define COMPARE_COLUMNS 6
+#define PAUSE 1000				/* ms for the application's own deletions */
+
+PG_FUNCTION_INFO_V1(mlc_sql_compare);
+
+typedef struct CompareCall
+{
+	ReturnSetInfo *rsinfo;
+	MlcComparison comparison;
+	MlcWalk		walk;
+	const char *server;			/* NULL: the values are given */
+	int64		counts[MLC_VALUE_CLASSES];
+} CompareCall;
+
+static const char *const class_names[MLC_VALUE_CLASSES] = {
+	"fresh", "stale", "differs", "orphan", "not comparable", "changed meanwhile"
+};
+
+/* ---- privileges ---- */
+
+static bool
+may_read(Oid relid, const char *column)
+{
+	return pg_class_aclcheck(relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK ||
+		(column ? pg_attribute_aclcheck(relid, get_attnum(relid, column), GetUserId(), ACL_SELECT) :
+		 pg_attribute_aclcheck_all(relid, GetUserId(), ACL_SELECT, ACLMASK_ANY)) == ACLCHECK_OK;
+}
+
+static void
+check_readable(Oid relid)
+{
+	char		kind = get_rel_relkind(relid);
+
+	if (!may_read(relid, NULL))
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_TABLE, get_rel_name(relid));
+	if (kind != RELKIND_PARTITIONED_TABLE && kind != RELKIND_FOREIGN_TABLE &&
+		(kind != RELKIND_RELATION || find_inheritance_children(relid, NoLock) != NIL))
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("cannot compare values with \"%s\"", get_rel_name(relid)),
+				 errdetail("It must be a table from which no other inherits, a partitioned table or a foreign table.")));
+}
+
+static void
+check_server(const MlcRule *rule, const ForeignServer *server)
+{
+	mlc_ready_check_usage(server->serverid);
+	if (!mlc_is_table_owner(rule->relid, GetUserId()) || mlc_access_hides_rows(rule, GetUserId()) ||
+		!mlc_keyspace_shows_names(server->serverid))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("permission denied to compare the values on server \"%s\"", server->servername),
+				 errdetail("You must own the table, see all its rows, and own the server or have the role mlcache_admin."),
+				 errhint("Pass the values as the argument \"copies\".")));
+}
+
+static void
+choose_columns(MlcRule *rule, const MlcRowColumns *columns)
+{
+	rule->columns = palloc(sizeof(char *) * columns->count);
+	for (int i = 0; i < columns->count; i++)
+	{
+		if (columns->sorted[i].comparator && may_read(rule->relid, columns->sorted[i].name))
+			rule->columns[rule->ncolumns++] = columns->sorted[i].name;
+	}
+}
+
+/* ---- the result ---- */
+
+static void
+put_row(const CompareCall *call, const MlcOutcome *outcome, const MlcFieldMatch *match)
+{
+	Datum		values[COMPARE_COLUMNS] = {
+		DirectFunctionCall1(namein, CStringGetDatum(call->server ? call->server : "")),
+		PointerGetDatum(cstring_to_text_with_len(outcome->copy->key, (int) outcome->copy->keylen)),
+		CStringGetTextDatum(class_names[outcome->class])
+	};
+	bool		nulls[COMPARE_COLUMNS] = {call->server == NULL, false, false, match == NULL, match == NULL, match == NULL};
+
+	if (match)
+	{
+		MlcVote		vote = mlc_vote_of(call->comparison.votes, match);
+
+		values[3] = CStringGetTextDatum(match->column->name);
+		values[4] = Int64GetDatum(vote.equal);
+		values[5] = Int64GetDatum(vote.compared);
+	}
+	tuplestore_putvalues(call->rsinfo->setResult, call->rsinfo->setDesc, values, nulls);
+}
+
+static void
+report(void *arg, const MlcOutcome *outcome)
+{
+	CompareCall *call = arg;
+
+	call->counts[outcome->class]++;
+	if (outcome->class == MLC_VALUE_ORPHAN)
+		put_row(call, outcome, NULL);
+	foreach_ptr(MlcFieldMatch, match, outcome->class == MLC_VALUE_CHANGED ? NIL : outcome->matches)
+	{
+		if (!match->is_equal)
+			put_row(call, outcome, match);
+	}
+}
+
+static void
+say_totals(const CompareCall *call)
+{
+	const MlcRowColumns *columns = call->comparison.columns;
+	StringInfo	counts = makeStringInfo();
+	StringInfo	never = makeStringInfo();
+	int64		total = 0;
+
+	for (int i = 0; i < MLC_VALUE_CLASSES; i++)
+	{
+		if (call->counts[i] > 0)
+			appendStringInfo(counts, "%s" INT64_FORMAT " %s", total > 0 ? ", " : ": ", call->counts[i], class_names[i]);
+		total += call->counts[i];
+	}
+	for (int i = 0; i < columns->count && total > 0; i++)
+	{
+		if (!columns->sorted[i].was_compared && !columns->sorted[i].identifies)
+			appendStringInfo(never, "%s%s", never->len > 0 ? ", " : "", quote_identifier(columns->sorted[i].name));
+	}
+	ereport(NOTICE,
+			(errmsg("comparison with \"%s\": " INT64_FORMAT " keys%s", get_rel_name(call->walk.rule->relid), total, counts->data),
+			 never->len > 0 ? errdetail("Columns that were never compared: %s.", never->data) : 0));
+}
+
+/* ---- the call ---- */
+
+/* Each server has its own vote.  NULL stands for the given values. */
+static void
+compare_on(CompareCall *call, MlcLink *server)
+{
+	int64		unmatched = 0;
+
+	mlc_comparison_begin(&call->comparison);
+	if (server)
+	{
+		call->server = GetForeignServer(server->serverid)->servername;
+		mlc_sources_scan(&call->comparison, &call->walk, server, "compare");
+		for (int64 now = mlc_clock_ms(), end = now + PAUSE; call->comparison.nsuspects > 0 && now < end; now = mlc_clock_ms())
+			mlc_process_nap(end - now);
+	}
+	else
+		unmatched = mlc_sources_given(&call->comparison, &call->walk);
+	mlc_comparison_look_again(&call->comparison);
+	mlc_comparison_end(&call->comparison);
+	mlc_progress_end();
+	if (unmatched > 0)
+		ereport(NOTICE, (errmsg(INT64_FORMAT " keys do not match '%s', and were left out", unmatched, call->walk.rule->key)));
+}
+
+static List *
+links_to(const MlcAttach *attach, const MlcRule *rule)
+{
+	for (int i = 0; i < attach->nservers; i++)
+		(void) get_foreign_server_oid(attach->servers[i], false);
+	foreach_ptr(ForeignServer, server, mlc_preview_require_servers(attach))
+		check_server(rule, server);
+	return list_concat_unique_ptr(NIL, mlc_link_all(attach->nservers, attach->servers));
+}
+
+/* mlcache.compare(relation, key, copies, sample, servers): a row for each orphan, and each field that differs. */
+Datum
+mlc_sql_compare(PG_FUNCTION_ARGS)
+{
+	MlcAttach	attach = {.relid = mlc_arg_relation(fcinfo),.action = "delete"};
+	MlcAudit	audit = {.sample = PG_ARGISNULL(3) ? -1 : PG_GETARG_FLOAT8(3),.seed = pg_prng_uint64(&pg_global_prng_state)};
+	CompareCall call = {.rsinfo = (ReturnSetInfo *) fcinfo->resultinfo,.walk.audit = &audit};
+	Jsonb	   *given = PG_ARGISNULL(2) ? NULL : PG_GETARG_JSONB_P(2);
+	MlcRule    *rule;
+	List	   *links;
+
+	mlc_segment_require();
+	InitMaterializedSRF(fcinfo, 0);
+	attach.key = mlc_arg_required(fcinfo, 1, "key");
+	attach.nservers = mlc_arg_names(fcinfo, 4, "servers", &attach.servers);
+	if (!(audit.sample >= 0 && audit.sample <= 1))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("sample must be between 0 and 1")));
+	if (given && !JB_ROOT_IS_OBJECT(given))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("copies must be an object of keys and values")));
+	if (given && attach.nservers > 0)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("copies and servers cannot be given together")));
+
+	/*
+	 * The lock is kept, so that columns and policies stay as they were
+	 * checked.
+	 */
+	relation_close(relation_open(attach.relid, AccessShareLock), NoLock);
+	check_readable(attach.relid);
+	rule = call.walk.rule = mlc_check_key(&attach);
+	links = given ? lappend(NIL, NULL) : links_to(&attach, rule);
+	call.comparison.columns = mlc_object_columns(rule);
+	choose_columns(rule, call.comparison.columns);
+	call.comparison.rows = mlc_rows_open_as_caller(rule);
+	call.comparison.given = given;
+	call.comparison.by_vote = true;
+	call.comparison.report = report;
+	call.comparison.arg = &call;
+	foreach_ptr(MlcLink, link, links)
+		compare_on(&call, link);
+	mlc_rows_close(call.comparison.rows);
+	say_totals(&call);
+	return (Datum) 0;
+}

@@ -1,0 +1,164 @@
+# compare(), and the same comparison in audit(): types, envelopes, the vote, privileges and writers.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use MlcSession;
+use Test::More;
+
+my $t = MlcKeys->new('compare', conf => "mlcache.delete_delays = ''");
+my $lines = "string_agg(concat_ws(' ', key, class, field, equal, compared), ', ' ORDER BY key, field)";
+my $in_redis = "SELECT $lines FROM mlcache.compare('car', 'car:{id}')";
+my $cars = <<'SQL';
+CREATE TABLE car (id int PRIMARY KEY, model text, day_rate numeric, seats int, tags int[]);
+INSERT INTO car SELECT g, 'Model ' || g, g + 0.5, 4 FROM generate_series(1, 20) g;
+CREATE TABLE cached AS SELECT id, jsonb_build_object('id', id, 'Model', model, 'dayRate', day_rate, 'seats', seats) AS v FROM car;
+UPDATE car SET day_rate = 99 WHERE id = 1
+SQL
+
+sub given_as
+{
+	my ($value, $where) = @_;
+
+	return "SELECT $lines FROM mlcache.compare('car', 'car:{id}', (SELECT jsonb_object_agg('car:' || id, $value) FROM cached WHERE ${\ ($where // 'true')}))";
+}
+
+sub fill
+{
+	$t->redis->command('SET', split /\|/) for split /\n/, $t->sql("SELECT 'car:' || id, jsonb_build_object('value', v) FROM cached");
+	return;
+}
+
+# ---------- types ----------
+
+# The eleventh row has the cached value, and ten others vouch for the field.
+$t->sql("CREATE TYPE mood AS ENUM ('glad', 'sad'); CREATE DOMAIN amount AS numeric");
+for my $case (
+	[ 'amount', '1.50', fresh => '1.5', fresh => '"1.500"', stale => '1.51', stale => 'null', 'not comparable' => '"$1.50"', 'not comparable' => '1e9999' ],
+	[ 'bigint', '9007199254740993', fresh => '"9007199254740993"', differs => '9007199254740992', stale => '7' ],
+	[ 'real', '0.1', fresh => '0.10000000149011612', stale => '0.11' ],
+	[ 'float8', '52.520008', fresh => '52.520008', differs => '52.520009' ],
+	[ 'bool', 'true', fresh => '1', fresh => '"True"', stale => 'false' ],
+	[ 'mood', 'glad', differs => '"Glad"', stale => '"sad"', 'not comparable' => '0' ],
+	[ 'text', 'A rather long line of text', differs => '"a rather long line of"', differs => '"A rath..."', stale => '"A"' ],
+	[ 'uuid', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', fresh => '"A0EEBC999C0B4EF8BB6D6BB9BD380A11"' ],
+	[ 'date', '2024-03-01', fresh => '"2024-02-29T18:30:00.000Z"', stale => '"2024-03-02"', 'not comparable' => '"1/3/2024"' ],
+	[ 'time', '10:00:00', fresh => '"2000-01-01T10:00:00.000Z"', stale => '"11:00:00"' ],
+	[ 'timestamp', '2024-03-01 10:00:00.6', fresh => '"2024-03-01T15:45:01Z"', stale => '"2024-03-01 10:01:00"', stale => '"2024-03-02 10:00:00"' ],
+	[ 'timestamptz', '2024-03-01 10:00:00.1234Z', fresh => '"2024-03-01T06:30:00.123-03:30"', fresh => '"2024-03-01 11:00:00"',
+		stale => '"2024-03-01T11:00:00.123Z"', stale => '"2024-03-01T10:00:00.456Z"' ])
+{
+	my ($type, $stored, @pairs) = @$case;
+
+	$t->sql("CREATE TABLE one AS SELECT g AS id, '$stored'::$type AS x FROM generate_series(1, 11) g");
+	while (my ($class, $cached) = splice @pairs, 0, 2)
+	{
+		like($t->messages("SET DateStyle = German; SELECT mlcache.compare('one', 'o:{id}',"
+				  . qq{ jsonb_object_agg('o:' || id, one) || '{"o:11": {"id": 11, "x": $cached}}') FROM one}),
+			$class eq 'fresh' ? qr/11 fresh$/ : qr/10 fresh, 1 $class$/, "$type: $cached is $class");
+	}
+	$t->sql('DROP TABLE one');
+}
+
+# ---------- envelopes and the vote ----------
+
+my $stale = 'car:1 stale day_rate 19 20';
+
+$t->sql($cars);
+is($t->sql(given_as($_)), $stale, "the row is found in $_")
+  for 'v', 'v::text', "v - 'id'", "jsonb_build_object('value', v::text)", 'jsonb_build_array(v)', 'jsonb_build_object(id, v)',
+  q{v || '{"_id": 0, "maker": {"model": "x", "seats": 0, "day_rate": 0}}'}, q{jsonb_build_object('a', '{"model": "x", "seats": 0}'::jsonb, 'car', v)},
+  q{(repeat('[', 15) || v || repeat(']', 15))::jsonb};
+like($t->messages(given_as($_)), qr/20 keys: 20 not comparable/, "but not in $_")
+  for q{v || '{"id": 0}'}, "jsonb_build_array(v - 'id')", q{(repeat('[', 16) || v || repeat(']', 16))::jsonb}, q{repeat('[', 100000)},
+  q{v || jsonb_build_object('pad', repeat('x', 1048576))}, q{'{"id": "\u0000"}'::text}, 'NULL::int';
+is($t->sql(given_as('v', 'id <= 10')), 'car:1 differs day_rate 9 10', 'nine equal values prove nothing');
+is($t->sql(given_as("v - 'id' - 'seats'")), 'car:1 differs day_rate 19 20', 'nor does a copy of few columns');
+like($t->sql("BEGIN; UPDATE car SET day_rate = 0 WHERE id <= $_->[0]; " . given_as('v')), $_->[1], "$_->[0] of 20 rows have changed")
+  for [ 4, qr/^car:1 stale day_rate 16 20/ ], [ 5, qr/^car:1 differs day_rate 15 20/ ];
+is($t->sql('BEGIN; UPDATE car SET seats = NULL WHERE id = 2; ' . given_as('v')), "$stale, car:2 differs seats 0 1", 'a default for a null is not stale');
+like($t->messages(given_as("v - 'seats'")), qr/19 fresh, 1 stale\n.*never compared: seats, tags\./, 'the notice names what was left out');
+like($t->messages(q{SELECT mlcache.compare('car', 's:{seats}', '{"s:4": {"model": "", "day_rate": 0}, "s:5": 1, "x": 1}')}),
+	qr/1 keys do not match.*1 orphan, 1 not comparable/s, 'a key of several rows is not comparable');
+is($t->sql(qq{SELECT $lines FROM mlcache.compare('car', 'r:{day_rate}', '{"r:2.5": {"id": 2, "seats": 5}, "r:2.50": 1, "r:x": 1}')}),
+	'r:2.5 differs seats 0 1, r:2.50 orphan, r:x orphan', 'a key of one row needs no index');
+like($t->messages("SELECT mlcache.compare($_->[0])"), qr/ERROR: .*$_->[1]/, "refused: $_->[0]")
+  for [ "'car', 'c:{id}', '[]'", 'an object' ], [ "'car', 'c:{id}', sample => 'NaN'", 'between 0 and 1' ], [ "'car', NULL", 'null' ],
+  [ "'car', 'c:{x}'", 'does not exist' ], [ "'car', 'c:{id}', servers => '{x}'", 'does not exist' ], [ "'car_pkey', 'c:{id}'", 'cannot compare' ];
+
+# ---------- privileges ----------
+
+$t->sql('CREATE ROLE app; GRANT SELECT ON cached TO app; GRANT USAGE ON FOREIGN SERVER redis TO app');
+my $policy = 'ALTER TABLE car ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY p ON car USING (id > 1)';
+
+for my $case (
+	[ '', given_as('v'), qr/permission denied for table car/ ],
+	[ 'GRANT SELECT (day_rate) ON car TO app', given_as('v'), qr/permission denied for table car/ ],
+	[ 'GRANT SELECT (id, seats) ON car TO app', given_as('v'), qr/20 fresh\n.*day_rate, model/ ],
+	[ "GRANT SELECT ON car TO app; $policy", given_as('v'), qr/19 fresh, 1 orphan/ ],
+	[ 'GRANT SELECT ON car TO app; GRANT mlcache_admin TO app', $in_redis, qr/permission denied to compare/ ],
+	[ 'ALTER TABLE car OWNER TO app', $in_redis, qr/permission denied to compare/ ],
+	[ "ALTER TABLE car OWNER TO app; GRANT mlcache_admin TO app; $policy", $in_redis, qr/permission denied to compare/ ],
+	[ 'ALTER TABLE car OWNER TO app; GRANT mlcache_admin TO app', $in_redis, qr/: 0 keys$/ ])
+{
+	like($t->messages("BEGIN; $case->[0]; SET ROLE app; $case->[1]"), $case->[2], "rights after '$case->[0]'");
+}
+
+# ---------- Redis ----------
+
+fill();
+$t->redis->command('DEL', 'car:2', 'car:3');
+$t->redis->command('HSET', 'car:2', id => 2, Model => 'Model 2', dayRate => '2.60', seats => 5, blob => "\xff");
+$t->redis->command('HSET', 'car:3', id => 3, seats => 5, pad => 'x' x 2_000_000);
+$t->redis->command('MSET', 'car:4', '{"id": 4, "seats": 5}' . ' ' x 2_000_000, 'car:5', "\x80\x04", 'car:77', 'x');
+$t->redis->command('CONFIG', 'RESETSTAT');
+is($t->sql($in_redis), 'car:1 stale day_rate 15 16, car:2 differs day_rate 0 1, car:2 differs seats 0 1, car:77 orphan', 'strings and hashes are compared without a rule');
+cmp_ok(($t->redis->command('INFO', 'stats') =~ /total_net_output_bytes:(\d+)/)[0], '<', 1_000_000, '...and large values are not fetched');
+like($t->messages("SELECT mlcache.compare('car', 'car:{id}', sample => 0)"), qr/: 0 keys$/, 'a sample leaves keys out');
+$t->redis->command(qw(ACL SETUSER default -strlen -hlen -memory));
+is($t->sql($in_redis), 'car:1 stale day_rate 15 16, car:2 differs seats 0 2, car:3 differs seats 0 2, car:77 orphan', 'an ACL may forbid asking for sizes');
+$t->redis->command(qw(ACL SETUSER default +@all));
+
+my $session = MlcSession->new($t);
+my $hold = $t->hold('compare-second-look');
+
+fill();
+$t->sql('UPDATE car SET seats = 2 WHERE id IN (2, 3, 4)');
+$session->ask("SET mlcache.fault_points = 'compare-second-look=wait';");
+$session->begin($in_redis);
+$t->wait_held('compare-second-look');
+is($t->sql("SELECT total - done, pg_cancel_backend(pid) FROM mlcache.stat_get_progress() WHERE activity = 'compare'"), '5|t', 'it shows its progress');
+like($session->ask('SELECT;'), qr/canceling statement/, '...and can be cancelled');
+$session->begin("SET client_min_messages = error; $in_redis \\gset\n");
+$t->wait_held('compare-second-look');
+$t->redis->command('DEL', 'car:2', 'car:77');
+$t->redis->command('SET', 'car:3', '{"value": {"id": 3, "seats": 3, "model": "Model 3"}}');
+$t->sql('UPDATE car SET seats = 2 WHERE id = 4');
+$hold->quit;
+is($session->ask(q{SELECT :'string_agg';}), "$stale, car:4 differs seats 17 20", 'what is deleted, stored or written between the looks is not stale');
+$session->quit;
+
+# ---------- audit() ----------
+
+my $attach = "SELECT mlcache.attach('car', 'car:{id}', action => 'delete')";
+my $audit = "SELECT key, class FROM mlcache.audit('car')";
+
+$t->apply("UPDATE car SET seats = 4; ALTER TABLE car OWNER TO app; $attach");
+fill();
+$t->redis->command('SET', 'car:2', '{"model": "Model 2", "day_rate": 1}');
+like($t->messages($audit), qr/18 fresh, 1 stale, 1 not comparable/, 'an audit votes too, and calls no old price fresh');
+like($t->messages("SET ROLE app; $audit"), qr/: 20 not comparable/, '...nor does it for a role that may not look inside');
+unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/Model \d/, 'no value is logged');
+$t->stop;
+
+$t = MlcKeys->new('compare_cluster', conf => "mlcache.delete_delays = ''", cluster => {});
+$t->sql($cars);
+fill();
+is($t->sql($in_redis), $stale, 'the masters of a cluster vote together');
+$t->apply($attach);
+fill();
+is($t->sql($audit), 'car:1|stale', '...in an audit too');
+$t->stop;
+
+done_testing();

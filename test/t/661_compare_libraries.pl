@@ -1,0 +1,83 @@
+# What Django, Rails, Laravel and Keyv have stored is compared with its rows, by the programs of contrib/.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use IPC::Run;
+use MlcKeys;
+use Test::More;
+
+my $port = MlcRedis::free_port();
+my $url = "redis://127.0.0.1:$port/0";
+my $t = MlcKeys->new('compare_libraries', redis => [ '--port', $port, '--bind', '127.0.0.1' ], url => $url);
+my %programs = (
+	':1:' => [ $ENV{MLC_PYTHON} // '/usr/bin/python3', 'compare_django.py' ],
+	'shop:' => [ 'ruby', 'compare_rails.rb' ],
+	'laravel_database_laravel_cache:' => [ 'php', 'compare_laravel.php' ],
+	'keyv::keyv:' => [ 'node', 'compare_keyv.js' ]);
+
+local @ENV{qw(PGHOST PGPORT PGDATABASE PGUSER REDIS_URL LC_ALL)} =
+  ($t->node->host, $t->node->port, 'postgres', $t->sql('SELECT user'), $url, 'C.UTF-8');
+
+# Starts a program, and returns code that waits for what it prints.
+sub start
+{
+	my ($prefix, @arguments) = @_;
+	my ($interpreter, $file) = @{ $programs{$prefix} };
+	my ($out, $err);
+	my $run = IPC::Run::start([ $interpreter, "$FindBin::RealBin/libraries/$file", @arguments ], '>', \$out, '2>', \$err);
+
+	return sub { $run->finish or die "$file: $out $err"; note $err; $out };
+}
+
+# The key of booking 11 is deleted between the two looks.
+sub findings
+{
+	my ($prefix, $kind) = @_;
+	my $hold = $t->hold('compare-second-look');
+	my ($out, $finish);
+
+	local $ENV{PGOPTIONS} = '-c mlcache.fault_points=compare-second-look=wait';
+	if ($prefix =~ /keyv/)
+	{
+		my $query = "SELECT concat_ws(' ', key, class, field, equal, compared) FROM mlcache.compare('bookings', '$prefix$kind:{id}')";
+		my $run = IPC::Run::start([ 'psql', '-XAtc', $query ], '>', \$out, '2>', \my $err);
+
+		$finish = sub { $run->finish or die $err; $out };
+	}
+	$finish //= start($prefix, 'bookings', "$prefix$kind:{id}");
+	$t->wait_held('compare-second-look');
+	$t->redis->command('DEL', "$prefix$kind:11");
+	$hold->quit;
+	return [ sort map { s/^\Q$prefix$kind://r =~ s/ \d+ \d+$//r } split /\n/, $finish->() ];
+}
+
+$t->sql(<<'SQL');
+CREATE TABLE bookings (id int PRIMARY KEY, guest text, fare numeric(8, 2), paid bool, state int, code uuid, day date, made_at timestamptz, wish text);
+INSERT INTO bookings SELECT g, 'Zoë ' || g, g * 1.1, g % 2 = 0, g % 2, md5(g::text)::uuid, date '2024-03-01' + g,
+	timestamptz '2024-01-01' + g * interval '7 days 1.234567 s', CASE WHEN g <= 20 THEN repeat('quiet ', 50 * g) END FROM generate_series(1, 40) g
+SQL
+start($_)->() for sort keys %programs;
+$t->sql(<<'SQL');
+UPDATE bookings SET guest = 'Max' WHERE id = 1;
+UPDATE bookings SET fare = fare + 0.01 WHERE id IN (2, 11);
+UPDATE bookings SET paid = NOT paid WHERE id = 3;
+UPDATE bookings SET state = 2 WHERE id = 4;
+UPDATE bookings SET code = gen_random_uuid() WHERE id = 5;
+UPDATE bookings SET day = day + 1 WHERE id = 6;
+UPDATE bookings SET made_at = made_at + '1 hour' WHERE id = 7;
+UPDATE bookings SET wish = NULL WHERE id = 8;
+DELETE FROM bookings WHERE id = 9;
+UPDATE bookings SET id = id
+SQL
+for my $prefix (sort keys %programs)
+{
+	$t->redis->command('SET', "${prefix}booking:40", "\x80\x04 garbage");
+	is(join(', ', @{ findings($prefix, 'booking') }),
+		'1 stale guest, 2 stale fare, 3 stale paid, 4 stale state, 5 stale code, 6 stale day, 7 stale made_at, 8 stale wish, 9 orphan',
+		"$programs{$prefix}[1]: the changed rows are found, and no others");
+	is(join(', ', grep { !/differs guest/ } @{ findings($prefix, 'summary') }), '2 differs fare, 9 orphan', '...and a formatted value is never stale');
+}
+$t->stop;
+
+done_testing();

@@ -1,0 +1,42 @@
+"""Caches each booking as a model and as a summary.  With arguments it runs contrib/'s command."""
+import os
+import runpy
+import sys
+from pathlib import Path
+
+import django
+from django.conf import settings
+from django.core.cache import cache
+from django.core.management import call_command
+from django.db import models
+
+settings.configure(
+    INSTALLED_APPS=["__main__"], USE_TZ=True, TIME_ZONE="Asia/Kolkata",
+    DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres"}},
+    CACHES={"default": {"BACKEND": "django_redis.cache.RedisCache",
+                        "LOCATION": os.environ["REDIS_URL"]}})
+django.setup()
+
+
+class Booking(models.Model):
+    name = models.TextField(db_column="guest")
+    fare = models.DecimalField(max_digits=8, decimal_places=2)
+    paid = models.BooleanField()
+    state = models.IntegerField()
+    code = models.UUIDField()
+    day = models.DateField()
+    made_at = models.DateTimeField()
+    wish = models.TextField(null=True)
+
+    class Meta:
+        app_label = "__main__"
+        db_table = "bookings"
+
+
+if sys.argv[1:]:
+    program = runpy.run_path(Path(__file__).parents[3] / "contrib/django/mlcache_compare.py")
+    call_command(program["Command"](), *sys.argv[1:])
+else:
+    for each in Booking.objects.all():
+        cache.set(f"booking:{each.id}", {"booking": each}, None)
+        cache.set(f"summary:{each.id}", {"guest": f"Dear {each.name}", "fare": each.fare}, None)

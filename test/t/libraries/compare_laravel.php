@@ -1,0 +1,32 @@
+<?php
+
+// Caches each booking as a model and as a summary.  With arguments it runs contrib/'s command.
+// phpcs:disable PSR1
+$store = require __DIR__ . '/laravel_setup.php';
+require_once 'Illuminate/Console/autoload.php';
+require __DIR__ . '/../../../contrib/laravel/MlcacheCompare.php';
+
+class Booking extends Illuminate\Database\Eloquent\Model
+{
+    protected $hidden = ['code'];
+}
+
+$database = new Illuminate\Database\Capsule\Manager();
+$database->addConnection(['driver' => 'pgsql', 'database' => 'postgres']);
+$database->bootEloquent();
+$app = $database->getContainer();
+$app['db'] = $database->getDatabaseManager();
+$app['config']['cache.stores.redis'] = ['driver' => 'redis', 'prefix' => 'laravel_cache'];
+$app['redis'] = $store->getRedis();
+$app['cache'] = new Illuminate\Cache\CacheManager($app);
+
+if ($argc > 1) {
+    $command = new App\Console\Commands\MlcacheCompare();
+    $command->setLaravel($app);
+    $output = new Symfony\Component\Console\Output\ConsoleOutput();
+    exit($command->run(new Symfony\Component\Console\Input\ArgvInput(), $output));
+}
+foreach (Booking::all() as $each) {
+    $store->forever("booking:$each->id", ['booking' => $each]);
+    $store->forever("summary:$each->id", ['guest' => "Dear $each->guest", 'fare' => $each->fare]);
+}

@@ -1,0 +1,23 @@
+# frozen_string_literal: true
+
+# Caches each booking as a record and as a summary.  With arguments it runs contrib/'s program.
+require 'active_record'
+require 'active_support/all'
+require 'rails'
+
+ActiveRecord::Base.establish_connection(adapter: 'postgresql', database: 'postgres')
+Rails.cache = ActiveSupport::Cache::RedisCacheStore.new(url: ENV.fetch('REDIS_URL'), namespace: 'shop')
+
+# Its state is a number in the table, and a word in Ruby.
+class Booking < ActiveRecord::Base
+  enum state: { asked: 0, held: 1, gone: 2 }
+end
+
+if ARGV.any?
+  require_relative '../../../contrib/rails/mlcache_compare'
+else
+  Booking.find_each do |each|
+    Rails.cache.write("booking:#{each.id}", { booking: each })
+    Rails.cache.write("summary:#{each.id}", { guest: "Dear #{each.guest}", fare: each.fare })
+  end
+end
