@@ -101,6 +101,8 @@ MLC_FINDING(LEFT_BEHIND, "rule lost in a migration", RULES, WARNING, NO_ALERT, 0
 MLC_FINDING(UNMATCHED, "rule matches nothing", RULES, WARNING, NO_ALERT, 0,
 			"No key matches a rule with the action `delete`, and its keys seem to have [another spelling or "
 			"Redis database](your-cache.md#rules-that-delete-nothing).")
+MLC_FINDING(OTHER_PREFIX, "rule matches nothing", RULES, INFO, NO_ALERT, 0,
+			"Keys would match with another prefix. They may be something else, such as counters.")
 MLC_FINDING(UNCONFIRMED, "rule not confirmed", RULES, WARNING, NO_ALERT, 0,
 			"The keys that a rule matches [may not be its own](your-cache.md#unconfirmed-rules).")
 MLC_FINDING(BARRED, "server not trusted", REDIS, WARNING, NO_ALERT, 0,

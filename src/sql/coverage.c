@@ -41,18 +41,19 @@ put_row(ReturnSetInfo *rsinfo, const MlcCovered *covered, const MlcCoveredRow *r
 {
 	const MlcRule *rule = row->rule;
 	bool		shows_names = row->family && !row->is_hidden && mlc_keyspace_shows_names(covered->serverid);
+	bool		shows_example = shows_names && row->example;
 	bool		shows_rule = rule && (sees_all_rules(covered->serverid) || mlc_is_table_owner(rule->relid, GetUserId()));
 	Datum		values[COVERAGE_COLUMNS] = {
 		DirectFunctionCall1(namein, CStringGetDatum(GetForeignServer(covered->serverid)->servername)),
 		CStringGetTextDatum(shows_names ? row->family : ""),
 		Int64GetDatum(row->keys),
-		CStringGetTextDatum(shows_names ? row->example : ""),
-		CStringGetTextDatum(row->family == NULL ? "rule without keys" : rule ? "covered" : "unknown"),
+		CStringGetTextDatum(shows_example ? row->example : ""),
+		CStringGetTextDatum(row->family == NULL ? "rule without keys" : row->only_matches ? "matched" : rule ? "covered" : "unknown"),
 		ObjectIdGetDatum(shows_rule ? rule->relid : InvalidOid),
 		CStringGetTextDatum(shows_rule ? rule->key : ""),
 		BoolGetDatum(covered->complete)
 	};
-	bool		nulls[COVERAGE_COLUMNS] = {false, !shows_names, false, !shows_names, false, !shows_rule, !shows_rule, false};
+	bool		nulls[COVERAGE_COLUMNS] = {false, !shows_names, false, !shows_example, false, !shows_rule, !shows_rule, false};
 
 	if (row->family || shows_rule)
 		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);

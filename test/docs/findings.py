@@ -27,8 +27,8 @@ ROW = re.compile(r'^MLC_FINDING\(\w+, "(.+)", (\w+), (\w+), (\w+), \d+,((?:\s+".
 def tables() -> str:
     source = (TOP / "src/base/findinglist.h").read_text()
     rows = sorted(ROW.findall(source), key=lambda row: (SEVERITIES.index(row[2]), row[0].lower()))
-    if len({row[0] for row in rows}) != source.count("\nMLC_FINDING("):
-        sys.exit("a row of findinglist.h is malformed, or repeats a name")
+    if len({(row[0], row[2]) for row in rows}) != source.count("\nMLC_FINDING("):
+        sys.exit("a row of findinglist.h is malformed, or repeats a name and severity")
     lines: dict[str, dict[str, list[str]]] = {feature: {} for feature in FEATURES}
     for name, feature, severity, alert, strings in rows:
         meaning = "".join(re.findall(r'"(.*)"', strings))

@@ -34,18 +34,18 @@ SQL
 covered|shop:list.#|3|"shop:list.{c}_document"|shop:list.{c}|t
 covered|shop:product/#|21|product|shop:product/{id}|t
 covered|shop:user:*|3|users|shop:user:{name}|t
+matched|shop:user:*|1|users|shop:user:{name}|t
 rule without keys||0|product|shop:prodcut/{id}/price|t
 unknown|shop:product/#/price|20|||t
 unknown|shop:product/*|1|||t
 unknown|shop:session:*|5|||t
-unknown|shop:user:*|1|||t
 ROWS
 }
 
 $t = MlcKeys->new('coverage', conf => "mlcache.delete_delays = ''", redis => [ '--enable-debug-command', 'yes' ]);
 $t->untime_samples;
 fill_shop('rows cover their keys and a cached "not found", but no login or lock');
-is(coverage('example, keys', "family = 'shop:user:*' AND status = 'unknown'"), 'shop:user:x9f8e|1', 'an example has the answer of its row');
+is(coverage('example, keys', "family = 'shop:user:*' AND status = 'matched'"), 'shop:user:x9f8e|1', 'an example has the answer of its row');
 
 my $report;
 
@@ -58,12 +58,12 @@ unlike($report, qr/shop:session:t\dk/, '...but no key');
 $t->sql('CREATE ROLE app; CREATE ROLE watcher IN ROLE pg_monitor; CREATE ROLE admin IN ROLE mlcache_admin; ALTER TABLE users OWNER TO app');
 like($t->messages('SET ROLE app; SELECT mlcache.coverage()'), qr/permission denied for foreign server/, 'it takes USAGE');
 $t->sql('GRANT USAGE ON FOREIGN SERVER redis TO app');
-is(coverage('count(family) + count(example), string_agg(template, NULL)', 'true', 'app'), '0|shop:user:{name}',
+is(coverage('count(family) + count(example), string_agg(DISTINCT template, NULL)', 'true', 'app'), '0|shop:user:{name}',
 	'the owner of a table sees no names, and only her rules');
-is(coverage('count(family) + count(example), count(template)', 'true', 'watcher'), '0|4', 'pg_monitor sees all rules');
+is(coverage('count(family) + count(example), count(DISTINCT template)', 'true', 'watcher'), '0|4', 'pg_monitor sees all rules');
 $t->apply('ALTER TABLE users ENABLE ROW LEVEL SECURITY');
 $t->put('shop:user:ann');
-is(coverage('count(*), count(example)', "template = 'shop:user:{name}'", 'admin'), '1|0', 'nobody sees keys of rows that a policy hides');
+is(coverage('count(*), count(example)', "template = 'shop:user:{name}' AND status = 'covered'", 'admin'), '1|0', 'nobody sees keys of rows that a policy hides');
 is(coverage('count(*), count(example)', "template = 'shop:product/{id}'", 'admin'), '1|1', '...while an admin sees the others');
 
 my $hurried = "SELECT family, status, complete FROM mlcache.coverage(timeout => '1 ms') WHERE keys > 0";
@@ -84,11 +84,19 @@ is(coverage('family, keys', "family ~ '^of:'"), "of:*:cart|512\nof:*:feed|512\no
 $t->sql('CREATE DOMAIN slow AS int; CREATE TABLE tardy (id slow)');
 $t->apply("SELECT mlcache.attach('tardy', 'tardy:{id}', action => 'delete'); ALTER DOMAIN slow ADD CHECK (pg_sleep(600) IS NOT NULL)");
 $t->put('tardy:1');
-is($t->sql(<<'SQL'), '0|f', 'the timeout ends a lookup, and the rule is neither blamed nor credited');
+is($t->sql(<<'SQL'), '0|f', 'the timeout ends a lookup, and the rule is not blamed');
 SET mlcache.fault_points = 'sample-scan-clock=skip';
-SELECT count(*) FILTER (WHERE template ~ 'tardy'), bool_or(complete) FROM mlcache.coverage(timeout => '300 ms')
+SELECT count(*) FILTER (WHERE template ~ 'tardy' AND keys = 0), bool_or(complete) FROM mlcache.coverage(timeout => '300 ms')
 SQL
 $t->apply("SELECT mlcache.detach('tardy')");
+
+$t->put(map { "shop:stock/$_" } 20 .. 29);
+$t->apply("SELECT mlcache.attach('product', 'shop:stock/{id}', action => 'delete')");
+is(coverage('status, keys', "family ~ 'stock'"), "covered|1\nunknown|9", 'an unconfirmed rule covers the keys of its rows');
+$t->apply("SELECT mlcache.confirm('shop:stock/{id}')");
+$t->put("\xac\xedshop:stock/1", "shop:stock/\0", map { "shop:stock/$_" } 20 .. 29);
+is(coverage('status, keys', "family ~ 'stock'"), 'covered|10', '...and a confirmed one all that match');
+is(coverage('status, keys, example', "family = '(binary)'"), 'unknown|2|', 'keys that are no text are counted');
 
 $t->redis->command('DEBUG', 'POPULATE', 60_000, 'filler');
 is(coverage('bool_or(complete), string_agg(template, NULL) FILTER (WHERE keys = 0)', "template ~ 'shop:prod'"),

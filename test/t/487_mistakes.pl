@@ -104,6 +104,10 @@ says(attach('page:{1 | 2}'), qr/cannot begin or end with a blank/);
 
 $t->apply(attach('shop:product/*') . '; ' . attach('product/{id}') . '; ' . attach('shop:review/{id}'));
 $t->is_soon(\&findings, 'rule matches nothing: product/{id}, rule matches nothing: shop:product/*', 'wrong templates are findings, and an empty cache is none');
+$t->apply(attach('shop:prodcut/{id}'));
+$t->is_soon("SELECT string_agg(severity || ' ' || subject, ', ' ORDER BY subject) FROM mlcache.health() WHERE finding ~ '^rule'",
+	'info product/{id}, warning shop:prodcut/{id}, warning shop:product/*', '...but keys with another prefix, which may be counters, are no warning');
+$t->apply("SELECT mlcache.detach('product', 'shop:prodcut/{id}')");
 $t->put('product/1');
 $t->is_soon(\&findings, 'rule matches nothing: shop:product/*', '...until a key matches');
 $t->apply("SELECT mlcache.detach('product')");

@@ -549,7 +549,7 @@ check_matches(Check *check, const MlcRedisLook *looks, int nlooks)
 	for (int i = 0; i < nlooks; i++)
 		reachable = lappend_oid(reachable, looks[i].serverid);
 	foreach_ptr(MlcUnmatched, each, mlc_unmatched_poll(reachable))
-		add(check, MLC_FINDING_UNMATCHED, each->rule->key,
+		add(check, each->is_guess ? MLC_FINDING_OTHER_PREFIX : MLC_FINDING_UNMATCHED, each->rule->key,
 			psprintf("No key was found that matches it. %s", each->detail), each->advice);
 }
 

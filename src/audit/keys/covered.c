@@ -3,10 +3,10 @@
  * audit/keys/covered.c
  *	  Tells which keys of a Redis the rules cover.
  *
- * That a template matches a key is not enough, since a text column also matches logins.  So
- * each rule's keys are looked up in its table, up to some number in each family.  A key with a row
- * is covered.  So is the rest of its family if most of those that were tried have rows, because
- * applications also cache that they have found nothing.
+ * A confirmed rule covers the keys that match, with or without a row.  That is not enough for an
+ * unconfirmed one, or for a template that ends in a text, which also matches logins.  So each
+ * rule's keys are looked up in its table, up to some number in each family.  A key with a row is
+ * covered.  So is the rest of its family if most of those that were tried have rows.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,6 +22,7 @@
 #include "miscadmin.h"
 #include "rule/access.h"
 #include "rule/rule.h"
+#include "rule/unconfirmed.h"
 
 #define SAMPLE_KEYS 50000
 #define SAMPLE_BYTES (32 * 1024 * 1024)
@@ -38,6 +39,7 @@ typedef struct SurveyKey
 {
 	MlcFamilyKey base;
 	const MlcRule *rule;		/* that covers it */
+	const MlcRule *matched_by;	/* a confirmed rule, whose purges take it */
 	bool		is_proven;		/* by a row, and not only by its family */
 	bool		is_hidden;
 } SurveyKey;
@@ -52,6 +54,7 @@ typedef struct Survey
 	int64		bytes;
 	SurveyKey **keys;
 	int			nkeys;
+	int			binary_names;
 } Survey;
 
 /* The keys of one family that a template matches. */
@@ -101,6 +104,7 @@ take_sample(Survey *survey)
 	survey->unseen = list_copy(survey->rules);
 	foreach_ptr(MlcKeyspace, keyspace, keyspaces)
 	{
+		keyspace->binary_names = &survey->binary_names;
 		survey->room = SAMPLE_KEYS / list_length(keyspaces);
 		if (!mlc_keyspace_scan(keyspace, "*", timeout / SCAN_SHARE / list_length(keyspaces), keep_name, survey))
 			survey->result->complete = false;
@@ -222,6 +226,20 @@ judge_group(const SurveyGroup *group, const MlcRule *rule, List *with_row, int *
 	}
 }
 
+static void
+credit_confirmed_rule(List *groups, const MlcRule *rule)
+{
+	foreach_ptr(SurveyGroup, group, groups)
+	{
+		foreach_ptr(SurveyKey, key, group->keys)
+		{
+			key->matched_by = rule;
+			if (key->rule == NULL && !ends_in_text(rule->template))
+				key->rule = rule;
+		}
+	}
+}
+
 /* Returns false if the rule is known to have no key in the sample. */
 static bool
 judge_rule(Survey *survey, MlcRule *rule, int timeout)
@@ -229,7 +247,11 @@ judge_rule(Survey *survey, MlcRule *rule, int timeout)
 	List	   *groups = matching_groups(survey, rule);
 	MlcPreview	preview = {.rule = rule,.matches = choose_keys(groups, rule),.lookup_timeout = timeout};
 	ErrorData  *error = groups != NIL ? mlc_preview_look_up(&preview) : NULL;
+	bool		is_confirmed = !mlc_unconfirmed_on(rule->id, GetForeignServer(survey->result->serverid)->servername);
 	int			next = 0;
+
+	if (is_confirmed)
+		credit_confirmed_rule(groups, rule);
 
 	/* The error may quote a key or a row. */
 	if (error)
@@ -244,7 +266,7 @@ judge_rule(Survey *survey, MlcRule *rule, int timeout)
 	}
 	foreach_ptr(SurveyGroup, group, groups)
 		judge_group(group, rule, preview.with_row, &next);
-	return preview.with_row != NIL || (groups != NIL && !ends_in_text(rule->template));
+	return preview.with_row != NIL || (groups != NIL && (is_confirmed || !ends_in_text(rule->template)));
 }
 
 /* ---- the rows ---- */
@@ -267,18 +289,23 @@ count_keys(const Survey *survey)
 	for (int i = 0; i < survey->nkeys; i++)
 	{
 		const SurveyKey *key = survey->keys[i];
+		const MlcRule *rule = key->rule ? key->rule : key->matched_by;
+		bool		only_matches = rule != key->rule;
 		MlcCoveredRow *row = NULL;
 
 		if (i > 0 && key->base.family != survey->keys[i - 1]->base.family)
 			first = list_length(rows);
 		for (int k = first; k < list_length(rows); k++)
 		{
-			if (((MlcCoveredRow *) list_nth(rows, k))->rule == key->rule)
-				row = list_nth(rows, k);
+			MlcCoveredRow *other = list_nth(rows, k);
+
+			if (other->rule == rule && other->only_matches == only_matches)
+				row = other;
 		}
 		if (row == NULL)
 		{
-			row = new_row(key->rule);
+			row = new_row(rule);
+			row->only_matches = only_matches;
 			row->family = key->base.family;
 			row->example = key->base.name;
 			rows = lappend(rows, row);
@@ -287,6 +314,14 @@ count_keys(const Survey *survey)
 			row->example = key->base.name;
 		row->is_hidden |= key->is_hidden;
 		row->keys++;
+	}
+	if (survey->binary_names > 0)
+	{
+		MlcCoveredRow *row = new_row(NULL);
+
+		row->family = "(binary)";
+		row->keys = survey->binary_names;
+		rows = lappend(rows, row);
 	}
 	return rows;
 }

@@ -17,9 +17,10 @@
 typedef struct MlcCoveredRow
 {
 	const char *family;			/* NULL for such a rule */
-	const char *example;
+	const char *example;		/* NULL too for keys that are no text */
 	int			keys;
 	const MlcRule *rule;		/* NULL: no rule covers them */
+	bool		only_matches;	/* its template does, but no row was found */
 	bool		is_hidden;		/* they may show rows that a policy hides from
 								 * the current role */
 } MlcCoveredRow;

@@ -36,7 +36,7 @@ mlc_keyspace_open(Oid serverid, int patience)
 	}
 	foreach_ptr(MlcRedisOptions, options, mlc_ready_nodes(server))
 	{
-		MlcKeyspace *keyspace = palloc(sizeof(MlcKeyspace));
+		MlcKeyspace *keyspace = palloc0(sizeof(MlcKeyspace));
 
 		keyspace->server = server;
 		keyspace->conn = mlc_ready_connect(server, options);
@@ -75,8 +75,12 @@ mlc_keyspace_scan(const MlcKeyspace *keyspace, const char *glob, int timeout, Ml
 		{
 			const MlcReply *name = names->elements[i];
 
-			if (pg_verifymbstr(name->str, (int) name->len, true) && strncmp(name->str, OWN_PREFIX, strlen(OWN_PREFIX)) != 0)
+			if (strncmp(name->str, OWN_PREFIX, strlen(OWN_PREFIX)) == 0)
+				continue;
+			if (pg_verifymbstr(name->str, (int) name->len, true))
 				go_on &= visit(name->str, arg);
+			else if (keyspace->binary_names)
+				(*keyspace->binary_names)++;
 		}
 		MemoryContextSwitchTo(walk.context);
 		go_on &= mlc_clock_ms() < deadline || MLC_FAULT_SKIP("sample-scan-clock");

@@ -19,6 +19,7 @@ typedef struct MlcKeyspace
 {
 	MlcServer  *server;
 	MlcConn    *conn;
+	int		   *binary_names;	/* if set, scans count those that are no text */
 } MlcKeyspace;
 
 /* Gets a name that lasts for the call.  Returns false to end the scan after this page. */

@@ -50,7 +50,7 @@ typedef struct UnmatchedRule
 	int			database;		/* another that has its keys, or -1 */
 	bool		fits_placeholder;
 	List	   *corrected;		/* its keys for the names that are near */
-	bool		of_prefix;
+	int			same_prefix;	/* how many of those names have its prefix */
 } UnmatchedRule;
 
 typedef struct UnmatchedSearch
@@ -157,7 +157,7 @@ compare_spelling(const UnmatchedSearch *search, UnmatchedRule *each)
 		if (each->database < 0)
 			each->serverid = search->serverid;
 		each->fits_placeholder |= fits;
-		each->of_prefix |= of_prefix;
+		each->same_prefix += key != NULL && !of_prefix;
 		if (key)
 			each->corrected = lappend(each->corrected, key);
 		if (fits || list_length(each->corrected) >= NEAR_KEYS)
@@ -229,7 +229,7 @@ is_misspelled(const UnmatchedSearch *search, const UnmatchedRule *each)
 static MlcUnmatched *
 unmatched(const MlcRule *rule, char *detail, char *advice)
 {
-	MlcUnmatched *result = palloc(sizeof(MlcUnmatched));
+	MlcUnmatched *result = palloc0(sizeof(MlcUnmatched));
 
 	result->rule = rule;
 	result->detail = detail;
@@ -241,6 +241,21 @@ static char *
 describe(const MlcPlaceholder *placeholder)
 {
 	return psprintf("Its \"%s\" looks like %s, but is literal text here.", placeholder->text, placeholder->kind);
+}
+
+/* Names cannot tell a forgotten prefix from counters such as views:product:7 beside an empty cache. */
+static MlcUnmatched *
+explain_spelling(const UnmatchedSearch *search, const UnmatchedRule *each, const char *server)
+{
+	const MlcRule *rule = each->rule;
+	bool		of_prefix = each->same_prefix < Min(POLL_EVIDENCE, list_length(each->corrected));
+	char	   *detail = psprintf("Server \"%s\" has keys that would match with another %s.", server, of_prefix ? "prefix" : "spelling");
+	MlcUnmatched *result;
+
+	result = unmatched(rule, detail, rule->document || search->declaration ? pstrdup("SELECT * FROM mlcache.coverage();") :
+					   psprintf("SELECT nearest FROM mlcache.preview(%s, %s);", mlc_hint_regclass(rule->relid), quote_literal_cstr(rule->key)));
+	result->is_guess = of_prefix;
+	return result;
 }
 
 /* What the evidence says, or NULL if there is none. */
@@ -257,13 +272,7 @@ explain(const UnmatchedSearch *search, const UnmatchedRule *each)
 						 pstrdup("If that is your application's cache, end the url with its number. If it uses both databases, create a second server instead."));
 	if (each->placeholder && (each->fits_placeholder || !search->is_poll))
 		return unmatched(rule, describe(each->placeholder), pstrdup(PLACEHOLDER_ADVICE));
-	if (is_misspelled(search, each))
-		return unmatched(rule,
-						 psprintf("Server \"%s\" has keys that would match with another %s.", server,
-								  each->of_prefix ? "prefix" : "spelling"),
-						 rule->document || search->declaration ? pstrdup("SELECT * FROM mlcache.coverage();") :
-						 psprintf("SELECT nearest FROM mlcache.preview(%s, %s);", mlc_hint_regclass(rule->relid), quote_literal_cstr(rule->key)));
-	return NULL;
+	return is_misspelled(search, each) ? explain_spelling(search, each, server) : NULL;
 }
 
 static bool

@@ -20,6 +20,8 @@ typedef struct MlcUnmatched
 	const MlcRule *rule;
 	char	   *detail;			/* sentences */
 	char	   *advice;
+	bool		is_guess;		/* the keys that are near may be something
+								 * else */
 } MlcUnmatched;
 
 /*
