@@ -8,11 +8,15 @@
  * the views, with the caller's rights.  In it "<" is written as an escape, so
  * that no name or error text can end the script element or begin another.
  *
+ * The page gets passed on, and any part of a key may be personal.  So it has templates,
+ * but no keys and no names of their families.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "audit/report.h"
+#include "base/finding.h"
 #include "catalog/namespace.h"
 #include "executor/spi.h"
 #include "lib/stringinfo.h"
@@ -33,15 +37,13 @@ static const char query[] =
 "  round(extract(epoch FROM at), 3), seconds, lag_ms, lag_mb, retained_mb,"
 "  apply_p50, apply_p99, hits, misses, events, evictions, checked,"
 "  violations, down)), '[]') FROM mlcache.stat_history) AS history,"
-" (SELECT coalesce(json_agg(h), '[]') FROM mlcache.health() h) AS findings,"
 " (SELECT json_agg(s) FROM mlcache.stat s) AS stat,"
 " (SELECT coalesce(json_agg(s), '[]') FROM mlcache.stat_servers s) AS servers,"
 " (SELECT json_agg(r) FROM (SELECT s.*, r.consistency, r.action"
 "  FROM mlcache.stat_rules s LEFT JOIN mlcache.rules r USING (id)"
 "  ORDER BY s.hits_l1 + s.hits_l2 + s.misses DESC, s.id LIMIT 100) r) AS rules,"
 " (SELECT json_agg(l) FROM mlcache.stat_l1 l) AS l1,"
-" (SELECT json_agg(c) FROM mlcache.consistency c) AS consistency,"
-" (SELECT json_agg(k) FROM mlcache.hot_keys(20) k) AS hot_keys";
+" (SELECT json_agg(c) FROM mlcache.consistency c) AS consistency";
 
 /* Before ALTER EXTENSION UPDATE these views are missing. */
 static const char of_results[] =
@@ -53,10 +55,27 @@ static const char of_results[] =
 static const char of_verify[] =
 ", (SELECT to_json(v) FROM mlcache.stat_result_verify v WHERE runs > 0) AS verify";
 
-/* The page gets passed on, so it has no examples of keys.  A server that is down would keep it waiting. */
+/* A server that is down would keep it waiting. */
 static const char of_coverage[] =
-", (SELECT json_agg(to_jsonb(c) - 'example') FROM (SELECT server FROM mlcache.stat_servers WHERE state = 'armed' OFFSET 0) s,"
-"  mlcache.coverage(ARRAY[s.server], '1 s') c) AS coverage";
+", (SELECT json_agg(g) FROM (SELECT c.server, status, relation, template, sum(keys) AS keys, bool_and(complete) AS complete"
+"  FROM (SELECT server FROM mlcache.stat_servers WHERE state = 'armed' OFFSET 0) s, mlcache.coverage(ARRAY[s.server], '1 s') c"
+"  GROUP BY 1, 2, 3, 4 ORDER BY 1, 2, 5 DESC) g) AS coverage";
+
+/* Like an alert, the page only names a finding whose texts may hold keys or rows. */
+static char *
+of_findings(void)
+{
+	StringInfo	names = makeStringInfo();
+
+	for (int kind = 0; kind < MLC_FINDING_KINDS; kind++)
+	{
+		if (mlc_findings[kind].alerting == MLC_ALERTING_CONFIDENTIAL)
+			appendStringInfo(names, "%s%s", names->len > 0 ? ", " : "", quote_literal_cstr(mlc_findings[kind].name));
+	}
+	return psprintf(", (SELECT coalesce(json_agg(CASE WHEN finding IN (%s) THEN json_build_object('severity', severity,"
+					" 'finding', finding, 'advice', 'SELECT * FROM mlcache.health();') ELSE to_json(h) END), '[]')"
+					" FROM mlcache.health() h) AS findings", names->data);
+}
 
 /* The document; in the current context. */
 static char *
@@ -71,7 +90,7 @@ document(void)
 
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "could not connect to SPI");
-	if (SPI_execute(psprintf("%s%s%s%s) d", query, has_results ? of_results : "", has_verify ? of_verify : "",
+	if (SPI_execute(psprintf("%s%s%s%s%s) d", query, of_findings(), has_results ? of_results : "", has_verify ? of_verify : "",
 							 has_coverage ? of_coverage : ""),
 					true, 1) != SPI_OK_SELECT || SPI_processed != 1)
 		elog(ERROR, "could not gather the report");

@@ -156,7 +156,7 @@ SKIP:
 	}
 	like($dom, qr/<td class=""><code>p:\{id\}<\/code><\/td><td class="">strong<\/td>/, 'the rule');
 	like($dom, qr/<td class="">an hour<\/td><td class="n">\d+<\/td><td class="n">1<\/td>/, 'what the audit found');
-	like($dom, qr/<td class=""><code>p:\d+<\/code><\/td><td class="n">\d+<\/td>/, 'hot keys');
+	unlike($json, qr/\bp:\d/, 'no key, however hot');
 	like($dom, qr/&lt;\/script&gt;&lt;script&gt;/, 'a name that is a script is a name');
 	cmp_ok($body{texts}, '>', 100, 'there is a lot to read');
 	cmp_ok($body{contrast}, '>=', 4.5, '...and it can be read');
@@ -177,6 +177,16 @@ SKIP:
 
 	chromium("--screenshot=$dir/report.png");
 	cmp_ok(-s "$dir/report.png" // 0, '>', 50_000, 'there is something to see');
+
+	$t->redis->start;
+	$t->wait_armed;
+	$t->sql(qq{SELECT mlcache.detach('p'), mlcache.detach('"$evil"'), mlcache.attach('p', 'own:{id}', action => 'delete')});
+	$file = "$dir/deletes.html";
+	append_to_file($file, $t->sql('SELECT mlcache.report()'));
+	($dom, $console) = chromium('--dump-dom');
+	$dom =~ s/<script.*?<\/script>//gs;
+	like($dom, qr/Keys that rules cover.*own:\{id\}/s, 'with only the action "delete" it shows coverage and rules');
+	unlike($dom, qr/hit ratio|read in SQL|shared memory/i, '...and nothing about hits');
 }
 
 $t->stop;

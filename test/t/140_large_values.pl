@@ -102,6 +102,7 @@ $t->sql("SELECT mlcache.set('free', repeat('x', 1500000)); INSERT INTO page VALU
 $t->wait_applied;
 is($redis->command('EXISTS', 'free'), 0, 'set: the old value is removed');
 like(finding('free'), qr/proto-max-bulk-len/, 'set: health() gives the reason');
+unlike($t->sql('SELECT mlcache.report()'), qr/"free"/, '...while the report does not name the key');
 $t->wait_for('the reload to be left out', sub { finding('page:1') =~ /proto-max-bulk-len/ });
 is($t->stat('errors'), 0, 'set and refresh lose no connection');
 

@@ -50,8 +50,8 @@ is(coverage('example, keys', "family = 'shop:user:*' AND status = 'matched'"), '
 my $report;
 
 # It has only a second for them.
-$t->ok_soon(sub { ($report = $t->sql('SELECT mlcache.report()')) =~ /"family": "shop:session:\*"/ }, 'the report has the families');
-unlike($report, qr/shop:session:t\dk/, '...but no key');
+$t->ok_soon(sub { ($report = $t->sql('SELECT mlcache.report()')) =~ /"template":null,"keys":26/ }, 'the report counts the unknown keys');
+unlike($report, qr/shop:session|x9f8e/, '...but names no part of one');
 
 # ---------- who sees what ----------
 
