@@ -82,6 +82,8 @@ class Cache {
   /** @type {{ near: import('./near').Near, holder: import('./holder').Holder } | undefined} */
   #nearCaches;
   #isClosed = false;
+  /** @type {Set<import('./events').Follower>} */
+  #followers = new Set();
   /** @type {import('./merge').Merger | undefined} */
   #merger;
   /** @type {import('./positions').Positions | undefined} */
@@ -312,12 +314,22 @@ class Cache {
 
   /** @param {string | null} after */
   events(after = null) {
-    return new (require('./events').Follower)(this.#gateway, after).events(() => this.#isClosed);
+    return this.#follow(after).events();
+  }
+
+  async position() {
+    return this.#follow(null).position();
+  }
+
+  /** @param {string | null} after */
+  #follow(after) {
+    return new (require('./events').Follower)(this.#gateway, after, () => this.#isClosed, this.#followers);
   }
 
   async close() {
     this.#isClosed = true;
     await Promise.all([this.#nearCaches?.near.close(), this.#nearCaches?.holder.close(), this.#merger?.close()]);
+    await Promise.all([...this.#followers].map((follower) => follower.close()));
     await this.#redis.close();
     this.#redis.client?.off('error', this.#onError);
   }

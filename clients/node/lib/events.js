@@ -3,27 +3,43 @@
 //
 // Each page is read from the last known entry on, that one included. Redis trims the oldest
 // entries and a failover loses the newest, so nothing is missing for as long as that entry is there.
+// A stream without entries has the position '0-N', where N counts those that are gone.
 const { setTimeout: sleep } = require('node:timers/promises');
+const { NO_SERVER } = require('./postgres');
 const { isReply, messageOf } = require('./redis');
 const { BEGINNING, STREAM, fields, readExtent, readPage } = require('./stream');
+const { StreamLink } = require('./streamlink');
 
 /** @import { CacheEvent } from './index' */
 /** @import { Gateway } from './gateway' */
-/** @import { Redis } from './redis' */
 
 const MAX_PART = 2n ** 64n - 1n; // of an id
-const PAUSE = 100; // ms after a failure
+const FIRST_PAGE = 10; // entries, while their size is not known
+const MAX_PAGE = 250;
+const PAGE_BYTES = 1_000_000;
+const IDLE_BYTES = 10; // a ms, for reading the last entry again
+const WARN_AFTER = 4; // checks in a row that find Redis unarmed
+// All in ms.
+const PAUSE = 100; // after a failure
+const CHECK_EVERY = 1000;
+const ARMING_WAIT = 5000;
 const NEEDS_STREAM = "events() needs a server with the option stream: ALTER SERVER ... OPTIONS (ADD stream '100000')";
 
-/** @param {string} position @returns {CacheEvent} */
-const gapAt = (position) => (
-  { op: 'gap', position, key: null, version: null, payload: null, rule: null, tag: null, pattern: null });
-
-/** @param {[string, string[]]} entry @returns {CacheEvent} */
-function eventOf([position, pairs]) {
-  const { op, key = null, version = null, payload = null, rule, tag = null, pattern = null } = fields(pairs);
+/** @param {string} position @param {string[]} pairs @returns {CacheEvent} */
+function eventOf(position, pairs) {
+  const {
+    op, key = null, version = null, payload = null, rule, tag = null, pattern = null, deleted, template = null,
+  } = fields(pairs);
   if (pattern === '*') return gapAt(position); // This is how the relay announces a gap.
-  return { op, position, key, version, payload, rule: rule ? Number(rule) : null, tag, pattern };
+  return {
+    op, position, key, version, payload, rule: rule ? Number(rule) : null, tag, pattern,
+    deleted: Boolean(deleted), template,
+  };
+}
+
+/** @param {string} position */
+function gapAt(position) {
+  return eventOf(position, ['op', 'gap']);
 }
 
 /** @param {unknown} position */
@@ -45,117 +61,265 @@ function idBefore(position) {
 /** @param {unknown} error */
 const isDenied = (error) => messageOf(error).startsWith('NOPERM');
 
+/** A number that sorts as the id does. @param {string} position */
+const rankOf = (position) => position.split('-').map(BigInt).reduce((time, sequence) => (time << 64n) + sequence);
+
 class Follower {
   /** @type {string | null} */
   #lastId;
-  #trimmed = 0; // entries that were gone when lastId became BEGINNING
+  /** Null while the caller waits for us. @type {number | null} */
+  #calledAt = performance.now();
   #namespace = ''; // empty if PostgreSQL did not answer
+  /** '0' gives the entries up to this id as they are. Null until it is known. @type {string | null} */
+  #replayEnd;
+  #count;
+  #patience; // for a reply that has entries
+  /** When a gap was found that is yet to be given. @type {number | null} */
+  #gapSince = null;
+  #nextCheck = 0;
+  #nextRead = 0;
+  #unarmedChecks = 0;
   #hasFailed = false;
   #isAtEnd = false;
-  /** For waiting, which would block the application's connection. @type {Redis | null} */
-  #link = null;
+  /** @type {CacheEvent[]} */
+  #ready = [];
+  #link;
 
-  /** @param {Gateway} gateway @param {string | null} after */
-  constructor(gateway, after) {
+  /**
+   * @param {Gateway} gateway @param {string | null} after @param {() => boolean} isClosed
+   * @param {Set<Follower>} running Those that the cache must close.
+   */
+  constructor(gateway, after, isClosed, running) {
     if (gateway.redis.client === null) throw new TypeError('events() needs a cache with a Redis');
     this.gateway = gateway;
-    this.redis = gateway.redis;
+    this.isClosed = isClosed;
+    this.running = running;
+    this.timeout = this.#patience = gateway.redis.timeout;
+    this.#link = new StreamLink(gateway.redis);
     this.#lastId = after === null ? null : checked(after);
+    this.#replayEnd = this.#lastId === BEGINNING ? null : BEGINNING;
+    this.#count = this.#lastId === BEGINNING ? MAX_PAGE : FIRST_PAGE;
   }
 
-  /** @param {() => boolean} isClosed */
-  async* events(isClosed) {
-    const server = await this.#lookUp();
-    if (server && !server.stream) throw new Error(NEEDS_STREAM);
-    this.#namespace = server?.namespace ?? '';
+  /** A generator's own return() and throw() would wait for the next event. */
+  events() {
+    const events = this.#generate();
+    for (const name of /** @type {const} */ (['return', 'throw'])) {
+      const end = events[name].bind(events);
+      events[name] = async (/** @type {any} */ value) => {
+        await this.close();
+        return end(value);
+      };
+    }
+    return events;
+  }
+
+  /** Waits for the position of the stream's end. */
+  async position() {
+    this.#calledAt = null;
     try {
-      while (!isClosed()) {
-        const events = await this.#step();
+      await this.#begin();
+      while (this.#lastId === null) {
+        if (this.isClosed()) throw new Error('the cache is closed');
+        await this.#step();
+      }
+      return this.#lastId;
+    } finally {
+      await this.close();
+    }
+  }
+
+  async close() {
+    this.isClosed = () => true;
+    this.running.delete(this);
+    await this.#link.hangUp();
+  }
+
+  async* #generate() {
+    try {
+      await this.#begin();
+      while (!this.isClosed()) {
+        await this.#step();
+        // A truncate at the end of a full page may belong to a gap on the next one.
+        if (!this.#isAtEnd && this.#ready.at(-1)?.op === 'truncate') continue;
+        const events = this.#ready.splice(0);
         for (const event of events) {
-          if (isClosed()) return;
+          if (this.isClosed()) return;
           yield event;
         }
-        if (events.at(-1)?.op === 'gap' && !isClosed()) await this.#warnIfOff();
+        if (events.at(-1)?.op === 'gap' && !this.isClosed()) await this.#warnIfOff();
       }
     } finally {
-      await this.#hangUp();
+      await this.close();
     }
   }
 
   /** The stream can be read while PostgreSQL is away, so that is no error. */
-  #lookUp() {
-    return this.gateway.lookUp().catch(() => null);
+  async #begin() {
+    this.running.add(this);
+    const server = await this.gateway.lookUp().catch(
+      (error) => (messageOf(error).startsWith(NO_SERVER) ? Promise.reject(error) : null));
+    if (server && !server.stream) throw new Error(NEEDS_STREAM);
+    this.#namespace = server?.namespace ?? '';
   }
 
   /** The last entry of a stream that is off is a gap. */
   async #warnIfOff() {
-    const server = await this.#lookUp();
+    const server = await this.gateway.lookUp().catch(() => null);
     if (server && !server.stream) this.gateway.monitor.warn('the stream was turned off', NEEDS_STREAM);
   }
 
   async #step() {
     try {
-      return await (this.#lastId === null ? this.#skipToEnd(this.#hasFailed) : this.#read(this.#lastId));
+      if (await this.#shouldRead()) await this.#readPatiently();
     } catch (error) {
+      if (this.isClosed()) return;
       if (isDenied(error)) throw error;
-      this.#hasFailed = true;
+      [this.#hasFailed, this.#isAtEnd] = [true, false];
       this.gateway.monitor.warn('events() waits for Redis', error);
+      await this.#link.hangUp();
       await sleep(PAUSE);
-      return [];
+      // The next step meets an error that lasts.
+      if (this.gateway.redis.isCluster) await this.gateway.redis.findMaster(STREAM).catch(() => {});
     }
   }
 
-  /** @param {boolean} isGap */
-  async #skipToEnd(isGap) {
-    const { lastId, added, trimmed } = await readExtent(this.redis);
-    [this.#lastId, this.#trimmed] = [added > trimmed ? lastId : BEGINNING, trimmed];
-    return isGap ? [gapAt(this.#lastId)] : [];
+  /** At the end of the stream it waits a moment for the next entry. */
+  async #shouldRead() {
+    if (this.#hasFailed) await this.#checkMaster(); // A silent Redis fails here, and gets no more patience.
+    if (!this.#isAtEnd || this.#lastId === null) return true;
+    const wait = Math.ceil(Math.min(this.timeout, 1000) / 4);
+    if ((await readPage(this.#link, this.#lastId, wait, 1)).length > 0) return true;
+    if (performance.now() >= this.#nextCheck) await this.#checkMaster();
+    return performance.now() >= this.#nextRead;
   }
 
-  /** @param {string} lastId */
-  async #read(lastId) {
-    if (this.#isAtEnd && !await this.#wait(lastId)) await this.#checkMaster();
-    const entries = await readPage(this.redis, lastId === BEGINNING ? lastId : idBefore(lastId));
-    const isWhole = lastId === BEGINNING
-      ? (await readExtent(this.redis)).trimmed === this.#trimmed : entries[0]?.[0] === lastId;
-    if (entries[0]?.[0] === lastId) entries.shift();
-    this.#isAtEnd = entries.length < 2;
-    if (entries.length === 0) return isWhole ? [] : this.#skipToEnd(true);
-    this.#lastId = entries[entries.length - 1][0];
-    return [...(isWhole ? [] : [gapAt(lastId)]), ...entries.map(eventOf)];
-  }
-
-  /**
-   * Returns whether an entry has come. The link follows no redirection and no failover, so
-   * its errors only replace it. The read that comes next meets those that last.
-   * @param {string} lastId
-   */
-  async #wait(lastId) {
-    try {
-      this.#link ??= await this.redis.openLink(await this.redis.master(STREAM));
-      return (await readPage(this.#link, lastId, Math.ceil(Math.min(this.redis.timeout, 1000) / 4), 1)).length > 0;
-    } catch {
-      await this.#hangUp();
-      await sleep(PAUSE);
-      return false;
-    }
-  }
-
-  /** A master that was replaced may go on answering. The gateway then connects anew. */
+  /** False if it is unarmed. It may have been replaced then, so we connect anew. */
   async #checkMaster() {
-    if (!this.#namespace || this.redis.isCluster) return;
-    for (const redis of [this.redis, this.#link]) {
-      const isArmed = await redis?.fcall('mlc_state', [], this.#namespace).then(
-        (state) => Number(state[4]) === 1, (error) => isDenied(error) || !isReply(error));
-      if (redis === this.redis) this.gateway.answered(isArmed ? 'armed' : 'unarmed');
-      else if (!isArmed) await this.#hangUp();
+    const mayBeArmed = await this.#link.send(['fcall', 'mlc_state', 0, this.#namespace || '-']).then(
+      (state) => Number(state[4]) === 1, (error) => (isReply(error) ? isDenied(error) : Promise.reject(error)));
+    this.#nextCheck = performance.now() + CHECK_EVERY;
+    if (mayBeArmed || !this.#namespace) {
+      this.#unarmedChecks = 0;
+      return true;
+    }
+    if (++this.#unarmedChecks >= WARN_AFTER) {
+      this.gateway.monitor.warn('Redis is not armed for this database', 'events() waits; see SELECT * FROM mlcache.health()');
+    }
+    await this.#link.hangUp();
+    return false;
+  }
+
+  /** After a timeout it asks for one entry and doubles the time, so that any row gets by. */
+  async #readPatiently() {
+    const began = performance.now();
+    this.#link.timeout = this.#patience;
+    try {
+      if (this.#gapSince !== null) await this.#giveGap(this.#gapSince);
+      else if (this.#lastId === null) await this.#findStart();
+      else if (this.#lastId.startsWith('0-')) await this.#readOldest(this.#lastId);
+      else await this.#readAfter(this.#lastId);
+    } catch (error) {
+      this.#count = 1;
+      if (performance.now() - began > this.#patience / 2) this.#patience *= 2;
+      throw error;
+    } finally {
+      this.#link.timeout = this.timeout;
+    }
+    this.#hasFailed = false;
+    this.#patience = Math.max(this.timeout, Math.min(this.#patience, Math.ceil(4 * (performance.now() - began))));
+  }
+
+  async #findEnd() {
+    const { lastId, added, trimmed } = await readExtent(this.#link);
+    return added > trimmed ? lastId : `0-${trimmed}`;
+  }
+
+  /** Goes on from the end, since the oldest entries would be trimmed during a reload. @param {number} since */
+  async #giveGap(since) {
+    const end = await this.#findEnd();
+    const mayWait = performance.now() < since + Math.max(ARMING_WAIT, this.timeout);
+    if (end === BEGINNING && mayWait && !await this.#checkMaster()) {
+      await sleep(CHECK_EVERY / 2); // Its arming will announce another gap.
+      return;
+    }
+    [this.#lastId, this.#gapSince, this.#replayEnd] = [end, null, BEGINNING];
+    this.#ready.push(gapAt(end));
+  }
+
+  #noteGap() {
+    while (this.#ready.at(-1)?.op === 'truncate') this.#ready.pop(); // The gap stands for these.
+    [this.#gapSince, this.#isAtEnd] = [performance.now(), false];
+  }
+
+  /** Begins where the stream ended when events() was called, or else with a gap. */
+  async #findStart() {
+    const end = await this.#findEnd();
+    const start = this.#calledAt === null ? end : await this.#idAt(this.#calledAt);
+    if (this.#hasFailed || start === null) {
+      this.#noteGap();
+    } else if (start === end || (rankOf(end) < rankOf(start) && !end.startsWith('0-'))) {
+      this.#lastId = end;
+    } else {
+      const entries = await this.#readPage(start);
+      const [oldest] = await readPage(this.#link, BEGINNING, 0, 1);
+      if (entries.length > 0 && oldest && rankOf(oldest[0]) < rankOf(start)) this.#take(entries);
+      else this.#noteGap();
     }
   }
 
-  async #hangUp() {
-    const link = this.#link;
-    this.#link = null;
-    await link?.retire();
+  /** An id below all that Redis has given since then, or null if that is not known. @param {number} moment */
+  async #idAt(moment) {
+    const clock = await this.#link.send(['time']).catch((error) => (isReply(error) ? null : Promise.reject(error)));
+    const elapsed = performance.now() - moment;
+    // After a longer time, this may be another master with another clock.
+    if (!clock || elapsed > this.timeout) return null;
+    return idBefore(`${Math.floor(clock[0] * 1000 + clock[1] / 1000 - elapsed)}-0`);
+  }
+
+  /** @param {string} position */
+  async #readOldest(position) {
+    const entries = await this.#readPage(BEGINNING);
+    const { lastId, trimmed } = await readExtent(this.#link);
+    if (position !== `0-${trimmed}`) {
+      if (this.#replayEnd || entries.length === 0) {
+        this.#noteGap();
+        return;
+      }
+      this.#ready.push(gapAt(position));
+    }
+    this.#replayEnd ??= lastId;
+    this.#take(entries);
+  }
+
+  /** @param {string} position */
+  async #readAfter(position) {
+    const entries = await this.#readPage(idBefore(position));
+    if (entries[0]?.[0] === position) this.#take(entries.slice(1));
+    else this.#noteGap();
+  }
+
+  /** Also sizes the next page by the widest entry of this one. @param {string} after */
+  async #readPage(after) {
+    const entries = await readPage(this.#link, after, 0, this.#count + 1);
+    const sizes = entries.map(([, pairs]) => pairs.reduce((sum, text) => sum + text.length, 0));
+    this.#isAtEnd = entries.length <= this.#count;
+    this.#count = Math.min(MAX_PAGE, 4 * this.#count, Math.ceil(PAGE_BYTES / Math.max(1, ...sizes)));
+    this.#nextRead = performance.now() + Math.max(CHECK_EVERY, (sizes.at(-1) ?? 0) / IDLE_BYTES);
+    return entries;
+  }
+
+  /** @param {[string, string[]][]} entries */
+  #take(entries) {
+    for (const [position, pairs] of entries) {
+      const event = eventOf(position, pairs);
+      if (event.op === 'gap' && rankOf(position) > rankOf(this.#replayEnd ?? BEGINNING)) {
+        this.#noteGap();
+        return;
+      }
+      this.#ready.push(event);
+      this.#lastId = position;
+    }
   }
 }
 

@@ -12,6 +12,7 @@ const { callLoader, currentLoan, isPool, mayBeInTransaction, withConnection } = 
  * @typedef {{value: string | null, bound: string | null, standby: boolean}} Loaded
  */
 
+const NO_SERVER = 'this database has no mlcache server';
 const SERVER = `
 SELECT coalesce(o ->> 'namespace', 'db' || d.oid) AS namespace,
        coalesce((o ->> 'cluster')::boolean, false) AS cluster,
@@ -46,7 +47,7 @@ async function hasOwnView(database) {
 /** @param {Database} database @param {string | null} name @returns {Promise<Server>} */
 const lookUpServer = (database, name) => withConnection(database, async (connection) => {
   const [row] = (await connection.query(SERVER, [name])).rows;
-  if (!row && name) throw new Error(`this database has no mlcache server ${name}`);
+  if (!row && name) throw new Error(`${NO_SERVER} ${name}`);
   if (!row) return { namespace: '', cluster: false, stream: false, claim: '' };
   const prefix = row.has_prefix ? 'mlcache.claim_prefix()' : row.has_control && OLD_CLAIM_PREFIX;
   const { namespace, cluster, stream } = row;
@@ -81,4 +82,4 @@ function load(database, loader, { params, minVersion }, toFill) {
   });
 }
 
-module.exports = { hasOwnView, load, lookUpServer, select };
+module.exports = { NO_SERVER, hasOwnView, load, lookUpServer, select };

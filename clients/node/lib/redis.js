@@ -134,7 +134,7 @@ class Redis {
     try {
       await work(link);
     } finally {
-      await link.#disconnect();
+      await link.disconnect();
     }
   }
 
@@ -154,6 +154,14 @@ class Redis {
       `${options.host}:${options.port}` === client.slots[slot(key)]?.[0]);
   }
 
+  /** Asks some node of a cluster who has the key, since its last master may be silent. @param {string} key */
+  findMaster(key) {
+    const { client } = this;
+    if (this.isIoredis) return this.#inTime(new Promise((resolve) => { client.refreshSlotsCache(resolve); }));
+    // This name is in the key's slot, and the ACLs of every reader cover it.
+    return this.send(['get', `mlc:state:{${key}}`]);
+  }
+
   /** Opens a link: another connection to a master, which never reconnects. @param {any} master */
   async openLink(master) {
     if (!master?.duplicate) throw new Error('the driver has no client for the master');
@@ -166,7 +174,7 @@ class Redis {
     try {
       await this.#inTime(client.connect());
     } catch (error) {
-      await link.#disconnect();
+      await link.disconnect();
       throw error;
     }
     return link;
@@ -197,10 +205,10 @@ class Redis {
   async retire() {
     this.#onEnd();
     await Promise.allSettled([this.send(['ping'])]);
-    await this.#disconnect();
+    await this.disconnect();
   }
 
-  async #disconnect() {
+  async disconnect() {
     const { client } = this;
     if (this.isIoredis || client.isOpen) await (client.destroy ?? client.disconnect).call(client);
   }

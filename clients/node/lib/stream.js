@@ -18,7 +18,7 @@ function fields(pairs) {
 
 /**
  * The entries after lastId, each an id and a list of pairs. Waits so many ms for the first.
- * @param {Redis} redis @param {string} lastId @returns {Promise<[string, string[]][]>}
+ * @param {Pick<Redis, 'send'>} redis @param {string} lastId @returns {Promise<[string, string[]][]>}
  */
 async function readPage(redis, lastId, wait = 0, count = PAGE) {
   const block = wait ? ['BLOCK', wait] : [];
@@ -28,7 +28,7 @@ async function readPage(redis, lastId, wait = 0, count = PAGE) {
 
 /**
  * The last id that was given, how many entries were ever added, and how many are gone.
- * @param {Redis} redis @returns {Promise<{lastId: string, added: number, trimmed: number}>}
+ * @param {Pick<Redis, 'send'>} redis @returns {Promise<{lastId: string, added: number, trimmed: number}>}
  */
 async function readExtent(redis) {
   try {

@@ -2,6 +2,7 @@
 import asyncio
 import contextlib
 import sys
+import weakref
 from typing import (TYPE_CHECKING, Any, AsyncGenerator, AsyncIterator, Awaitable, Callable,
                     Coroutine, Hashable, Iterable, Mapping, Sequence, TypeVar)
 
@@ -18,7 +19,7 @@ from ._options import Options
 from ._redis import node_of, own_client, pools_of, timeout_of
 
 if TYPE_CHECKING:
-    from ._events import Event
+    from ._events import AsyncEvents
 
 T = TypeVar("T")
 
@@ -69,6 +70,12 @@ class LoopClient:
             await pool.disconnect()
 
 
+def abandon(loops: Mapping[asyncio.AbstractEventLoop, LoopClient]) -> None:
+    """Has their connections closed, since a loop also closes a generator that is dropped."""
+    for client in loops.values():
+        del client.lifetime
+
+
 class AsyncIo(Exchanges):
     def __init__(self, redis: Any, database: Any, timeout: float) -> None:
         self.given = redis
@@ -117,6 +124,14 @@ class AsyncIo(Exchanges):
             with contextlib.suppress(*REDIS_ERRORS):    # they are given up either way
                 await pool.disconnect(inuse_connections=False)
 
+    def twin(self) -> "AsyncIo":
+        twin = AsyncIo(self.given, self.database, self.timeout)
+        weakref.finalize(twin, abandon, twin.loops)
+        return twin
+
+    async def hang_up(self) -> None:
+        await self.close()
+
     async def _take(self, key: str, ask: AskError | None) -> Link:
         pool = await self._pool(key, ask)
         connection = await cancellable(pool.get_connection(*PURPOSE), undo=pool.release)
@@ -134,10 +149,16 @@ class AsyncIo(Exchanges):
         await cancellable(connection.send_packed_command(packed, check_health))
 
     async def _read(self, connection: Any) -> Any:
-        return await connection.read_response()
+        if not self.patience:
+            return await connection.read_response()
+        usual, connection.socket_timeout = connection.socket_timeout, self.patience
+        try:
+            return await connection.read_response()
+        finally:
+            connection.socket_timeout = usual
 
-    async def _route(self, *command: Argument) -> None:
-        await cancellable(self.given.execute_command(*command))
+    async def _route(self, *command: Argument, **options: str) -> None:
+        await cancellable(self.given.execute_command(*command, **options))
 
     async def _pool(self, key: str, ask: AskError | None) -> Any:
         here = await self._here()
@@ -276,8 +297,11 @@ class AsyncCache(BaseCache):
     async def invalidate_tag(self, tag: str) -> None:
         await self._reader.invalidate_tag(tag)
 
-    def events(self, after: str | None = None) -> AsyncIterator["Event"]:
-        """Without a position, it gives the changes from its first step on."""
+    async def position(self) -> str:
+        return await self._follow(None).position()
+
+    def events(self, after: str | None = None) -> "AsyncEvents":
+        """Without a position, it begins with a gap if its first step comes late."""
         from ._events import AsyncEvents
         return AsyncEvents(self._follow(after))
 
@@ -287,6 +311,7 @@ class AsyncCache(BaseCache):
 
     async def close(self) -> None:
         await self._close_reader()
+        await self._close_followers()
         await self._io.close()
 
     async def __aenter__(self) -> "AsyncCache":

@@ -1,7 +1,9 @@
 """What Cache and AsyncCache have in common."""
+import contextlib
 import dataclasses
 import importlib
 import os
+import weakref
 from typing import TYPE_CHECKING, Callable, Literal, Mapping, TypeVar
 
 from ._drivers import DRIVERS
@@ -14,7 +16,7 @@ from ._options import Options, Vary
 from ._recorder import Recorder
 
 if TYPE_CHECKING:
-    from ._events import Follower
+    from ._follower import Follower
     from ._reader import Reader
 
 T = TypeVar("T")
@@ -24,7 +26,7 @@ Taker = Literal["redis", "postgres"]
 def _import_the_rest() -> None:
     """A child would wait for ever for an import that another thread of its parent has begun."""
     drivers = [f"_drivers.{each}" for each in (*DRIVERS, "sqlalchemy")]
-    for name in "_reader", "_events", "_merge", "_verify", *drivers:
+    for name in "_reader", "_follower", "_merge", "_verify", *drivers:
         importlib.import_module("." + name, __package__)
 
 
@@ -41,6 +43,7 @@ class BaseCache:
         self._holds = options.hold
         self._is_closed = False
         self._readers: list["Reader"] = []
+        self._followers: weakref.WeakSet["Follower"] = weakref.WeakSet()
 
     @property
     def _reader(self) -> "Reader":
@@ -58,8 +61,15 @@ class BaseCache:
             await self._reader.close()
 
     def _follow(self, after: str | None) -> "Follower":
-        from ._events import Follower
-        return Follower(self._gateway, after, lambda: self._is_closed)
+        from ._follower import Follower
+        follower = Follower(self._gateway, after, lambda: self._is_closed)
+        self._followers.add(follower)
+        return follower
+
+    async def _close_followers(self) -> None:
+        with contextlib.suppress(KeyError):     # Another thread may drop the last one.
+            while self._followers:
+                await self._followers.pop().close()
 
     async def _merge(self, key: str, changes: Mapping[str, object]) -> Taker:
         from ._merge import merge

@@ -5,7 +5,7 @@ import threading
 import time
 import weakref
 from typing import (TYPE_CHECKING, Any, AsyncIterator, Callable, Coroutine, Hashable, Iterable,
-                    Iterator, Mapping, Sequence)
+                    Mapping, Sequence)
 
 import redis as driver
 from redis.exceptions import AskError, RedisClusterException
@@ -21,7 +21,7 @@ from ._options import Options
 from ._redis import node_of, own_client, pools_of, timeout_of
 
 if TYPE_CHECKING:
-    from ._events import Event
+    from ._events import Events
 
 _caches: weakref.WeakSet[BaseCache] = weakref.WeakSet()
 
@@ -73,6 +73,12 @@ class BlockingIo(Exchanges):
             if not isinstance(pool, driver.BlockingConnectionPool):
                 pool.disconnect(inuse_connections=False)
 
+    def twin(self) -> "BlockingIo":
+        return BlockingIo(self.given, self.database, self.timeout)
+
+    async def hang_up(self) -> None:
+        self.close()
+
     async def _take(self, key: str, ask: AskError | None) -> Link:
         client, given = self.client, self.given
         if self.is_cluster:
@@ -94,9 +100,9 @@ class BlockingIo(Exchanges):
     async def _read(self, connection: Any) -> Any:
         return connection.read_response()
 
-    async def _route(self, *command: Argument) -> None:
+    async def _route(self, *command: Argument, **options: str) -> None:
         try:
-            self.client.execute_command(*command)
+            self.client.execute_command(*command, **options)
         except RedisClusterException:
             # redis-py 4.3 drops the client of a dead node, and cannot pass a seed that has none.
             for seed in list(self.client.nodes_manager.startup_nodes.values()):
@@ -248,8 +254,12 @@ class Cache(BaseCache):
         """Has the tag's keys removed from every cache once the transaction commits."""
         run(self._reader.invalidate_tag(tag))
 
-    def events(self, after: str | None = None) -> Iterator["Event"]:
-        """Returns the changes from now on, or from the position of an event on, until close().
+    def position(self) -> str:
+        """Returns the end of the stream, for events(after).  It waits and raises as that does."""
+        return run(self._follow(None).position())
+
+    def events(self, after: str | None = None) -> "Events":
+        """Returns the changes from now on, or from a position on, until close().
 
         It waits while Redis is away.  An event with the op "gap" stands for any that may be
         missing.  Raises LookupError if the server lacks the option stream.
@@ -265,6 +275,7 @@ class Cache(BaseCache):
     def close(self) -> None:
         """Stops the near cache and events().  Clients and connections passed in stay open."""
         run(self._close_reader())
+        run(self._close_followers())
         self._io.close()
 
     def __enter__(self) -> "Cache":

@@ -19,6 +19,11 @@ REDIRECTIONS = 3
 KEY_AT: dict[Argument, int] = {"FCALL": 3, "FCALL_RO": 3, "XINFO": 2, b"XREAD": -2}
 
 
+def name_beside(key: str) -> str:
+    """A name in the key's slot that the ACLs of every reader cover."""
+    return "mlc:state:" + (key if "}" in key else f"{{{key}}}")
+
+
 class Link:
     def __init__(self, pool: Any, connection: Any, is_shared: bool) -> None:
         self.pool, self.connection = pool, connection
@@ -30,6 +35,7 @@ class Exchanges:
     """A part of both kinds of Io, which supply the first group of methods."""
 
     is_cluster: bool
+    patience = 0.0
 
     async def _take(self, key: str, ask: AskError | None) -> Link:
         """A link to the node that ask names, or else to the key's master."""
@@ -44,7 +50,7 @@ class Exchanges:
     async def _read(self, connection: Any) -> Any:
         raise NotImplementedError
 
-    async def _route(self, *command: Argument) -> None:
+    async def _route(self, *command: Argument, **options: str) -> None:
         """Has the cluster's client send a command, which updates its map of the slots."""
         raise NotImplementedError
 
@@ -110,9 +116,11 @@ class Exchanges:
             except REDIS_ERRORS as error:
                 let_through(error)
                 ask = None
-            # This name is in the key's slot, and the ACLs of every reader cover it.
-            await self._route("GET", "mlc:state:" + (key if "}" in key else f"{{{key}}}"))
+            await self._route("GET", name_beside(key))
         return await self._call(key, command, ask)
+
+    async def find_master(self, key: str) -> None:
+        await self._route("GET", name_beside(key), target_nodes="random")
 
     async def _call(self, key: str, command: Sequence[Argument], ask: AskError | None) -> Any:
         *_, reply = await self.pipeline(key, [("ASKING",), command] if ask else [command], ask)

@@ -34,6 +34,8 @@ class Io(Protocol):
     """The application's Redis.  With None, nothing but PostgreSQL may be used."""
     timeout: float
     """How long Redis may take to answer."""
+    patience: float
+    """If not 0, how long a whole reply may take where the driver limits that."""
     is_cluster: bool
     database: Any
     """What the application gave."""
@@ -63,6 +65,15 @@ class Io(Protocol):
 
     async def reconnect(self) -> None:
         """Has later commands use new connections to Redis."""
+
+    def twin(self) -> "Io":
+        """Returns another Io for the same servers, with its own connections to Redis."""
+
+    async def hang_up(self) -> None:
+        """Closes a twin's connections, also those in use.  Later commands open new ones."""
+
+    async def find_master(self, key: str) -> None:
+        """Asks some node of a cluster who has the key, since its last master may be silent."""
 
     def link(self, key: str = "") -> AsyncContextManager[Any]:
         """Lends a connection to the key's master, which repeats no command.  May raise Unsent.

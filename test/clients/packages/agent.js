@@ -11,6 +11,7 @@ const translate = (options) => Object.fromEntries(Object.entries(options).map(([
   [camel(name), typeof value === 'number' && name !== 'near_size' ? value * 1000 : value]));
 
 async function connect(address, username) {
+  if (address.sentinel) return require('../history/sentinel').connect(process.argv[2], address.sentinel);
   const login = username ? { username, password: 'secret' } : {};
   const node = typeof address === 'number' && { host: '127.0.0.1', port: address };
   if (process.argv[2] === 'ioredis') {
@@ -25,7 +26,7 @@ async function connect(address, username) {
   return client;
 }
 
-let redis, database, cache, locks, warnings, heard, endings, events;
+let redis, database, cache, locks, warnings, heard, endings, events, waiting;
 const agent = {
   async open(address, postgres, pool, user, options) {
     delete options.retries; // ioredis needs no asking
@@ -45,7 +46,7 @@ const agent = {
     await cache.close();
     // node-redis leaves a socket open that was connecting at the time of disconnect().
     const own = redis?.on('error', () => {}).on('connect', () => own.unref?.());
-    await Promise.all([own?.disconnect(), database.end()]);
+    await Promise.all([(own?.disconnect ?? own?.destroy)?.call(own), database.end()]);
     await Promise.all(endings);
   },
   warnings: () => warnings,
@@ -80,6 +81,8 @@ const agent = {
     events = cache.events(typeof after === 'object' ? null : after);
   },
   nextEvent: async () => (await events.next()).value,
+  leaveWaiting() { waiting = agent.nextEvent(); },
+  unfollow: () => events.return().then(() => waiting),
   newLock(handle, name, options) { locks[handle] = cache.lock(name, options); },
   onLock: (handle, method) => locks[handle][method](database),
   readWithoutRoom: (name) => cache.lock(name, { ttl: 600000 }).hold(async () => {

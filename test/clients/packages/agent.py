@@ -42,12 +42,16 @@ class Agent(logging.Filter):
         else:
             kind = psycopg.AsyncConnection if ASYNC else psycopg.Connection
             self.database = await done(kind.connect(
-                autocommit=True, row_factory=psycopg.rows.dict_row, **postgres))
+                row_factory=psycopg.rows.dict_row, **{"autocommit": True, **postgres}))
+        driver = redis.asyncio if ASYNC else redis
+        timeout = 1 if options.get("timeout") == 1 else 30
         self.client = isinstance(address, int) and (
-            redis.asyncio if ASYNC else redis).RedisCluster("127.0.0.1", address, socket_timeout=30)
+            driver.RedisCluster("127.0.0.1", address, socket_timeout=timeout))
+        if isinstance(address, dict):
+            sentinel = driver.Sentinel([("127.0.0.1", address["sentinel"])], socket_timeout=timeout)
+            self.client = sentinel.master_for("main")
         url = f"unix://{user}:secret@{address}" if user else f"unix://{address}"
         if retries:         # as redis-py 6 does by default
-            driver = redis.asyncio if ASYNC else redis
             self.client = driver.Redis.from_url(
                 url, socket_timeout=600, retry=driver.retry.Retry(redis.backoff.NoBackoff(), 3),
                 retry_on_error=[redis.ConnectionError])
@@ -127,7 +131,16 @@ class Agent(logging.Filter):
 
     async def next_event(self):
         event = await anext(self.events, None) if ASYNC else next(self.events, None)
-        return event and event._asdict()
+        return event and dict(zip(event._fields[:8], event, strict=True),
+                              deleted=event.deleted, template=event.template)
+
+    def leave_waiting(self):
+        self.waiting = asyncio.create_task(
+            self.next_event() if ASYNC else asyncio.to_thread(next, self.events, None))
+
+    async def unfollow(self):
+        await done(self.events.aclose() if ASYNC else self.events.close())
+        return await self.waiting
 
     def new_lock(self, handle, name, **options):
         self.locks[handle] = self.cache.lock(name, **options)

@@ -14,6 +14,10 @@ class Following(Scenario):
                       if CLUSTER else REDIS)
         self.cache.follow(self.end())
 
+    def reopen(self, **options):
+        self.doCleanups()
+        self.open(**options)
+
     def end(self):
         return self.redis.xrevrange(STREAM, count=1)[0][0]
 
@@ -26,6 +30,11 @@ class Following(Scenario):
         self.position = events[-1]["position"]
         return [event["payload"] or event["op"] for event in events]
 
+    def goes_on_from_the_end(self):
+        self.assertEqual((self.take(1), self.position), (["gap"], self.end()))
+        self.set("next")
+        self.assertEqual(self.take(1), ["next"])
+
 
 class Anywhere(Following):
     def test_an_event_has_its_fields(self):
@@ -33,11 +42,27 @@ class Anywhere(Following):
         event = self.cache.next_event()
         position, entry = self.redis.xrevrange(STREAM, count=1)[0]
         self.assertEqual(event, dict(op="set", key=self.free, payload="Füße 👟", rule=0, tag=None,
-                                     pattern=None, version=entry["version"], position=position))
+                                     pattern=None, version=entry["version"], position=position,
+                                     deleted=False, template=None))
         applied("SELECT mlcache.invalidate_tag('front')")
         applied("SELECT mlcache.invalidate_pattern('ban*')")
         self.assertEqual([self.cache.next_event()[name] for name in ("tag", "pattern")],
                          ["front", "ban*"])
+
+    def test_deletions_and_truncates_say_more(self):
+        applied("INSERT INTO note VALUES (1); DELETE FROM note")
+        applied("TRUNCATE note")
+        self.assertIs(self.cache.next_event()["deleted"], True)
+        self.assertEqual(self.cache.next_event()["template"], "note:{id}")
+
+    def test_the_position_is_the_end(self):
+        self.assertEqual(self.cache.position(), self.end())
+        for command in ("XTRIM", STREAM, "MAXLEN", 0), ("DEL", STREAM):
+            self.redis.execute_command(*command)
+            position = self.cache.position()
+            self.set("a")
+            self.cache.follow(position)
+            self.assertEqual(self.take(1), ["a"])
 
     def test_it_resumes_after_a_position(self):
         self.set("a", "b", "c")
@@ -55,9 +80,9 @@ class Anywhere(Following):
         self.assertEqual(self.take(1), ["a"])
         self.set("b", "c")
         self.redis.xtrim(STREAM, 1, approximate=False)
-        self.assertEqual(self.take(2), ["gap", "c"])
+        self.goes_on_from_the_end()
         self.cache.follow("0")
-        self.assertEqual(self.take(2), ["gap", "c"])
+        self.assertEqual(self.take(3), ["gap", "c", "next"])
 
     def test_a_stream_that_is_emptied_has_one_gap(self):
         for command in ("XTRIM", STREAM, "MAXLEN", 0), ("DEL", STREAM):
@@ -71,14 +96,23 @@ class Anywhere(Following):
         self.take(1)
         self.redis.xdel(STREAM, self.position)
         self.set("b", "c")
-        self.assertEqual(self.take(3), ["gap", "b", "c"])
+        self.goes_on_from_the_end()
 
     def test_the_relay_announces_a_gap(self):
         sql("ALTER SERVER redis OPTIONS (SET stream '9999')")
         self.addCleanup(applied, "ALTER SERVER redis OPTIONS (SET stream '10000')")
-        while (op := self.cache.next_event()["op"]) == "truncate":
-            pass
-        self.assertEqual(op, "gap")
+        self.goes_on_from_the_end()
+
+    def test_gaps_are_merged_except_from_0(self):
+        self.redis.delete(STREAM)
+        self.set("a")
+        self.cache.follow(self.end())
+        gap = [{"op": "truncate"}] * 15 + [{"op": "invalidate_pattern", "pattern": "*"}]
+        for entry in gap * 2:
+            self.redis.xadd(STREAM, entry)
+        self.goes_on_from_the_end()
+        self.cache.follow("0")
+        self.assertEqual(self.take(34), ["a", *(["truncate"] * 15 + ["gap"]) * 2, "next"])
 
     def test_it_ends_with_the_cache(self):
         self.cache.close()
@@ -98,12 +132,87 @@ class OneRedis(Anywhere):
         self.cache.begin("next_event")
         until(lambda: WIRE.count(b"block"))
 
-    def test_it_begins_at_the_end(self):
-        self.set("old")
+    def test_it_begins_at_its_call(self):
+        self.reopen(user=self.allow(5))
+        REDIS.delete(STREAM)
+        REDIS.xadd(STREAM, {"op": "set", "payload": "old"}, id="1-1")
         self.cache.follow()
-        self.wait_in_redis()
         self.set("new")
-        self.assertEqual(self.cache.answer()["payload"], "new")
+        self.assertEqual(self.take(1), ["new"])
+
+    def test_or_else_with_a_gap(self):
+        self.cache.follow()
+        self.set("a", "b")
+        REDIS.xtrim(STREAM, 1, approximate=False)
+        self.goes_on_from_the_end()
+
+    def test_a_flush_is_one_gap(self):
+        self.wait_in_redis()
+        REDIS.flushall()
+        self.assertEqual(self.cache.answer()["op"], "gap")
+        self.set("a")
+        self.assertEqual(self.take(1), ["a"])
+
+    def test_it_gets_past_a_row_that_takes_longer_than_the_timeout(self):
+        self.reopen(timeout=0.2)
+        self.cache.follow(self.end())
+        self.set("x" * 600_000, "a")
+        WIRE.rate = 2_000_000
+        self.addCleanup(setattr, WIRE, "rate", None)
+        self.assertEqual([len(value) for value in self.take(2)], [600_000, 1])
+
+    def test_it_does_not_fetch_a_wide_row_again_while_idle(self):
+        self.set("x" * 900_000)
+        self.take(1)
+        sent = REDIS.info("stats")["total_net_output_bytes"]
+        self.wait_in_redis()
+        until(lambda: WIRE.count(b"block") > 5)
+        sent = REDIS.info("stats")["total_net_output_bytes"] - sent
+        self.set("a")
+        self.assertEqual(self.cache.answer()["payload"], "a")
+        self.assertLess(sent, 900_000)
+
+    def test_it_leaves_a_silent_connection(self):
+        self.reopen(timeout=0.5)
+        self.cache.follow(self.end())
+        self.wait_in_redis()
+        with WIRE.holding(b"xread") as held:
+            until(held)
+            WIRE.hold = None        # for new connections
+            self.set("a")
+            self.assertEqual(self.cache.answer()["payload"], "a")
+
+    def test_reads_pass_it_and_it_ends_when_told_to(self):
+        with WIRE.holding(b"xread") as held:
+            self.cache.leave_waiting()
+            until(held)
+            self.all_read("old")
+        self.assertIsNone(self.cache.unfollow())
+
+    def test_it_closes_its_connection_when_it_is_left(self):
+        self.all_read("old")
+        others = set(WIRE.sockets)
+        self.cache.follow(self.cache.position())
+        self.set("a")
+        self.take(1)
+        own = WIRE.sockets - others
+        self.assertTrue(own)
+        self.cache.follow()
+        until(lambda: not own & WIRE.sockets)
+
+    def test_it_ends_only_a_transaction_that_it_has_begun(self):
+        state = "SELECT state FROM pg_stat_activity WHERE application_name = %s"
+        self.reopen(pool=False, postgres={"autocommit": False, "application_name": self.client})
+        self.cache.follow(self.cache.position())
+        self.assertEqual(sql(state, self.client), "idle")
+        self.cache.sql("BEGIN")
+        self.cache.position()
+        self.assertEqual(sql(state, self.client), "idle in transaction")
+
+    def test_a_wrong_server_is_named(self):
+        self.reopen(server="other")
+        self.fails("no mlcache server other", self.cache.position)
+        self.fails("no mlcache server other", lambda: (self.cache.follow(), self.take(1)))
 
     def test_it_warns_when_the_stream_is_turned_off(self):
         self.set("a")
@@ -111,11 +220,11 @@ class OneRedis(Anywhere):
         applied("ALTER SERVER redis OPTIONS (DROP stream)")
         try:
             until(lambda: self.redis.xlen(STREAM) == 1)
-            self.assertEqual(self.take(2), ["gap", "gap"])
+            self.assertEqual(self.take(1), ["gap"])
             self.wait_in_redis()
         finally:
             applied("ALTER SERVER redis OPTIONS (ADD stream '10000')")
-        self.assertEqual(self.cache.answer()["op"], "truncate")
+        self.assertEqual(self.cache.answer()["op"], "gap")
         self.assertIn("the stream was turned off", str(self.cache.warnings()))
 
     def test_a_lost_connection_loses_nothing(self):
@@ -148,5 +257,7 @@ class Cluster(Anywhere):
 
 
 open_shop()
+sql("CREATE TABLE note (id int PRIMARY KEY)")
+applied("SELECT mlcache.attach('note', 'note:{id}', action => 'update')")
 globals().update(for_each_client(Cluster if CLUSTER else OneRedis))
 main()

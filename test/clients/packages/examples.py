@@ -4,7 +4,6 @@ import json
 import os
 import pathlib
 import re
-import select
 import subprocess
 import sys
 import unittest
@@ -132,20 +131,21 @@ class Examples(unittest.TestCase):
         self.assertEqual(printed, """{"id":42,"name":"shoe"}\n1\n{'miss': 2, 'redis': 1}\n""")
         self.assertEqual(sql("SELECT name FROM product"), "sandal")
 
-    def test_the_events(self):
-        def has_printed():
-            """The flush of an earlier test's merge may come first."""
-            sql("SELECT mlcache.set('banner', 'sale')")
-            return (select.select([consumer.stdout], [], [], 0.1)[0]
-                    and consumer.stdout.readline() == "set banner sale\n")
+    def test_the_mirror(self):
+        def is_true():
+            rows = sql("SELECT json_object_agg('mirror:item:' || id, "
+                       "json_build_object('id', id::text, 'name', name)) FROM item")
+            return {name: REDIS.hgetall(name) for name in REDIS.keys("mirror:*")} == (rows or {})
 
-        program = code("Follow the stream", "docs/events.md")
-        with subprocess.Popen([sys.executable, "-c", program], text=True,
-                              stdout=subprocess.PIPE) as consumer:
-            try:
-                until(has_printed, "the event")
-            finally:
-                consumer.kill()
+        sql("CREATE TABLE item (id int PRIMARY KEY, name text); INSERT INTO item VALUES (1, 'a')")
+        applied("SELECT mlcache.attach('item', 'item:{id}', action => 'update')")
+        program = code("Keep a mirror", "docs/events.md").replace("product", "item")
+        self.addCleanup(self.enterContext(subprocess.Popen([sys.executable, "-c", program])).kill)
+        for change in ("SELECT", "INSERT INTO item VALUES (2, repeat('long', 99999))",
+                       "UPDATE item SET id = -id", "DELETE FROM item WHERE id = -1",
+                       "TRUNCATE item", "INSERT INTO item VALUES (3, 'c')"):
+            sql(change)
+            until(is_true, change)
 
     def test_the_manifests_agree(self):
         version = json.loads((TOP / "META.json").read_text())["version"]

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 
 import psycopg
 import redis
@@ -102,6 +103,7 @@ class Wire:
         self.sockets = set()
         self.commands = []
         self.hold = self.loss = None
+        self.rate = None        # in bytes a second
         threading.Thread(target=self._accept, daemon=True).start()
 
     def count(self, word):
@@ -170,5 +172,7 @@ class Wire:
                             # Later commands pass a reply that is held up.
                             if reply and select.select([client], [], [], 0)[0]:
                                 server.sendall(client.recv(65536))
+                if rate := self.rate:
+                    time.sleep(len(data) / rate)
                 (server if source is client else client).sendall(data)
         self.sockets.remove(client)
