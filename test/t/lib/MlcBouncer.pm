@@ -1,5 +1,5 @@
 # MlcBouncer.pm
-#	  A PgBouncer with one server connection, in front of a test's database.
+#	  A PgBouncer in front of a test's database.
 package MlcBouncer;
 
 use strict;
@@ -14,10 +14,10 @@ my @started;
 
 sub installed { return defined $program }
 
-# start(MlcTest, pool mode)
+# start(MlcTest, pool mode, server connections = 1)
 sub start
 {
-	my ($class, $t, $mode) = @_;
+	my ($class, $t, $mode, $size) = @_;
 	my $dir = PostgreSQL::Test::Utils::tempdir_short();
 	my $self = bless { dir => $dir, port => MlcRedis::free_port() }, $class;
 	my ($user, $database) = split /\|/, $t->sql('SELECT current_user, current_database()');
@@ -31,7 +31,7 @@ listen_port = $self->{port}
 unix_socket_dir = $dir
 auth_type = any
 pool_mode = $mode
-default_pool_size = 1
+default_pool_size = @{[ $size // 1 ]}
 server_reset_query = DISCARD ALL
 logfile = $dir/log
 INI
