@@ -1,7 +1,9 @@
 -- Attaching, detaching and disabling rules.
 
 -- The rules that only report changes to a document are not shown as rules.
-CREATE VIEW mlcache.rules AS
+-- SELECT on the whole view shows all rules.  PUBLIC has it only on the columns, which shows
+-- a role its own.  The views of documents and merge rules do the same.
+CREATE VIEW mlcache.rules WITH (security_barrier) AS
 SELECT id, relation, key, action, consistency, capture,
 	   ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl,
 	   negative_ttl OPERATOR(pg_catalog.*) interval '1 ms' AS negative_ttl,
@@ -9,10 +11,16 @@ SELECT id, relation, key, action, consistency, capture,
 	   stale OPERATOR(pg_catalog.*) interval '1 ms' AS stale
 FROM mlcache.rule
 WHERE id OPERATOR(pg_catalog.>) 0
-	AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document);
+	AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document)
+	AND ((SELECT pg_catalog.has_table_privilege('mlcache.rules', 'SELECT'))
+		OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
+			WHERE oid OPERATOR(pg_catalog.=) relation::oid));
 COMMENT ON VIEW mlcache.rules
 IS 'cache rules, one row each';
 GRANT SELECT ON mlcache.rules TO pg_monitor, mlcache_admin;
+GRANT SELECT (id, relation, key, action, consistency, capture, ttl, negative_ttl, columns, loader, filter,
+	on_unreachable, servers, tag, stale)
+	ON mlcache.rules TO PUBLIC;
 
 CREATE FUNCTION mlcache.attach(
 	relation regclass,

@@ -52,15 +52,20 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.detach_query(text)
 IS 'removes an attached query and its documents';
 
-CREATE VIEW mlcache.documents AS
-SELECT r.key, d.query, d.shape, r.action, r.consistency, r.ttl, d.reads,
-	   r.relation AS view, d.rule
-FROM mlcache.document d JOIN mlcache.rules r ON r.id OPERATOR(pg_catalog.=) d.rule;
+CREATE VIEW mlcache.documents WITH (security_barrier) AS
+SELECT r.key, d.query, d.shape, r.action, r.consistency,
+	   r.ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl, d.reads, r.relation AS view, d.rule
+FROM mlcache.document d JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) d.rule
+WHERE (SELECT pg_catalog.has_table_privilege('mlcache.documents', 'SELECT'))
+	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
+		WHERE oid OPERATOR(pg_catalog.=) r.relation::oid);
 COMMENT ON VIEW mlcache.documents
 IS 'attached queries, as they were written';
 GRANT SELECT ON mlcache.documents TO pg_monitor, mlcache_admin;
+GRANT SELECT (key, query, shape, action, consistency, ttl, reads, view, rule)
+	ON mlcache.documents TO PUBLIC;
 
-CREATE VIEW mlcache.document_sources AS
+CREATE VIEW mlcache.document_sources WITH (security_barrier) AS
 SELECT h.key, s.relation, s.reach, s.detail, s.depth, r.capture, s.columns, r.filter,
 	   (SELECT pg_catalog.string_agg(line, ' ' ORDER BY line)
 		FROM (SELECT pg_catalog.format('CREATE INDEX ON %s (%s);', t,
@@ -77,10 +82,15 @@ SELECT h.key, s.relation, s.reach, s.detail, s.depth, r.capture, s.columns, r.fi
 FROM mlcache.document d
 	JOIN mlcache.rule h ON h.id OPERATOR(pg_catalog.=) d.rule
 	CROSS JOIN ROWS FROM (pg_catalog.unnest(d.source_rules), pg_catalog.unnest(d.sources)) s (rule)
-	JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) s.rule;
+	JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) s.rule
+WHERE (SELECT pg_catalog.has_table_privilege('mlcache.document_sources', 'SELECT'))
+	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
+		WHERE oid OPERATOR(pg_catalog.=) h.relation::oid);
 COMMENT ON VIEW mlcache.document_sources
 IS 'shows, for each table of an attached query, how mlcache finds the keys that a changed row affects';
 GRANT SELECT ON mlcache.document_sources TO pg_monitor, mlcache_admin;
+GRANT SELECT (key, relation, reach, detail, depth, capture, columns, filter, missing_index, rule)
+	ON mlcache.document_sources TO PUBLIC;
 
 CREATE FUNCTION mlcache.parameter(number int, type anyelement) RETURNS anyelement
 AS 'SELECT $2'

@@ -209,13 +209,18 @@ IS 'internal: notes when plain SQL wrote to a table with merge rules; its trigge
 -- Views
 -- ---------------------------------------------------------------------
 
-CREATE VIEW mlcache.merge_rules AS
+CREATE VIEW mlcache.merge_rules WITH (security_barrier) AS
 SELECT r.relation, r.key, c.name AS column_name, c.how AS merge, c.rule, u.rule IS NOT NULL AS update_only
 FROM mlcache.merge_column c JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) c.rule
-	LEFT JOIN mlcache.merge_update_only u ON u.rule OPERATOR(pg_catalog.=) c.rule;
+	LEFT JOIN mlcache.merge_update_only u ON u.rule OPERATOR(pg_catalog.=) c.rule
+WHERE (SELECT pg_catalog.has_table_privilege('mlcache.merge_rules', 'SELECT'))
+	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
+		WHERE oid OPERATOR(pg_catalog.=) r.relation::oid);
 COMMENT ON VIEW mlcache.merge_rules
 IS 'the columns that have a merge rule';
 GRANT SELECT ON mlcache.merge_rules TO pg_monitor, mlcache_admin;
+GRANT SELECT (relation, key, column_name, merge, rule, update_only)
+	ON mlcache.merge_rules TO PUBLIC;
 
 -- The next two show values of rows, so they follow the rights on each table.
 CREATE VIEW mlcache.rejected WITH (security_barrier) AS

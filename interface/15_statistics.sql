@@ -102,7 +102,9 @@ SELECT r.id, r.relation, r.key,
 	   coalesce(t.bypassed, 0) AS bypassed,
 	   coalesce(t.fills, 0) AS fills,
 	   coalesce(t.refused, 0) AS refused
-FROM (SELECT id, relation, key FROM mlcache.rules
+FROM (SELECT id, relation, key FROM mlcache.rule
+	WHERE id OPERATOR(pg_catalog.>) 0
+		AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document)
 	UNION ALL VALUES (0, NULL::regclass, 'free keys'), (-1, NULL, 'fetch')) r
 	LEFT JOIN mlcache.stat_get_rules() t ON t.rule OPERATOR(pg_catalog.=) r.id
 WHERE r.id OPERATOR(pg_catalog.>) 0

@@ -54,3 +54,86 @@ COMMENT ON FUNCTION mlcache.get_locked(text, text, interval, interval, boolean)
 IS 'calls lock() and then get(). The name of the lock defaults to the key';
 REVOKE ALL ON FUNCTION mlcache.get_locked(text, text, interval, interval, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.get_locked(text, text, interval, interval, boolean) TO mlcache_admin, mlcache_locker;
+
+CREATE OR REPLACE VIEW mlcache.rules WITH (security_barrier) AS
+SELECT id, relation, key, action, consistency, capture,
+	   ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl,
+	   negative_ttl OPERATOR(pg_catalog.*) interval '1 ms' AS negative_ttl,
+	   columns, loader, filter, on_unreachable, servers, tag,
+	   stale OPERATOR(pg_catalog.*) interval '1 ms' AS stale
+FROM mlcache.rule
+WHERE id OPERATOR(pg_catalog.>) 0
+	AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document)
+	AND ((SELECT pg_catalog.has_table_privilege('mlcache.rules', 'SELECT'))
+		OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
+			WHERE oid OPERATOR(pg_catalog.=) relation::oid));
+GRANT SELECT (id, relation, key, action, consistency, capture, ttl, negative_ttl, columns, loader, filter,
+	on_unreachable, servers, tag, stale)
+	ON mlcache.rules TO PUBLIC;
+
+CREATE OR REPLACE VIEW mlcache.documents WITH (security_barrier) AS
+SELECT r.key, d.query, d.shape, r.action, r.consistency,
+	   r.ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl, d.reads, r.relation AS view, d.rule
+FROM mlcache.document d JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) d.rule
+WHERE (SELECT pg_catalog.has_table_privilege('mlcache.documents', 'SELECT'))
+	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
+		WHERE oid OPERATOR(pg_catalog.=) r.relation::oid);
+GRANT SELECT (key, query, shape, action, consistency, ttl, reads, view, rule)
+	ON mlcache.documents TO PUBLIC;
+
+CREATE OR REPLACE VIEW mlcache.document_sources WITH (security_barrier) AS
+SELECT h.key, s.relation, s.reach, s.detail, s.depth, r.capture, s.columns, r.filter,
+	   (SELECT pg_catalog.string_agg(line, ' ' ORDER BY line)
+		FROM (SELECT pg_catalog.format('CREATE INDEX ON %s (%s);', t,
+				  pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(c), ', '))
+			  FROM ROWS FROM (pg_catalog.unnest(s.searched_tables),
+							  pg_catalog.unnest(s.searched_columns)) u (t, c)
+			  GROUP BY t
+			  HAVING NOT pg_catalog.bool_or(EXISTS (
+				  SELECT FROM pg_catalog.pg_index i, pg_catalog.pg_attribute a
+				  WHERE (i.indrelid, a.attrelid, a.attnum, a.attname)
+						OPERATOR(pg_catalog.=) (t::oid, t::oid, i.indkey[0], c)
+					  AND i.indisvalid))) m (line)) AS missing_index,
+	   s.rule
+FROM mlcache.document d
+	JOIN mlcache.rule h ON h.id OPERATOR(pg_catalog.=) d.rule
+	CROSS JOIN ROWS FROM (pg_catalog.unnest(d.source_rules), pg_catalog.unnest(d.sources)) s (rule)
+	JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) s.rule
+WHERE (SELECT pg_catalog.has_table_privilege('mlcache.document_sources', 'SELECT'))
+	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
+		WHERE oid OPERATOR(pg_catalog.=) h.relation::oid);
+GRANT SELECT (key, relation, reach, detail, depth, capture, columns, filter, missing_index, rule)
+	ON mlcache.document_sources TO PUBLIC;
+
+CREATE OR REPLACE VIEW mlcache.merge_rules WITH (security_barrier) AS
+SELECT r.relation, r.key, c.name AS column_name, c.how AS merge, c.rule, u.rule IS NOT NULL AS update_only
+FROM mlcache.merge_column c JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) c.rule
+	LEFT JOIN mlcache.merge_update_only u ON u.rule OPERATOR(pg_catalog.=) c.rule
+WHERE (SELECT pg_catalog.has_table_privilege('mlcache.merge_rules', 'SELECT'))
+	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
+		WHERE oid OPERATOR(pg_catalog.=) r.relation::oid);
+GRANT SELECT (relation, key, column_name, merge, rule, update_only)
+	ON mlcache.merge_rules TO PUBLIC;
+
+CREATE OR REPLACE VIEW mlcache.stat_rules AS
+SELECT r.id, r.relation, r.key,
+	   coalesce(t.events, 0) AS events,
+	   coalesce(t.null_keys, 0) AS null_keys,
+	   coalesce(t.purges, 0) AS purges,
+	   coalesce(t.hits_l1, 0) AS hits_l1,
+	   coalesce(t.hits_l2, 0) AS hits_l2,
+	   coalesce(t.misses, 0) AS misses,
+	   pg_catalog.round((t.hits_l1 OPERATOR(pg_catalog.+) t.hits_l2)
+		   OPERATOR(pg_catalog./) nullif(t.hits_l1 OPERATOR(pg_catalog.+) t.hits_l2
+			   OPERATOR(pg_catalog.+) t.misses, 0)::numeric, 4) AS hit_ratio,
+	   coalesce(t.bypassed, 0) AS bypassed,
+	   coalesce(t.fills, 0) AS fills,
+	   coalesce(t.refused, 0) AS refused
+FROM (SELECT id, relation, key FROM mlcache.rule
+	WHERE id OPERATOR(pg_catalog.>) 0
+		AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document)
+	UNION ALL VALUES (0, NULL::regclass, 'free keys'), (-1, NULL, 'fetch')) r
+	LEFT JOIN mlcache.stat_get_rules() t ON t.rule OPERATOR(pg_catalog.=) r.id
+WHERE r.id OPERATOR(pg_catalog.>) 0
+	OR t.events OPERATOR(pg_catalog.+) t.hits_l1 OPERATOR(pg_catalog.+) t.hits_l2
+		OPERATOR(pg_catalog.+) t.misses OPERATOR(pg_catalog.+) t.bypassed OPERATOR(pg_catalog.>) 0;
