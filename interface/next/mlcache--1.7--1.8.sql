@@ -137,3 +137,45 @@ FROM (SELECT id, relation, key FROM mlcache.rule
 WHERE r.id OPERATOR(pg_catalog.>) 0
 	OR t.events OPERATOR(pg_catalog.+) t.hits_l1 OPERATOR(pg_catalog.+) t.hits_l2
 		OPERATOR(pg_catalog.+) t.misses OPERATOR(pg_catalog.+) t.bypassed OPERATOR(pg_catalog.>) 0;
+
+-- The rules that the caller may alter, as the entries of a file.  Defaults are left out.
+CREATE VIEW mlcache.rule_entries WITH (security_barrier) AS
+SELECT r.id, r.relation, pg_catalog.jsonb_strip_nulls(pg_catalog.jsonb_build_object(
+		'relation', CASE WHEN d.rule IS NULL THEN r.relation END,
+		'key', r.key, 'tag', r.tag, 'query', d.query, 'shape', nullif(d.shape, 'rows'),
+		'reads', CASE WHEN d.reads IS NOT NULL
+			THEN ARRAY(SELECT name FROM pg_catalog.unnest(d.reads) name WHERE pg_catalog.to_regclass(name) IS NOT NULL) END,
+		'action', nullif(r.action, 'invalidate'),
+		'consistency', nullif(r.consistency, 'eventual'),
+		'on_unreachable', nullif(r.on_unreachable, 'error'),
+		-- Naming "wal" for a table would forbid a later switch to the trigger.
+		'capture', CASE WHEN d.rule IS NULL THEN nullif(r.capture, 'wal') ELSE d.capture END,
+		'ttl', r.ttl, 'negative_ttl', r.negative_ttl, 'stale', r.stale,
+		'columns', r.columns, 'filter', r.filter, 'servers', r.servers,
+		'loader', CASE WHEN d.rule IS NULL THEN r.loader END,
+		'merge', m.columns OPERATOR(pg_catalog.||) CASE WHEN u.rule IS NULL THEN '{}'::jsonb ELSE '{"insert": false}' END)) AS entry
+FROM mlcache.rules r
+	JOIN pg_catalog.pg_class c ON c.oid OPERATOR(pg_catalog.=) r.relation::oid
+	LEFT JOIN mlcache.document d ON d.rule OPERATOR(pg_catalog.=) r.id
+	LEFT JOIN mlcache.merge_update_only u ON u.rule OPERATOR(pg_catalog.=) r.id
+	LEFT JOIN (SELECT rule, pg_catalog.jsonb_object_agg(name, how) OPERATOR(pg_catalog.-) ''::text AS columns
+			   FROM mlcache.merge_column GROUP BY rule) m ON m.rule OPERATOR(pg_catalog.=) r.id
+WHERE pg_catalog.pg_has_role(c.relowner, 'USAGE');
+COMMENT ON VIEW mlcache.rule_entries
+IS 'internal: what export_rules() returns, and apply_rules() compares a file with';
+GRANT SELECT ON mlcache.rule_entries TO PUBLIC;
+
+CREATE FUNCTION mlcache.apply_rules(rules jsonb, prune boolean DEFAULT false, dry_run boolean DEFAULT false)
+RETURNS TABLE (change text, relation regclass, key text, tag text, options text[])
+AS 'MODULE_PATHNAME', 'mlc_sql_apply_rules'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.apply_rules(jsonb, boolean, boolean)
+IS 'attaches and alters rules until they are as the array says. With prune, it detaches your other rules';
+
+CREATE FUNCTION mlcache.export_rules() RETURNS jsonb
+LANGUAGE sql STABLE PARALLEL RESTRICTED
+SET search_path = pg_catalog, pg_temp
+SET IntervalStyle = postgres
+AS $$SELECT coalesce(jsonb_agg(entry ORDER BY id), '[]') FROM mlcache.rule_entries$$;
+COMMENT ON FUNCTION mlcache.export_rules()
+IS 'returns your rules, oldest first, as apply_rules() takes them';

@@ -55,8 +55,8 @@ mlc_check_keeps_text(const MlcAttach *attach, MlcBoundKind kind)
 
 /* ---- words ---- */
 
-static int
-parse_action(const char *action)
+int
+mlc_check_parse_action(const char *action)
 {
 	int			op = mlc_rule_action_parse(action);
 
@@ -696,7 +696,7 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	check_key_or_tag(attach);
 	rule.key = pstrdup(attach->key ? attach->key : attach->tag);
 	rule.tag = attach->tag ? rule.key : NULL;
-	rule.action = parse_action(attach->action);
+	rule.action = mlc_check_parse_action(attach->action);
 	rule.consistency = parse_consistency(attach->consistency);
 	rule.template = attach->key ? check_template(attach, relation) :
 		mlc_tag_parse(attach->tag);
@@ -733,7 +733,7 @@ mlc_check_key(const MlcAttach *attach)
 	rule->id = attach->former ? attach->former->id : 0;
 	rule->relid = attach->relid;
 	rule->key = pstrdup(attach->key);
-	rule->action = parse_action(attach->action);
+	rule->action = mlc_check_parse_action(attach->action);
 	rule->template = check_template(attach, relation);
 	relation_close(relation, AccessShareLock);
 	return rule;

@@ -66,4 +66,7 @@ extern MlcRule *mlc_check_draft(const MlcAttach *attach);
 /* The same without the checks of owner and table. */
 extern MlcRule *mlc_check_key(const MlcAttach *attach);
 
+/* The operation that an action stands for.  Raises 22023 for an unknown one. */
+extern int	mlc_check_parse_action(const char *action);
+
 #endif							/* MLC_DDL_CHECK_H */

@@ -31,6 +31,7 @@ TOPICS = {
     "read_sets": ("Read sets", "../read-sets.md"),
     "rules": ("Rules", "../rules.md"),
     "documents": ("Documents", "../documents.md"),
+    "deploys": ("Deploying rules", "../run/deploy.md"),
     "writes": ("Writing to the cache", "keys.md"),
     "locks": ("Locks", "../locks.md"),
     "write_back": ("Write-back", "../write-back.md"),

@@ -1,0 +1,414 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/rule_file.c
+ *	  Reads, checks and compares the entries of a file of rules.
+ *
+ * An entry is a JSON object with the arguments of attach() or attach_query().  The view
+ * mlcache.rule_entries shows stored rules in the same form, so one reader serves both sides of
+ * a comparison.
+ *
+ * Locks: reading and comparing lock no table.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "base/dry_run.h"
+#include "base/guc.h"
+#include "base/interval.h"
+#include "base/list.h"
+#include "base/strings.h"
+#include "base/subxact.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_type.h"
+#include "ddl/check.h"
+#include "ddl/document.h"
+#include "ddl/rule_file.h"
+#include "document/view.h"
+#include "foreign/foreign.h"
+#include "miscadmin.h"
+#include "model/tag.h"
+#include "rule/bound.h"
+#include "rule/template.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/timestamp.h"
+
+typedef enum EntryFieldScope
+{
+	FOR_BOTH,
+	FOR_TABLES,
+	FOR_QUERIES
+} EntryFieldScope;
+
+typedef struct EntryFieldSpec
+{
+	const char *name;
+	void		(*read) (MlcFileEntry *, MlcEntryField, JsonbValue *);
+	EntryFieldScope scope;
+	const char *fallback;		/* the default */
+} EntryFieldSpec;
+
+typedef struct EntryReading
+{
+	MlcFileEntry *entry;
+	JsonbValue *object;
+} EntryReading;
+
+/* ---- values ---- */
+
+static void
+require(bool condition, const char *message)
+{
+	if (!condition)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s", message)));
+}
+
+static bool
+is_object(const JsonbValue *value)
+{
+	return value->type == jbvBinary && JsonContainerIsObject(value->val.binary.data);
+}
+
+static char *
+string_of(const JsonbValue *value)
+{
+	require(value->type == jbvString, "a string is expected");
+	return pnstrdup(value->val.string.val, value->val.string.len);
+}
+
+static char *
+table_oid(const char *name)
+{
+	Oid			relid = DatumGetObjectId(DirectFunctionCall1(regclassin, CStringGetDatum(name)));
+
+	require(get_rel_name(relid) != NULL, "there is no such table");
+	return psprintf("%u", relid);
+}
+
+static char *
+array_literal(List *strings)
+{
+	ArrayBuildState *array = initArrayResult(TEXTOID, CurrentMemoryContext, false);
+
+	foreach_ptr(char, string, strings)
+		(void) accumArrayResult(array, CStringGetTextDatum(string), false, TEXTOID, CurrentMemoryContext);
+	return OidOutputFunctionCall(F_ARRAY_OUT, makeArrayResult(array, CurrentMemoryContext));
+}
+
+static void
+read_text(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
+{
+	entry->values[field] = entry->canonical[field] = string_of(value);
+}
+
+/* A checkout on Windows has other line ends, which must not alter a rule. */
+static void
+read_sql(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
+{
+	char	   *sql = string_of(value);
+	Datum		plain = DirectFunctionCall3Coll(replace_text, C_COLLATION_OID, CStringGetTextDatum(sql),
+												CStringGetTextDatum("\r\n"), CStringGetTextDatum("\n"));
+
+	entry->values[field] = sql;
+	entry->canonical[field] = TextDatumGetCString(plain);
+}
+
+static void
+read_table(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
+{
+	entry->values[field] = entry->canonical[field] = table_oid(string_of(value));
+	entry->relid = atooid(entry->values[field]);
+	if (!mlc_is_table_owner(entry->relid, GetUserId()))
+		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(entry->relid));
+}
+
+static int64
+milliseconds(const char *interval)
+{
+	return mlc_interval_ms(DatumGetIntervalP(OidInputFunctionCall(F_INTERVAL_IN, pstrdup(interval), InvalidOid, -1)));
+}
+
+/* A number counts seconds, as it does in the text of an interval. */
+static void
+read_interval(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
+{
+	char	   *interval = value->type == jbvNumeric ? numeric_normalize(value->val.numeric) : string_of(value);
+	int64		ms = milliseconds(interval);
+
+	require(ms > 0, "at least one millisecond is expected");
+	entry->values[field] = interval;
+	entry->canonical[field] = psprintf(INT64_FORMAT, ms);
+}
+
+static void
+read_list(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
+{
+	List	   *elements = NIL;
+
+	require(value->type == jbvBinary && !is_object(value), "a JSON array of names is expected");
+	for (uint32 i = 0; i < JsonContainerSize(value->val.binary.data); i++)
+	{
+		char	   *name = string_of(getIthJsonbValueFromContainer(value->val.binary.data, i));
+
+		CHECK_FOR_INTERRUPTS();
+		elements = lappend(elements, field == MLC_ENTRY_READS ? table_oid(name) : name);
+	}
+	entry->elements[field] = elements;
+	entry->values[field] = entry->canonical[field] = array_literal(elements);
+}
+
+static void
+read_set(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
+{
+	read_list(entry, field, value);
+	entry->canonical[field] = array_literal(mlc_strings_sort_distinct(list_copy(entry->elements[field])));
+}
+
+/* "insert": true is the default, and is not stored. */
+static void
+read_merge(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
+{
+	Datum		merge = JsonbPGetDatum(JsonbValueToJsonb(value));
+	Datum		inserts = DirectFunctionCall1(jsonb_in, CStringGetDatum("{\"insert\": true}"));
+
+	require(is_object(value), "a JSON object of columns and their merge rules is expected");
+	if (DatumGetBool(DirectFunctionCall2(jsonb_contains, merge, inserts)))
+		merge = DirectFunctionCall2(jsonb_delete, merge, CStringGetTextDatum("insert"));
+	entry->values[field] = entry->canonical[field] = OidOutputFunctionCall(F_JSONB_OUT, merge);
+}
+
+/* ---- entries ---- */
+
+static const EntryFieldSpec fields[MLC_ENTRY_FIELDS] = {
+	[MLC_ENTRY_ACTION] = {"action", read_text, FOR_BOTH, "invalidate"},
+	[MLC_ENTRY_CAPTURE] = {"capture", read_text, FOR_BOTH, NULL},
+	[MLC_ENTRY_COLUMNS] = {"columns", read_list, FOR_TABLES, NULL},
+	[MLC_ENTRY_CONSISTENCY] = {"consistency", read_text, FOR_BOTH, "eventual"},
+	[MLC_ENTRY_FILTER] = {"filter", read_sql, FOR_TABLES, NULL},
+	[MLC_ENTRY_KEY] = {"key", read_text, FOR_BOTH, NULL},
+	[MLC_ENTRY_LOADER] = {"loader", read_sql, FOR_TABLES, NULL},
+	[MLC_ENTRY_MERGE] = {"merge", read_merge, FOR_TABLES, NULL},
+	[MLC_ENTRY_NEGATIVE_TTL] = {"negative_ttl", read_interval, FOR_BOTH, NULL},
+	[MLC_ENTRY_ON_UNREACHABLE] = {"on_unreachable", read_text, FOR_BOTH, "error"},
+	[MLC_ENTRY_QUERY] = {"query", read_sql, FOR_QUERIES, NULL},
+	[MLC_ENTRY_READS] = {"reads", read_set, FOR_QUERIES, NULL},
+	[MLC_ENTRY_RELATION] = {"relation", read_table, FOR_TABLES, NULL},
+	[MLC_ENTRY_SERVERS] = {"servers", read_set, FOR_BOTH, NULL},
+	[MLC_ENTRY_SHAPE] = {"shape", read_text, FOR_QUERIES, "rows"},
+	[MLC_ENTRY_STALE] = {"stale", read_interval, FOR_BOTH, NULL},
+	[MLC_ENTRY_TAG] = {"tag", read_text, FOR_TABLES, NULL},
+	[MLC_ENTRY_TTL] = {"ttl", read_interval, FOR_BOTH, NULL},
+};
+
+const char *
+mlc_rule_file_field_name(MlcEntryField field)
+{
+	return fields[field].name;
+}
+
+static MlcEntryField
+find_field(const char *name)
+{
+	for (int field = 0; field < MLC_ENTRY_FIELDS; field++)
+	{
+		if (strcmp(fields[field].name, name) == 0)
+			return field;
+	}
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("there is no such option"),
+			 errhint("Use the names of the arguments of attach() or attach_query().")));
+}
+
+/* Refuses the fields of the other kind of rule, and fills in the defaults of this one. */
+static void
+complete_fields(MlcFileEntry *entry)
+{
+	bool		is_query = entry->values[MLC_ENTRY_QUERY] != NULL;
+
+	for (int field = 0; field < MLC_ENTRY_FIELDS; field++)
+	{
+		entry->field = fields[field].name;
+		if (fields[field].scope == (is_query ? FOR_TABLES : FOR_QUERIES))
+			require(entry->values[field] == NULL, is_query ? "a query has no such option" : "only a query has this option");
+		else if (entry->values[field] == NULL)
+			entry->values[field] = entry->canonical[field] = fields[field].fallback;
+	}
+	entry->field = NULL;
+
+	/* attach_query() stores a short ttl as the negative_ttl too. */
+	if (is_query && entry->values[MLC_ENTRY_TTL] && entry->values[MLC_ENTRY_NEGATIVE_TTL] == NULL &&
+		milliseconds(entry->values[MLC_ENTRY_TTL]) < mlc_negative_ttl)
+		entry->canonical[MLC_ENTRY_NEGATIVE_TTL] = entry->canonical[MLC_ENTRY_TTL];
+}
+
+static void
+read_entry(void *arg)
+{
+	EntryReading *reading = arg;
+	MlcFileEntry *entry = reading->entry;
+	JsonbIterator *iterator;
+	JsonbValue	value;
+	const char *key;
+	const char *tag;
+
+	require(is_object(reading->object), "a JSON object is expected");
+	iterator = JsonbIteratorInit(reading->object->val.binary.data);
+	(void) JsonbIteratorNext(&iterator, &value, true);
+	while (JsonbIteratorNext(&iterator, &value, true) == WJB_KEY)
+	{
+		MlcEntryField field;
+
+		entry->field = string_of(&value);
+		field = find_field(entry->field);
+		(void) JsonbIteratorNext(&iterator, &value, true);
+		if (value.type != jbvNull)
+			fields[field].read(entry, field, &value);
+	}
+	entry->field = NULL;
+	key = entry->values[MLC_ENTRY_KEY];
+	tag = entry->values[MLC_ENTRY_TAG];
+	require(OidIsValid(entry->relid) || entry->values[MLC_ENTRY_QUERY], "\"relation\" or \"query\" is missing");
+	require((key == NULL) != (tag == NULL), "either \"key\" or \"tag\" is expected");
+	complete_fields(entry);
+	entry->identity = psprintf("%u %s %s", entry->relid, key ? "key" : "tag", key ? key : tag);
+}
+
+MlcFileEntry *
+mlc_rule_file_read(JsonbValue *object, int number)
+{
+	EntryReading reading = {palloc0(sizeof(MlcFileEntry)), object};
+
+	CHECK_FOR_INTERRUPTS();
+	reading.entry->number = number;
+	mlc_rule_file_run(reading.entry, read_entry, &reading);
+	return reading.entry;
+}
+
+bool
+mlc_rule_file_differs(const MlcFileEntry *entry, const MlcFileEntry *stored, MlcEntryField field)
+{
+	const char *wanted = entry->canonical[field];
+	const char *present = stored->canonical[field];
+
+	/* A table's rule stores the capture that was chosen, not the wish. */
+	if (field == MLC_ENTRY_CAPTURE && entry->values[MLC_ENTRY_QUERY] == NULL)
+		return wanted && strcmp(wanted, present ? present : "wal") != 0;
+	return wanted && present ? strcmp(wanted, present) != 0 : wanted != present;
+}
+
+/* ---- errors ---- */
+
+static void
+check_query(MlcFileEntry *entry, const MlcAttach *attach)
+{
+	MlcDeclaration declaration = {.rule = *attach,.query = entry->values[MLC_ENTRY_QUERY]};
+
+	if (entry->values[MLC_ENTRY_TTL])
+		declaration.rule.ttl = milliseconds(entry->values[MLC_ENTRY_TTL]);
+	declaration.has_reads = entry->values[MLC_ENTRY_READS] != NULL;
+	foreach_ptr(char, relid, entry->elements[MLC_ENTRY_READS])
+		declaration.reads = lappend_oid(declaration.reads, atooid(relid));
+	entry->field = "key";
+	(void) mlc_view_parse_key(attach->key, mlc_template_is_verbatim(attach->action));
+	entry->field = "query";
+	(void) mlc_document_draft_rule(&declaration);
+}
+
+static MlcRule *
+draft_by_tag(const MlcFileEntry *entry)
+{
+	MlcRule    *rule = palloc0(sizeof(MlcRule));
+
+	require(strlen(entry->values[MLC_ENTRY_TAG]) <= MLC_TAG_MAX_LEN, "the tag is too long");
+	require(entry->values[MLC_ENTRY_TAG][0] != '\0', "the tag is empty");
+	rule->relid = entry->relid;
+	rule->key = rule->tag = pstrdup(entry->values[MLC_ENTRY_TAG]);
+	rule->template = mlc_tag_parse(rule->tag);
+	return rule;
+}
+
+static void
+check_column(Oid relid, const char *name)
+{
+	if (strlen(name) >= NAMEDATALEN || get_attnum(relid, name) <= 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_COLUMN),
+				 errmsg("column \"%s\" does not exist in \"%s\"", name, get_rel_name(relid))));
+}
+
+static void
+check_table_rule(MlcFileEntry *entry, const MlcAttach *attach)
+{
+	MlcRule    *rule;
+
+	entry->field = "relation";
+	mlc_check_table(entry->relid, attach->key && !mlc_template_is_verbatim(attach->action));
+	entry->field = attach->key ? "key" : "tag";
+	rule = attach->key ? mlc_check_draft(attach) : draft_by_tag(entry);
+	for (int i = 0; i < rule->template->ncolumns; i++)
+		check_column(entry->relid, rule->template->columns[i]);
+	entry->field = "columns";
+	foreach_ptr(char, column, entry->elements[MLC_ENTRY_COLUMNS])
+		check_column(entry->relid, column);
+	entry->field = "loader";
+	rule->loader = unconstify(char *, entry->values[MLC_ENTRY_LOADER]);
+	if (rule->loader && attach->key)
+		(void) mlc_bound_parse(mlc_bound_source(rule, MLC_BOUND_LOADER));
+	entry->field = "filter";
+	rule->filter = unconstify(char *, entry->values[MLC_ENTRY_FILTER]);
+	if (rule->filter)
+		(void) mlc_bound_parse(mlc_bound_source(rule, MLC_BOUND_FILTER));
+}
+
+static void
+check_fields(void *arg)
+{
+	MlcFileEntry *entry = arg;
+	MlcAttach	attach = {.relid = entry->relid,.key = entry->values[MLC_ENTRY_KEY],.action = entry->values[MLC_ENTRY_ACTION]};
+
+	entry->field = "action";
+	(void) mlc_check_parse_action(attach.action);
+	entry->field = "servers";
+	foreach_ptr(char, server, entry->elements[MLC_ENTRY_SERVERS])
+		(void) get_foreign_server_oid(server, false);
+	if (entry->values[MLC_ENTRY_QUERY])
+		check_query(entry, &attach);
+	else
+		check_table_rule(entry, &attach);
+	entry->field = NULL;
+}
+
+static void
+check_and_unlock(void *entry)
+{
+	mlc_dry_run(check_fields, entry);
+}
+
+void
+mlc_rule_file_check(MlcFileEntry *entry)
+{
+	mlc_rule_file_run(entry, check_and_unlock, entry);
+}
+
+void
+mlc_rule_file_run(MlcFileEntry *entry, void (*work) (void *), void *arg)
+{
+	ErrorData  *error = mlc_subxact_try_pure(work, arg);
+	const char *name = entry->values[entry->values[MLC_ENTRY_KEY] ? MLC_ENTRY_KEY : MLC_ENTRY_TAG];
+	const char *place;
+
+	if (error == NULL)
+		return;
+	place = entry->number > 0 ? psprintf("entry %d", entry->number) : "attached rule";
+	if (name)
+		place = psprintf("%s ('%s')", place, name);
+	if (entry->field)
+		place = psprintf("%s, field \"%s\"", place, entry->field);
+	error->message = psprintf("%s: %s", place, error->message);
+	ReThrowError(error);
+}

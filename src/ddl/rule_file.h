@@ -1,0 +1,71 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/rule_file.h
+ *	  Reads, checks and compares the entries of a file of rules.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DDL_RULE_FILE_H
+#define MLC_DDL_RULE_FILE_H
+
+#include "postgres.h"
+
+#include "nodes/pg_list.h"
+#include "utils/jsonb.h"
+
+/* The arguments of attach() and attach_query(), in the order of their names. */
+typedef enum MlcEntryField
+{
+	MLC_ENTRY_ACTION,
+	MLC_ENTRY_CAPTURE,
+	MLC_ENTRY_COLUMNS,
+	MLC_ENTRY_CONSISTENCY,
+	MLC_ENTRY_FILTER,
+	MLC_ENTRY_KEY,
+	MLC_ENTRY_LOADER,
+	MLC_ENTRY_MERGE,
+	MLC_ENTRY_NEGATIVE_TTL,
+	MLC_ENTRY_ON_UNREACHABLE,
+	MLC_ENTRY_QUERY,
+	MLC_ENTRY_READS,
+	MLC_ENTRY_RELATION,
+	MLC_ENTRY_SERVERS,
+	MLC_ENTRY_SHAPE,
+	MLC_ENTRY_STALE,
+	MLC_ENTRY_TAG,
+	MLC_ENTRY_TTL,
+	MLC_ENTRY_FIELDS
+} MlcEntryField;
+
+typedef struct MlcFileEntry
+{
+	int			number;			/* from 1; 0 for a stored rule */
+	Oid			relid;			/* the table, or the view of a stored query */
+	const char *identity;		/* the same for two entries of one rule */
+	const char *field;			/* the one being read or checked, or NULL */
+
+	/* As the argument's type reads it, or its default, which may be NULL. */
+	const char *values[MLC_ENTRY_FIELDS];
+
+	/* One spelling for all values that mean the same. */
+	const char *canonical[MLC_ENTRY_FIELDS];
+
+	/* The strings of an array.  Tables are given by their Oids. */
+	List	   *elements[MLC_ENTRY_FIELDS];
+} MlcFileEntry;
+
+extern const char *mlc_rule_file_field_name(MlcEntryField field);
+
+/* Reads one entry, and finds its tables by the current search_path.  Raises 22023 if it is no rule. */
+extern MlcFileEntry *mlc_rule_file_read(JsonbValue *object, int number);
+
+/* Do an entry of a file and its stored rule differ in this field? */
+extern bool mlc_rule_file_differs(const MlcFileEntry *entry, const MlcFileEntry *stored, MlcEntryField field);
+
+/* Raises those errors of attaching that are due to one field, and so can name it.  Keeps no lock. */
+extern void mlc_rule_file_check(MlcFileEntry *entry);
+
+/* Runs work.  The message of its error gets the entry and its current field in front. */
+extern void mlc_rule_file_run(MlcFileEntry *entry, void (*work) (void *), void *arg);
+
+#endif							/* MLC_DDL_RULE_FILE_H */
