@@ -138,6 +138,17 @@ SELECT pg_catalog.pg_extension_config_dump('mlcache.attached_table', '');
 GRANT SELECT ON mlcache.attached_table TO pg_database_owner, pg_monitor, mlcache_admin;
 GRANT DELETE ON mlcache.attached_table TO mlcache_admin;
 
+-- redis/lineage.c explains it.
+CREATE TABLE mlcache.lineage (
+	system_identifier bigint NOT NULL,
+	database oid NOT NULL			-- 0: unknown, as after a dump of the schema
+);
+COMMENT ON TABLE mlcache.lineage
+IS 'internal: this database and those that it is a copy of, if they have had rules with the action delete';
+ALTER TABLE mlcache.lineage REPLICA IDENTITY FULL;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.lineage', '');
+GRANT SELECT ON mlcache.lineage TO pg_database_owner;
+
 -- Sessions keep a copy of this table: only disable() and enable() may change it.
 CREATE TABLE mlcache.disabled_rule (
 	id int NOT NULL

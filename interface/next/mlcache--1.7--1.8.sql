@@ -179,3 +179,18 @@ SET IntervalStyle = postgres
 AS $$SELECT coalesce(jsonb_agg(entry ORDER BY id), '[]') FROM mlcache.rule_entries$$;
 COMMENT ON FUNCTION mlcache.export_rules()
 IS 'returns your rules, oldest first, as apply_rules() takes them';
+
+-- redis/lineage.c explains it.
+CREATE TABLE mlcache.lineage (
+	system_identifier bigint NOT NULL,
+	database oid NOT NULL			-- 0: unknown, as after a dump of the schema
+);
+COMMENT ON TABLE mlcache.lineage
+IS 'internal: this database and those that it is a copy of, if they have had rules with the action delete';
+ALTER TABLE mlcache.lineage REPLICA IDENTITY FULL;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.lineage', '');
+GRANT SELECT ON mlcache.lineage TO pg_database_owner;
+INSERT INTO mlcache.lineage
+SELECT system_identifier, oid FROM pg_catalog.pg_control_system(), pg_catalog.pg_database
+WHERE datname OPERATOR(pg_catalog.=) pg_catalog.current_database()
+	AND EXISTS (SELECT FROM mlcache.rule WHERE action OPERATOR(pg_catalog.=) 'delete');

@@ -40,6 +40,7 @@
 #include "delivery/decode/consumers.h"
 #include "funcapi.h"
 #include "http/listing.h"
+#include "redis/lineage.h"
 #include "writeback/merge/flush.h"
 #include "writeback/merge/write.h"
 #include "miscadmin.h"
@@ -282,6 +283,7 @@ mlc_attach_restored(bool inserted)
 	{
 		exclude_writers_of_new_rules();
 		mlc_ended_record_all();
+		mlc_lineage_restored(false);
 	}
 	foreach(lc, mlc_rule_every())
 	{

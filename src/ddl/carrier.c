@@ -33,6 +33,7 @@
 #include "ddl/carrier.h"
 #include "delivery/decode/consumers.h"
 #include "miscadmin.h"
+#include "redis/lineage.h"
 #include "rule/disguise.h"
 #include "rule/spi.h"
 #include "storage/lmgr.h"
@@ -271,6 +272,7 @@ restore_rule(void *arg)
 	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.rule SELECT r.* FROM jsonb_array_elements(%s::jsonb -> 'rule') j,"
 								" jsonb_populate_record(NULL::mlcache.rule, jsonb_build_object('relation', %s::oid::regclass,"
 								"  'secret', uuid_hash_extended(gen_random_uuid(), (j ->> 'id')::int) << 32) || j) r", json, row[1]));
+	mlc_lineage_restored(true);
 }
 
 static void

@@ -9,7 +9,8 @@
  * from it, which is about once a second.
  *
  * Rules that only delete store nothing, so shards may share their keys.  A copy of a
- * database is no shard: its rules have the origins that they have in the original.
+ * database is no shard: its rules have the origins that they have in the original, and
+ * it knows the original (redis/lineage.c).
  *
  * A successor (a promoted standby, a recovery, an upgrade) comes when the holder
  * has fallen silent, and takes over.  A copy sees the holder speak.  It remembers
@@ -43,6 +44,7 @@
 #include "postmaster/postmaster.h"
 #include "redis/calls_state.h"
 #include "redis/claim.h"
+#include "redis/lineage.h"
 #include "redis/visit.h"
 #include "rule/rule.h"
 #include "shm/grants.h"
@@ -214,6 +216,12 @@ mlc_claim_list(MlcConn *conn, const MlcServer *server, char **error)
 
 /* ---- conflicts ---- */
 
+bool
+mlc_claim_is_of_original(const MlcClaim *claim)
+{
+	return !shares(claim, 0, DISK_AT) && mlc_lineage_includes(claim->holder);
+}
+
 static bool
 are_of_shards(const char *a, const char *b)
 {
@@ -250,7 +258,9 @@ mlc_claim_overlap(const MlcClaim *claim, const char *template)
 	CHECK_FOR_INTERRUPTS();
 	foreach(lc, claim->templates)
 	{
-		if (templates_overlap(lfirst(lc), template) && !are_of_shards(lfirst(lc), template))
+		if (!templates_overlap(lfirst(lc), template))
+			continue;
+		if (!are_of_shards(lfirst(lc), template) || mlc_claim_is_of_original(claim))
 			return mlc_keytype_text(lfirst(lc));
 	}
 	return NULL;
@@ -440,6 +450,8 @@ mlc_claim_judge(const MlcClaims *claims, const MlcServer *server, List *template
 	bool		was_copy = refusal && refusal->id == GetWALInsertionTimeLine();
 	ListCell   *lc;
 
+	if (IsTransactionState())
+		mlc_lineage_load();
 	if (watch->born != claims->born)
 	{
 		watch->born = claims->born;

@@ -108,6 +108,9 @@ extern char *mlc_claim_template(const char *key, const MlcTemplate *template, ui
 /* The list for Redis.  Each signature comes behind its text, which is all that 1.5 can read. */
 extern List *mlc_claim_publish(List *templates);
 
+/* May this database be a copy of the one that has made the claim? */
+extern bool mlc_claim_is_of_original(const MlcClaim *claim);
+
 /* The text of a template of the claim that cannot stand beside this one, or NULL. */
 extern const char *mlc_claim_overlap(const MlcClaim *claim, const char *template);
 

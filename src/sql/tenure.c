@@ -18,6 +18,7 @@
 #include "redis/calls_state.h"
 #include "redis/claim.h"
 #include "redis/cluster.h"
+#include "redis/lineage.h"
 #include "redis/script.h"
 #include "shm/segment.h"
 #include "utils/builtins.h"
@@ -112,6 +113,7 @@ mlc_take_over(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_CONNECTION_FAILURE),
 				 errmsg("could not take over Redis server \"%s\"", name),
 				 errdetail("%s", wrong)));
+	mlc_lineage_forget();
 	PG_RETURN_BOOL(any);
 }
 

@@ -34,6 +34,7 @@
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "model/keytype.h"
+#include "redis/lineage.h"
 #include "redis/server.h"
 #include "rule/ended.h"
 #include "rule/unconfirmed.h"
@@ -451,6 +452,7 @@ mlc_takeover_check(const MlcAttach *attach, List *doubts)
 	if (rule == NULL)
 		return;
 	mlc_ended_attached(rule);
+	mlc_lineage_attached(rule, attach->former == NULL);
 	if (mlc_rules_lacks_any_server(rule))
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

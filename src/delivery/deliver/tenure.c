@@ -32,6 +32,7 @@
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
 #include "redis/calls_state.h"
+#include "redis/lineage.h"
 #include "redis/visit.h"
 #include "rule/watched.h"
 #include "shm/trouble.h"
@@ -59,6 +60,7 @@ mlc_tenure_loaded(List *rules)
 	snprintf(label, sizeof(label), "database \"%s\" on %s:%d",
 			 get_database_name(MyDatabaseId), host, PostPortNumber);
 	mlc_tenure_review();
+	mlc_lineage_load();
 
 	/* the last rule's keys stay ours until they have been removed */
 	if (rules == NIL && !mlc_watched_any())
@@ -230,6 +232,21 @@ forget_old_urls(MlcTarget *target)
 	return true;
 }
 
+/*
+ * A copy finds the keys vacant while its original is between two rules, or has yet to deploy a
+ * new one.  The original then takes the copy for a shard, so the copy must look again.
+ */
+static void
+watch_original(MlcTenure *tenure, const MlcClaims *claims, const MlcClaimVerdict *verdict)
+{
+	bool		has_met = tenure->recheck_at != 0;
+	bool		succeeds = verdict->outcome == MLC_CLAIM_VACANT && verdict->rivals != NIL;
+
+	foreach_ptr(MlcClaim, other, claims->all)
+		has_met |= mlc_claim_is_of_original(other);
+	tenure->recheck_at = has_met && !succeeds ? mlc_clock_ms() + ASK_AGAIN : 0;
+}
+
 bool
 mlc_tenure_claim(MlcTarget *target)
 {
@@ -252,6 +269,7 @@ mlc_tenure_claim(MlcTarget *target)
 			return false;
 		}
 		verdict = mlc_claim_judge(claims, target->server, templates, &tenure->watch);
+		watch_original(tenure, claims, &verdict);
 		if (verdict.outcome != MLC_CLAIM_VACANT)
 		{
 			stand_back(target, &verdict);
@@ -312,6 +330,8 @@ mlc_tenure_is_outdated(MlcTarget *target)
 
 	if (!mlc_target_is_reached(target))
 		return false;
+	if (target->tenure->recheck_at != 0 && mlc_clock_ms() >= target->tenure->recheck_at)
+		return true;
 	if (target->tenure->loads == loads)
 		return false;
 	(void) templates_of(target, &hash);

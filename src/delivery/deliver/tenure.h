@@ -21,6 +21,7 @@ typedef struct MlcTenure
 	uint64		loads;			/* how often rules had been read by then */
 	MlcClaimWatch watch;
 	int64		stolen_at;		/* when another relay last armed it; 0: never */
+	int64		recheck_at;		/* when a copy claims it again; 0: never */
 	bool		refused;		/* it is another database's */
 	bool		is_copy;		/* and we are not about to succeed that one */
 	bool		leaving;		/* all that is ours there is being removed, */

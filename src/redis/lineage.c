@@ -1,0 +1,132 @@
+/*-------------------------------------------------------------------------
+ *
+ * redis/lineage.c
+ *	  The databases that this one is a copy of.
+ *
+ * Shards may delete the same keys, but a copy must leave those of its original alone.  Equal
+ * origins of two rules show a copy only until one of them is attached anew.  So a database with
+ * such rules writes its identity into mlcache.lineage, and a dump or a clone takes that along.
+ * Only the copy finds the other there, so this never keeps the original out.
+ *
+ * Locks: rows are only added, unless a copy stops being one.  So migrations do not wait here.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "base/catalog.h"
+#include "base/list.h"
+#include "foreign/foreign.h"
+#include "miscadmin.h"
+#include "redis/lineage.h"
+#include "redis/server.h"
+#include "rule/rule.h"
+#include "rule/spi.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+
+typedef struct LineageRow
+{
+	uint64		system_identifier;
+	Oid			database;
+} LineageRow;
+
+/* What their names as holders begin with, in TopMemoryContext. */
+static List *originals = NIL;
+
+/* InvalidOid before version 1.8 of the extension. */
+static Oid
+lineage_relid(void)
+{
+	return get_relname_relid("lineage", get_rel_namespace(mlc_rule_relid()));
+}
+
+static char *
+own_row(void)
+{
+	return psprintf("'" INT64_FORMAT "'::bigint, %u::oid", (int64) GetSystemIdentifier(), MyDatabaseId);
+}
+
+static void
+add_row(const char *row)
+{
+	if (OidIsValid(lineage_relid()))
+		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.lineage SELECT %s"
+									" WHERE EXISTS (SELECT FROM mlcache.rule WHERE action = 'delete') EXCEPT TABLE mlcache.lineage", row));
+}
+
+void
+mlc_lineage_restored(bool schema_only)
+{
+	add_row(schema_only ? "0::bigint, 0::oid" : own_row());
+}
+
+void
+mlc_lineage_forget(void)
+{
+	if (OidIsValid(lineage_relid()) && !XactReadOnly)
+		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.lineage WHERE (system_identifier, database) <> (%s)", own_row()));
+}
+
+static bool
+has_named_namespace(const MlcRule *rule)
+{
+	List	   *servers = mlc_server_all();
+
+	for (int i = 0; i < list_length(servers); i++)
+	{
+		ForeignServer *server = GetForeignServer(list_nth_oid(servers, i));
+
+		if (mlc_rule_names(rule->servers, rule->nservers, server->servername) && mlc_server_option(server->options, "namespace"))
+			return true;
+	}
+	return false;
+}
+
+void
+mlc_lineage_attached(const MlcRule *rule, bool is_new)
+{
+	if (!rule->template->verbatim)
+		return;
+	add_row(own_row());
+
+	/*
+	 * A copy becomes a shard by a namespace of its own and new rules.  If the
+	 * namespace is still the original's, that keeps the copy out.
+	 */
+	if (is_new && has_named_namespace(rule))
+		mlc_lineage_forget();
+}
+
+void
+mlc_lineage_load(void)
+{
+	Oid			relid = lineage_relid();
+	List	   *rows = OidIsValid(relid) ? mlc_catalog_forms(mlc_catalog_begin(relid, InvalidOid, NULL, 0, InvalidOid)) : NIL;
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+	list_free_deep(originals);
+	originals = NIL;
+	foreach_ptr(LineageRow, row, rows)
+	{
+		char	   *prefix = OidIsValid(row->database) ?
+		psprintf("%016llx-%08x", (unsigned long long) row->system_identifier, row->database) : pstrdup("");
+
+		originals = lappend(originals, prefix);
+	}
+	MemoryContextSwitchTo(old);
+}
+
+bool
+mlc_lineage_includes(const char *holder)
+{
+	foreach_ptr(char, prefix, originals)
+	{
+		if (strncmp(holder, prefix, strlen(prefix)) == 0)
+			return true;
+	}
+	return false;
+}
