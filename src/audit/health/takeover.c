@@ -76,6 +76,7 @@ typedef struct TakeoverSample
 	const char *reason;
 	bool		lacks_rows;		/* the doubt is a verdict, and no lack of one */
 	bool		is_plain;		/* enough to refuse a template with a text */
+	int			foreign;		/* keys that mlcache has not stored */
 	List	   *unmatched;		/* of MlcUnmatched; such a sample has no
 								 * server */
 } TakeoverSample;
@@ -250,6 +251,7 @@ take_sample(void *arg)
 		scan(sample, &preview);
 	}
 	judge(sample, &preview);
+	sample->foreign = list_length(preview.matches) + preview.unescaped;
 	if (in_haste && can_repeat(sample) && is_undecided(sample, &preview))
 	{
 		sample->message = psprintf("could not finish the check of the keys that match '%s'", sample->attach->key);
@@ -301,6 +303,24 @@ report(int elevel, const TakeoverSample *sample)
 				 errmsg("%s", sample->message),
 				 errdetail("%s The rule deletes them all.", sample->reason),
 				 errhint("%s", advice)));
+}
+
+/* Has the user left the action out, although an application fills these keys? */
+static bool
+may_mean_delete(const TakeoverSample *sample)
+{
+	return sample->foreign > 0 && strcmp(sample->attach->action, "invalidate") == 0;
+}
+
+static void
+suggest_delete(const TakeoverSample *sample)
+{
+	ereport(WARNING,
+			(errcode(ERRCODE_WARNING),
+			 errmsg("server \"%s\" has keys like '%s' that mlcache has not stored",
+					sample->server->servername, sample->attach->key),
+			 errdetail("The action \"invalidate\" escapes the values in a key, and does not repeat a deletion. So such keys can stay stale."),
+			 errhint("If your application stores them, use action => 'delete'.")));
 }
 
 static void
@@ -427,7 +447,7 @@ mlc_takeover_sample(const MlcAttach *attach, const MlcDeclaration *declaration)
 		TakeoverSample question = {.attach = attach,.declaration = declaration,.server = server};
 		TakeoverSample *sample = sample_server(question, NULL);
 
-		if (sample->message)
+		if (sample->message || may_mean_delete(sample))
 			doubts = lappend(doubts, sample);
 	}
 	return mlc_template_is_verbatim(attach->action) ? add_unmatched(doubts, attach, declaration) : doubts;
@@ -464,6 +484,8 @@ mlc_takeover_check(const MlcAttach *attach, List *doubts)
 	{
 		if (sample->unmatched != NIL)
 			mlc_unmatched_warn(sample->unmatched);
+		else if (sample->message == NULL)
+			suggest_delete(sample);
 		else if (rule->template->verbatim && has_text(sample) && sample->is_plain)
 			report(ERROR, sample);
 		else if (can_hold(rule) && attach->former == NULL)

@@ -41,6 +41,7 @@ typedef struct PreviewScan
 	MlcPreview *preview;
 	const MlcKeyspace *keyspace;
 	List	   *keys;
+	List	   *unescaped;		/* would match under the action "delete" */
 	int			wanted;			/* so many keys end a scan */
 } PreviewScan;
 
@@ -50,9 +51,13 @@ static bool
 keep_match(const char *name, void *arg)
 {
 	PreviewScan *scan = arg;
+	MlcTemplate verbatim = *scan->preview->rule->template;
 
+	verbatim.verbatim = true;
 	if (mlc_key_gives(scan->preview->rule->template, name, strlen(name)))
 		scan->keys = lappend(scan->keys, pstrdup(name));
+	else if (list_length(scan->unescaped) < scan->wanted && mlc_key_gives(&verbatim, name, strlen(name)))
+		scan->unescaped = lappend(scan->unescaped, pstrdup(name));
 	return list_length(scan->keys) < scan->wanted;
 }
 
@@ -61,7 +66,7 @@ find_matches(PreviewScan *scan, int timeout, int wanted)
 {
 	StringInfo	glob = makeStringInfo();
 
-	scan->keys = NIL;
+	scan->keys = scan->unescaped = NIL;
 	scan->wanted = wanted;
 	mlc_key_glob(scan->preview->rule->template, glob);
 	return mlc_keyspace_scan(scan->keyspace, glob->data, timeout, keep_match, scan);
@@ -78,13 +83,13 @@ is_of_other_rule(const PreviewScan *scan, const char *key)
 		!mlc_unconfirmed_on(other->id, scan->keyspace->server->name);
 }
 
-/* The keys found that have no guard, and that no other rule gives. */
+/* Those of the keys that have no guard, and that no other rule gives. */
 static List *
-foreign_keys(PreviewScan *scan)
+foreign_keys(PreviewScan *scan, List *keys)
 {
 	List	   *foreign = NIL;
 
-	foreach_ptr(char, key, scan->keys)
+	foreach_ptr(char, key, keys)
 	{
 		MlcCall    *call = mlc_call_plain("EXISTS", "i");
 		MlcCopy		copy;
@@ -93,7 +98,7 @@ foreign_keys(PreviewScan *scan)
 		mlc_command_add(&call->cmd, copy.guard_name, copy.guard_namelen);
 		mlc_call_append(scan->keyspace->conn, call);
 	}
-	foreach_ptr(char, key, scan->keys)
+	foreach_ptr(char, key, keys)
 	{
 		MlcReply   *reply = mlc_conn_reply(scan->keyspace->conn);
 
@@ -299,14 +304,15 @@ mlc_preview_sample(MlcPreview *preview, Oid serverid)
 	mlc_ready_check_usage(serverid);
 	keyspaces = mlc_keyspace_open(serverid, preview->patience);
 	preview->complete = true;
-	preview->seen = 0;
+	preview->seen = preview->unescaped = 0;
 	foreach_ptr(MlcKeyspace, keyspace, keyspaces)
 	{
 		scan.keyspace = keyspace;
 		preview->complete &= find_matches(&scan, preview->timeout / list_length(keyspaces),
 										  preview->most / list_length(keyspaces));
 		preview->seen += list_length(scan.keys);
-		keys = list_concat(keys, preview->foreign_only ? list_truncate(foreign_keys(&scan), scan.wanted) : scan.keys);
+		keys = list_concat(keys, preview->foreign_only ? list_truncate(foreign_keys(&scan, scan.keys), scan.wanted) : scan.keys);
+		preview->unescaped += list_length(foreign_keys(&scan, scan.unescaped));
 		mlc_conn_close(keyspace->conn);
 	}
 	if (keys == NIL)

@@ -30,6 +30,7 @@ typedef struct MlcPreview
 
 	bool		complete;		/* every key has been looked at */
 	int			seen;			/* matches, with those that are left out */
+	int			unescaped;		/* foreign keys that only "delete" would match */
 	List	   *matches;
 	List	   *with_row;		/* both NIL if the rows could not be looked up */
 	List	   *without_row;
@@ -39,7 +40,7 @@ typedef struct MlcPreview
 } MlcPreview;
 
 /*
- * Fills in complete, seen, matches, with_row and without_row.  Changes nothing, keeps no lock,
+ * Fills in complete, seen, unescaped, matches, with_row and without_row.  Changes nothing, keeps no lock,
  * and checks no privilege but USAGE on the server.  Raises class 08 where Redis fails.
  */
 extern void mlc_preview_sample(MlcPreview *preview, Oid serverid);
