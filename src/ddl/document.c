@@ -758,8 +758,10 @@ warn_of_scans(const MlcRule *rule, List *sources)
 			ereport(WARNING,
 					(errmsg("each change of \"%s\" takes a scan of Redis for the keys of '%s'",
 							get_rel_name(source->relid), rule->key),
-					 is_part ? errdetail("Its rows give only a part of the key.") :
+					 is_part ? errdetail("Its rows give only a part of the key%s.",
+										 source->obstacle ? psprintf(": %s", source->obstacle) : "") :
 					 errdetail("The table has the reach \"all\": %s.", source->detail),
+					 source->obstacle ? errhint("Compute it from one table's columns, with casts and functions that are immutable and strict.") :
 					 errhint("If a parameter has few values, list them in its place, as in {en|de}.")));
 	}
 }

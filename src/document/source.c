@@ -234,6 +234,17 @@ by_query(MlcSource *source, MlcWay *way, const MlcTemplate *template, List *valu
 }
 
 static const char *
+obstacle_of(const MlcWay *way, const MlcTemplate *template)
+{
+	for (int i = 0; i < template->ncolumns; i++)
+	{
+		if (way->values[i] == NULL && way->obstacles[i])
+			return psprintf("the expression for {%s} %s", template->columns[i], way->obstacles[i]);
+	}
+	return NULL;
+}
+
+static const char *
 why_lost(MlcWay *way, const MlcTemplate *template)
 {
 	int			missing = 0;
@@ -274,9 +285,10 @@ source_of(MlcWay *way, const MlcTemplate *template, bool recorded)
 		source->filter = filter;
 	source->reach = recorded ? "read set" : "all";
 	source->key = pstrdup(recorded ? MLC_RULE_RECORDED : "#");
+	source->obstacle = obstacle_of(way, template);
 	if (way->lost)
 	{
-		source->detail = why_lost(way, template);
+		source->detail = source->obstacle ? source->obstacle : why_lost(way, template);
 		return source;
 	}
 	for (int i = 0; i < template->ncolumns; i++)

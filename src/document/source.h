@@ -27,6 +27,7 @@ typedef struct MlcSource
 	Oid			relid;
 	const char *reach;
 	const char *detail;			/* the columns, the way back, or the reason */
+	const char *obstacle;		/* why a parameter is not given, if known */
 	char	   *key;
 	char	   *filter;			/* NULL: every row counts */
 	Bitmapset  *columns;		/* as in MlcItem */

@@ -23,6 +23,7 @@
 #include "nodes/nodeFuncs.h"
 #include "optimizer/clauses.h"
 #include "optimizer/optimizer.h"
+#include "parser/parse_coerce.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 
@@ -50,6 +51,40 @@ has_gap(Node *node, void *arg)
 		expression_tree_walker(node, has_gap, arg);
 }
 
+static Node *
+cast_to_text(Node *node)
+{
+	return coerce_to_target_type(NULL, node, exprType(node), TEXTOID, -1, COERCION_EXPLICIT, COERCE_EXPLICIT_CAST, -1);
+}
+
+/*
+ * Replaces the built-in functions that are stable only on paper, to judge an expression and not
+ * to run it.  "text || anything" is as immutable as its cast.  convert_to() finds its conversion
+ * by search_path, which is pinned.
+ */
+static Node *
+with_true_volatility(Node *node, void *arg)
+{
+	List	   *args = NIL;
+
+	if (node == NULL)
+		return NULL;
+	node = expression_tree_mutator(node, with_true_volatility, arg);
+	if (IsA(node, OpExpr))
+	{
+		Oid			function = get_opcode(((OpExpr *) node)->opno);
+
+		if (function == F_ANYTEXTCAT || function == F_TEXTANYCAT)
+			args = ((OpExpr *) node)->args;
+	}
+	else if (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid == F_CONVERT_TO)
+		args = ((FuncExpr *) node)->args;
+	if (args == NIL)
+		return node;
+	return (Node *) makeFuncExpr(F_TEXTCAT, TEXTOID, list_make2(cast_to_text(linitial(args)), cast_to_text(lsecond(args))),
+								 InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL);
+}
+
 /*
  * Does it follow from its columns alone, and is it NULL if one of them is?  A
  * row with a NULL there can then be passed over, as capture does.
@@ -57,8 +92,10 @@ has_gap(Node *node, void *arg)
 static bool
 is_strict(Node *node)
 {
-	return !has_gap(node, NULL) && !contain_mutable_functions(node) &&
-		!contain_nonstrict_functions(node);
+	if (has_gap(node, NULL))
+		return false;
+	node = with_true_volatility(node, NULL);
+	return !contain_mutable_functions(node) && !contain_nonstrict_functions(node);
 }
 
 /* The only item that an expression reads, or 0. */
@@ -243,6 +280,42 @@ learn_values(WaySearch *search, MlcWay *way, List *conditions)
 	return learned;
 }
 
+/* Why a row cannot give the value of an expression over its columns, or NULL. */
+static const char *
+obstacle_in(Node *value)
+{
+	if (has_gap(value, NULL))
+		return NULL;
+	if (only_item(value) == 0)
+		return "combines columns of several tables";
+	value = with_true_volatility(value, NULL);
+	if (contain_nonstrict_functions(value))
+		return "is not strict: it has a result for NULL, as concat() and coalesce() do and || does not";
+	if (contain_mutable_functions(value))
+		return "has a function or a cast that is not immutable, as that of a date or an enum to text";
+	return NULL;
+}
+
+/* Notes for the user why a condition that looks as if it gave a parameter does not. */
+static void
+note_obstacles(WaySearch *search, MlcWay *way, Node *condition)
+{
+	Node	   *sides[2];
+
+	if (!same_text(search, condition, sides))
+		return;
+	for (int side = 0; side < 2; side++)
+	{
+		if (!bms_is_member(way->item->number, mlc_tree_numbers(sides[side])))
+			continue;
+		for (int i = 0; i < search->nparameters; i++)
+		{
+			if (way->obstacles[i] == NULL && is_parameter(search, sides[1 - side], i))
+				way->obstacles[i] = obstacle_in(sides[side]);
+		}
+	}
+}
+
 static bool
 is_complete(WaySearch *search, MlcWay *way)
 {
@@ -384,6 +457,7 @@ begin_way(WaySearch *search, MlcItem *item)
 	foreach(lc, item->conditions)
 	{
 		mlc_tree_step(search->tree);
+		note_obstacles(search, own, lfirst(lc));
 		if (list_length(own->filters) < TERMS_MAX && only_item(lfirst(lc)) == item->number &&
 			!may_fail(lfirst(lc), NULL))
 			own->filters = list_append_unique(own->filters, lfirst(lc));

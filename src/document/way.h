@@ -23,6 +23,9 @@ typedef struct MlcWay
 
 	/* The parameters, as expressions over the last table of the way. */
 	Node	   *values[MLC_KEY_MAX_COLUMNS];
+
+	/* What is wrong with the expression that a parameter equals, or NULL. */
+	const char *obstacles[MLC_KEY_MAX_COLUMNS];
 } MlcWay;
 
 /*

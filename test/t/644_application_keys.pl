@@ -35,5 +35,32 @@ is(warnings_of($_), '', "none: $_")
   for "attach('city', 'id:{id}', action => 'delete')", "attach('city', 'new:{id}')", "attach('street', 'ours:{id}')",
   "attach('city', 'free:{name}')";
 
+# ---------- hashes ----------
+
+for my $hash ("md5(id || ':' || name)", 'md5(name || code)', "encode(sha256(convert_to(name || '/' || id, 'UTF8')), 'hex')")
+{
+	my $keys = "SELECT 'hash:' || $hash FROM city ORDER BY id";
+	my $update = "UPDATE city SET name = name || '!' WHERE id = 1";
+	my ($old, $other) = split /\n/, $t->sql($keys);
+	my ($new) = split /\n/, $t->sql("BEGIN; $update; $keys; ROLLBACK");
+
+	$t->apply("SELECT mlcache.attach_query('hash:{h}', \$\$SELECT * FROM city WHERE $hash = {h}\$\$, 'delete')");
+	$t->put($old, $new, $other);
+	$t->apply($update);
+	is($t->present($old, $new, $other), $other, "only the row's old and new key go: $hash");
+	$t->apply("SELECT mlcache.detach_query('hash:{h}')");
+}
+for (
+	[ '{h}', "WHERE md5(concat_ws(':', id, name)) = {h}", 'is not strict' ],
+	[ '{h}', 'WHERE {h} = md5(name || founded)', 'not immutable' ],
+	[ '{n}:{h}', 'WHERE id = {n} AND md5(name || founded) = {h}', 'not immutable' ],
+	[ '{h}', 'JOIN street USING (id) WHERE md5(city.name || street.name) = {h}', 'several tables' ])
+{
+	my ($key, $rest, $cause) = @$_;
+
+	like(warnings_of("attach_query('hash:$key', \$\$SELECT id FROM city $rest\$\$, 'delete')"),
+		qr/WARNING.*\nDETAIL.*the expression for \{h\} .*$cause/, "the cause is named: $rest");
+}
+
 $t->stop;
 done_testing();
