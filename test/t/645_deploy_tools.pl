@@ -1,0 +1,92 @@
+# The recipes of docs/run/deploy.md with psql, Rails and Django, also for files saved on Windows.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use File::Basename qw(dirname);
+use File::Path qw(make_path);
+use IPC::Run;
+use MlcKeys;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $t = MlcKeys->new('deploy_tools');
+my $guide = slurp_file("$FindBin::RealBin/../../docs/run/deploy.md");
+my $dir = PostgreSQL::Test::Utils::tempdir_short();
+my $table = 'CREATE TABLE product (id int PRIMARY KEY, price int)';
+my ($rules) = $guide =~ /rules.json <<'END'\n(.*?)^END/ms;
+
+sub save
+{
+	my ($name, $text) = @_;
+
+	make_path(dirname("$dir/$name"));
+	unlink "$dir/$name";
+	return append_to_file("$dir/$name", $text);
+}
+
+# The rules afterwards, or what the command has said if it fails.
+sub run_tool
+{
+	my ($command, $file) = @_;
+	my $output;
+
+	save('rules.json', $file);
+	{
+		local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($t->node->host, $t->node->port, 'app', 'postgres');
+		IPC::Run::run($command, '<', \undef, '>&', \$output, init => sub { chdir $dir }) or return $output;
+	}
+	return $t->sql("SELECT string_agg(concat(key, ' ', xmin), ' ' ORDER BY id) FROM mlcache.rule WHERE id IN (SELECT id FROM mlcache.rules)");
+}
+
+save('deploy.sql', $guide =~ /deploy.sql <<'END'\n(.*?)^END/ms);
+
+save('lib/tasks/mlcache.rake', $guide =~ /^```ruby\n(.*?)^```/ms);
+save('config/database.yml', "production: {adapter: postgresql, database: postgres}\n");
+save('config/environment.rb', "Rails.application.initialize!\n");
+save('db/migrate/1_products.rb', "class Products < ActiveRecord::Migration[6.1]\n def up() execute('$table') end\nend\n");
+save('Rakefile', <<'RUBY');
+ENV["RAILS_ENV"] = "production"
+require "logger"
+require "rails"
+require "active_record/railtie"
+class Shop < Rails::Application
+  config.root = __dir__
+  config.eager_load = false
+  config.secret_key_base = "test"
+end
+Rails.application.load_tasks
+RUBY
+
+save('shop/management/__init__.py', $guide =~ /^```python\n(.*?)^```/ms);
+save("shop/$_.py", '') for qw(__init__ models migrations/__init__);
+save('shop/migrations/0001_initial.py',
+	"from django.db import migrations\nclass Migration(migrations.Migration):\n operations = [migrations.RunSQL('$table')]\n");
+save('settings.py', <<'PYTHON');
+from pathlib import Path
+BASE_DIR = Path(__file__).parent
+SECRET_KEY = "test"
+INSTALLED_APPS = ["shop"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres"}}
+PYTHON
+
+$t->sql('CREATE ROLE app LOGIN; GRANT CREATE ON SCHEMA public TO app; GRANT USAGE ON FOREIGN SERVER redis TO app');
+
+# Characters that a tool might take for its own.
+$rules =~ s/priced:/pric\xc3\xa9d's%s?:/;
+for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f deploy.sql) ],
+	[ Rails => qw(rake db:migrate) ],
+	[ 'Rails with db:prepare' => qw(rake db:prepare) ],
+	[ Django => $ENV{MLC_PYTHON} // '/usr/bin/python3', qw(-m django migrate --settings settings) ])
+{
+	my ($tool, @command) = @$_;
+	my $first = run_tool(\@command, $rules);
+
+	like($first, qr/^product:\{id\} \d+ pric\xc3\xa9d's%s\?:\{p\} \d+$/, "$tool migrates and attaches");
+	is(run_tool(\@command, "\xef\xbb\xbf" . $rules =~ s/\n/\r\n/gr), $first, '...changes nothing for a BOM and CRLF');
+	like(run_tool(\@command, $rules =~ s/5 min/soon/r), qr/entry 1.*field "ttl"/, '...and fails on a bad file');
+	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); DROP TABLE IF EXISTS product, schema_migrations");
+}
+
+$t->stop;
+done_testing();
