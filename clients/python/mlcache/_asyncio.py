@@ -16,7 +16,7 @@ from ._gather import Gatherer
 from ._io import PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, columns, published
 from ._locks import BaseLock
 from ._options import Options
-from ._redis import node_of, own_client, pools_of, timeout_of
+from ._redis import UNLIMITED, node_of, own_client, pools_of, timeout_of
 
 if TYPE_CHECKING:
     from ._events import AsyncEvents
@@ -167,7 +167,8 @@ class AsyncIo(Exchanges):
         node = node_of(await cancellable(here.client.initialize()), key, ask)
         if node.name not in here.node_pools:    # the nodes of a cluster have no pool to lend
             here.node_pools[node.name] = driver.ConnectionPool(
-                connection_class=node.connection_class, **node.connection_kwargs)
+                connection_class=node.connection_class, max_connections=UNLIMITED,
+                **node.connection_kwargs)
         return here.node_pools[node.name]
 
     @contextlib.asynccontextmanager

@@ -13,6 +13,8 @@ from redis.connection import parse_url
 
 # The settings that ask for retries, or that tie a connection to the application's pool.
 NOT_COPIED = ("retry", "connection_pool", "cache", "maint", "orig_", "oss_cluster_maint")
+# By default a pool of redis-py 8 refuses the 101st connection, which would fail a lock.
+UNLIMITED = 2 ** 31
 
 
 @functools.lru_cache
@@ -34,14 +36,15 @@ def own_client(driver: Any, given: Any, timeout: float) -> Any:
 def copy_of(driver: Any, given: Any, timeout: float) -> Any:
     if isinstance(given, str):
         settings = {} if given.startswith("unix:") else {"socket_connect_timeout": timeout}
-        return driver.Redis.from_url(given, socket_timeout=timeout, **settings)
+        return driver.Redis.from_url(       # what the URL says comes first
+            given, socket_timeout=timeout, max_connections=UNLIMITED, **settings)
     pool = getattr(given, "connection_pool", None)
     kind: Any = type(pool)
     if pool is None or not kind.__module__.startswith("redis."):     # a cluster, or a custom pool
         return given
     settings = {name: value for name, value in pool.connection_kwargs.items()
                 if not name.startswith(NOT_COPIED)}
-    settings.update(connection_class=pool.connection_class, max_connections=pool.max_connections)
+    settings.update(connection_class=pool.connection_class, max_connections=limit_of(driver, pool))
     if hasattr(pool, "sentinel_manager"):
         manager = copy.copy(pool.sentinel_manager)
         manager.sentinels = [own_client(driver, each, timeout) for each in manager.sentinels]
@@ -52,6 +55,14 @@ def copy_of(driver: Any, given: Any, timeout: float) -> Any:
     else:
         pool = kind(**settings)
     return driver.Redis(connection_pool=pool)
+
+
+def limit_of(driver: Any, pool: Any) -> int:
+    """The limit that the application has chosen.  A blocking pool queues, so it keeps any."""
+    if isinstance(pool, driver.BlockingConnectionPool):
+        return int(pool.max_connections)
+    is_default = pool.max_connections == driver.ConnectionPool().max_connections
+    return UNLIMITED if is_default else int(pool.max_connections)
 
 
 def node_of(cluster: Any, key: str, ask: Any) -> Any:

@@ -29,6 +29,30 @@ class Python(unittest.TestCase):
         self.number = sql("SELECT max(id) FROM product")
         self.key = f"product:{self.number}"
 
+    def test_a_burst_of_locks_passes_the_default_limit_of_pools(self):
+        """Any redis-py gets a default limit here, as version 8 has."""
+        kind, plain = redis.asyncio.ConnectionPool, redis.asyncio.ConnectionPool.__init__
+        self.addCleanup(setattr, kind, "__init__", plain)
+        kind.__init__ = lambda pool, max_connections=None, **more: plain(
+            pool, max_connections=max_connections or 3, **more)
+
+        async def failures(given):
+            async def job(number):
+                async with cache.lock(f"{name}:{number}"):
+                    pass
+
+            name = os.urandom(8).hex()
+            async with (asyncpg.create_pool(min_size=10) as pool,
+                        mlcache.AsyncCache(given, pool, OPTIONS) as cache):
+                await job(0)
+                REDIS.client_pause(300)
+                results = await asyncio.gather(*map(job, range(30)), return_exceptions=True)
+            return list(filter(None, results))
+
+        client = redis.asyncio.Redis.from_url(URL, socket_timeout=PATIENCE)
+        self.assertEqual([asyncio.run(failures(given)) for given in (URL, client)], [[], []])
+        self.assertEqual(client.connection_pool.max_connections, 3)
+
     def test_a_django_alias_follows_the_thread_that_reads(self):
         from django.conf import settings
         from django.db import connections, transaction
