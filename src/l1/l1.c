@@ -302,8 +302,8 @@ mlc_l1_expect_line(uint64 hash)
 		mlc_store_prefetch_line(store_for(hash), hash);
 }
 
-static void
-take_ticket(const char *key, uint32 keylen, bool held, MlcL1Ticket *ticket)
+static bool
+take_ticket(const char *key, uint32 keylen, bool held, bool spares, MlcL1Ticket *ticket)
 {
 	MlcRelayShared *relay;
 	MlcL1Database *database;
@@ -311,10 +311,11 @@ take_ticket(const char *key, uint32 keylen, bool held, MlcL1Ticket *ticket)
 	int			number;
 	MlcPartition *partition;
 	uint32		bit;
+	bool		has_line = false;
 
 	ticket->token = 0;
 	if (mlc_l1 == NULL || (relay = mlc_segment_my_relay()) == NULL)
-		return;
+		return false;
 	db = mlc_l1_database(relay);
 	database = &mlc_l1->databases[db];
 
@@ -323,7 +324,7 @@ take_ticket(const char *key, uint32 keylen, bool held, MlcL1Ticket *ticket)
 	ticket->clock = pg_atomic_read_u64(&database->clock);
 	pg_read_barrier();
 	if (held ? !mlc_l1_is_held(database) : !mlc_l1_serves(database))
-		return;
+		return false;
 
 	ticket->hash = mlc_l1_hash(db, key, keylen);
 	bit = ticket->hash % MLC_L1_FILTER_BITS;
@@ -336,7 +337,8 @@ take_ticket(const char *key, uint32 keylen, bool held, MlcL1Ticket *ticket)
 		MlcStore   *store = mlc_partition_store(partition);
 		MlcLine    *line = mlc_store_find(store, ticket->hash, db, key, keylen);
 
-		if (line)
+		has_line = line != NULL;
+		if (line && !spares)
 			mlc_store_remove(store, line);
 		if (cell->token == 0 || (cell->hash != ticket->hash && !cell->is_kept))
 		{
@@ -348,18 +350,25 @@ take_ticket(const char *key, uint32 keylen, bool held, MlcL1Ticket *ticket)
 			ticket->token = cell->token;
 	}
 	mlc_partition_end(number);
+	return has_line;
 }
 
 void
 mlc_l1_begin(const char *key, uint32 keylen, MlcL1Ticket *ticket)
 {
-	take_ticket(key, keylen, false, ticket);
+	(void) take_ticket(key, keylen, false, false, ticket);
+}
+
+bool
+mlc_l1_begin_sparing(const char *key, uint32 keylen, MlcL1Ticket *ticket)
+{
+	return take_ticket(key, keylen, false, true, ticket);
 }
 
 void
 mlc_l1_begin_held(const char *key, uint32 keylen, MlcL1Ticket *ticket)
 {
-	take_ticket(key, keylen, true, ticket);
+	(void) take_ticket(key, keylen, true, false, ticket);
 }
 
 /* Takes the partition's lock, and returns the ticket's cell, or NULL if it is void. */

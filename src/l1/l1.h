@@ -79,6 +79,9 @@ extern void mlc_l1_expect_line(uint64 hash);
  */
 extern void mlc_l1_begin(const char *key, uint32 keylen, MlcL1Ticket *ticket);
 
+/* The same, but it leaves a line, and returns whether there is one. */
+extern bool mlc_l1_begin_sparing(const char *key, uint32 keylen, MlcL1Ticket *ticket);
+
 /*
  * While a ticket is kept, another key that needs its place gets none.  So a slow load
  * does not lose it to the quick ones.  Changes still make it void.

@@ -66,7 +66,7 @@ mlc_ask_token(bool of_rule)
 		pid = MyProcPid;
 	}
 	return psprintf("%s-%s-%llx%s", of_rule ? "mlcache" : "result", prefix, (unsigned long long) ++counter,
-					mlc_lease_is_lasting() ? "-lasting" : "");
+					mlc_lease_is_lasting() ? "-live-lasting" : "");
 }
 
 /* ---- calls ---- */
@@ -199,7 +199,7 @@ take_answer(MlcRead *read, MlcReply *reply, const MlcBound *bound)
 		read->state = MLC_READ_LEASE;
 		read->applied = answer.applied;
 		read->applying = answer.applying;
-		mlc_lease_begin(read);
+		mlc_lease_begin(read, mlc_call_fits(reply, "[ssss") && strcmp(reply->elements[3]->str, "joined") == 0);
 	}
 	else if (answer.kind == MLC_ANSWER_BUSY)
 	{

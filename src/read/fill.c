@@ -119,11 +119,15 @@ mlc_fill_alone(MlcRead *read)
 
 	if (relay == NULL || mlc_link_default() != NULL)
 		return false;
-	mlc_l1_begin(read->key, read->keylen, &read->ticket);
+	MLC_FAULT("lease-before-ticket");
+	read->lease.has_line = mlc_l1_begin_sparing(read->key, read->keylen, &read->ticket);
 
 	/* A relay that still knows a server removes the keys of its namespace. */
 	if (read->ticket.token == 0 || has_targets(relay))
+	{
+		mlc_lease_drop_line(read);
 		return false;
+	}
 	read->applied.lsn = pg_atomic_read_u64(&relay->safe_lsn);
 	read->applied.tli = GetWALInsertionTimeLine();
 	read->state = MLC_READ_LEASE;
@@ -178,6 +182,7 @@ load(MlcRead *reads, int *n, bool own_snapshot, bool leased)
 	int64		start = leased && *n > 1 ? mlc_clock_ms() : 0;
 	MlcFillIntent intent = {0};
 	MlcVersion	hi;
+	int			previous = 0;
 
 	MLC_FAULT("get-before-load");
 	for (int i = 0; i < *n && intent.since == 0; i++)
@@ -185,10 +190,18 @@ load(MlcRead *reads, int *n, bool own_snapshot, bool leased)
 			mlc_readset_intend(&intent);
 	hi = mlc_fill_push_snapshot(own_snapshot);
 	MLC_FAULT("get-snapshot");
+	for (int i = 1; i < *n; i++)
+		mlc_lease_park(&reads[i], true);
 	for (int i = 0; i < *n; i++)
 	{
 		if (reads[i].state == MLC_READ_DONE || reads[i].state == MLC_READ_BUSY)
 			continue;
+		if (*n > 1)
+		{
+			mlc_lease_park(&reads[previous], true);
+			mlc_lease_park(&reads[i], false);
+			previous = i;
+		}
 		mlc_lease_load_begins(&reads[i]);
 		load_one(&reads[i], fills_document(&reads[i]) ? &intent : NULL);
 		mlc_lease_load_ends(&reads[i]);

@@ -20,6 +20,7 @@
 #include "miscadmin.h"
 #include "port/atomics.h"
 #include "read/flight.h"
+#include "storage/proc.h"
 #include "storage/spin.h"
 #include "utils/timestamp.h"
 
@@ -30,7 +31,6 @@
 
 #define TOOK_MASK UINT64CONST(0xffffff) /* of a kind; the rest is its hash */
 #define QUICK 10				/* ms below which a load counts as instant */
-#define STREAK_GAP 1000			/* ms without a load that reset "unstored" */
 
 typedef union FlightLock
 {
@@ -99,25 +99,27 @@ make_room(uint64 key)
 	MlcFlight  *victim = NULL;
 
 	for (int i = 0; i < WAYS; i++)
-		if (set[i].pid == 0 && (victim == NULL || set[i].took < victim->took))
+		if (set[i].loader == NULL && (victim == NULL || set[i].took < victim->took))
 			victim = &set[i];
 	if (victim)
 	{
 		memset(victim, 0, sizeof(*victim));
 		victim->key = key;
+		victim->round = 1;
+		victim->took = MLC_FLIGHT_UNKNOWN;
 	}
 	return victim;
 }
 
 static bool
-is_forestalled(const MlcFlight *flight, uint64 ticket, TimestampTz missed_at)
+is_forestalled(const MlcFlight *flight, uint64 ticket, TimestampTz missed_at, int64 now)
 {
-	return (flight->pid != 0 && flight->ticket == ticket) ||
+	return (flight->loader && flight->ticket == ticket && now < flight->due) ||
 		(flight->stored_at > missed_at && flight->stored_by != MyProcPid);
 }
 
 bool
-mlc_flight_begin(uint64 key, uint64 ticket, bool yields, TimestampTz missed_at)
+mlc_flight_begin(uint64 key, uint64 ticket, MlcFlightLease lease, int length, TimestampTz missed_at, uint64 *round)
 {
 	int64		now = mlc_clock_coarse_ms();
 	MlcFlight  *flight;
@@ -127,33 +129,46 @@ mlc_flight_begin(uint64 key, uint64 ticket, bool yields, TimestampTz missed_at)
 	flight = find(key);
 	if (flight == NULL)
 		flight = make_room(key);
-	is_taken = flight && yields && is_forestalled(flight, ticket, missed_at);
+	is_taken = flight && lease == MLC_FLIGHT_NO_REDIS && is_forestalled(flight, ticket, missed_at, now);
 	if (flight && !is_taken)
 	{
-		if (flight->pid == 0 && now - flight->since > STREAK_GAP)
-			flight->unstored = 0;
-		flight->pid = MyProcPid;
+		bool		joins = lease == MLC_FLIGHT_NO_REDIS ? flight->ticket == ticket : lease == MLC_FLIGHT_JOINED_LEASE;
+
+		if (flight->loader && !flight->is_parked && !joins)
+			flight->round++;
+		flight->loader = MyProc;
 		flight->ticket = ticket;
 		flight->since = now;
+		flight->due = now + length;
+		flight->is_parked = false;
 	}
+	*round = flight ? flight->round : 0;
 	SpinLockRelease(lock_of(key));
 	return !is_taken;
 }
 
 void
-mlc_flight_end(uint64 key, MlcFlightEnd end, int32 took)
+mlc_flight_park(uint64 key, bool is_parked)
 {
-	int64		now = mlc_clock_coarse_ms();
+	MlcFlight  *flight;
+
+	SpinLockAcquire(lock_of(key));
+	flight = find(key);
+	if (flight && flight->loader == MyProc)
+		flight->is_parked = is_parked;
+	SpinLockRelease(lock_of(key));
+}
+
+void
+mlc_flight_end(uint64 key, uint64 round, MlcFlightEnd end, int32 took)
+{
 	TimestampTz stored_at = end == MLC_FLIGHT_STORED ? GetCurrentTimestamp() : 0;
 	MlcFlight  *flight;
 
 	SpinLockAcquire(lock_of(key));
 	flight = find(key);
-	if (flight && flight->pid == MyProcPid)
-	{
-		flight->pid = 0;
-		flight->since = now;
-	}
+	if (flight && flight->loader == MyProc)
+		flight->loader = NULL;
 	if (flight && end == MLC_FLIGHT_STORED)
 	{
 		flight->stored_at = stored_at;
@@ -161,15 +176,18 @@ mlc_flight_end(uint64 key, MlcFlightEnd end, int32 took)
 	}
 	if (flight && took != MLC_FLIGHT_UNKNOWN)
 		flight->took = blend(flight->took, took);
-	if (flight && end != MLC_FLIGHT_NOT_RUN)
-		flight->unstored = end == MLC_FLIGHT_STORED ? 0 : Min(flight->unstored + 1, PG_INT16_MAX);
+	if (flight && end != MLC_FLIGHT_NOT_RUN && flight->round == round)
+	{
+		flight->round++;
+		flight->loader = NULL;
+	}
 	SpinLockRelease(lock_of(key));
 }
 
 MlcFlight
 mlc_flight_of(uint64 key)
 {
-	MlcFlight	copy = {0};
+	MlcFlight	copy = {.took = MLC_FLIGHT_UNKNOWN};
 	MlcFlight  *flight;
 
 	SpinLockAcquire(lock_of(key));

@@ -5,6 +5,9 @@
  *
  * Keys and kinds are hashes that include the database.  A kind is a rule or a query.
  *
+ * A round is a load, together with those that join it once it is overdue.  It ends with the first
+ * of them, or when a change lets another load begin.  A reader waits for one round.
+ *
  *-------------------------------------------------------------------------
  */
 #ifndef MLC_READ_FLIGHT_H
@@ -16,18 +19,28 @@
 
 #define MLC_FLIGHT_UNKNOWN (-1) /* in place of a duration */
 
-/* What is known of the loads of one key.  All zeros: nothing. */
+/* What is known of the loads of one key. */
 typedef struct MlcFlight
 {
 	uint64		key;
 	uint64		ticket;			/* of L1, under which the load runs */
-	int64		since;			/* ms; when it began, or the last one ended */
+	int64		since;			/* ms; when it got its lease */
+	int64		due;			/* ms; when another reader may join it */
 	TimestampTz stored_at;		/* when a load last cached the key */
-	int32		stored_by;		/* the pid of that loader */
-	int32		pid;			/* of the loader; 0: none is in flight */
-	int32		took;			/* ms that recent loads took */
-	int32		unstored;		/* loads in a row that have cached nothing */
+	struct PGPROC *loader;		/* the latest; NULL: none is in flight */
+	uint64		round;			/* counts from 1 */
+	int32		stored_by;		/* the pid of who cached the key */
+	int32		took;			/* ms that recent loads took, or unknown */
+	bool		is_parked;		/* is the loader busy with another key? */
 } MlcFlight;
+
+/* What Redis has said to a loader. */
+typedef enum MlcFlightLease
+{
+	MLC_FLIGHT_NO_REDIS,
+	MLC_FLIGHT_NEW_LEASE,
+	MLC_FLIGHT_JOINED_LEASE
+} MlcFlightLease;
 
 typedef enum MlcFlightEnd
 {
@@ -40,14 +53,17 @@ typedef enum MlcFlightEnd
 extern void mlc_flight_init(void);
 
 /*
- * Makes this process the loader of the key, unless the table has no room.  If yields is set, it does
- * nothing and returns false while another load is in flight under the same ticket, or if another
- * process has cached the key after missed_at.
+ * Makes this process the loader of the key for length ms, unless the table has no room, and sets
+ * *round.  Without Redis, it does nothing and returns false while another load under the same
+ * ticket is not yet due, or if another process has cached the key after missed_at.
  */
-extern bool mlc_flight_begin(uint64 key, uint64 ticket, bool yields, TimestampTz missed_at);
+extern bool mlc_flight_begin(uint64 key, uint64 ticket, MlcFlightLease lease, int length, TimestampTz missed_at,
+							 uint64 *round);
+
+extern void mlc_flight_park(uint64 key, bool is_parked);
 
 /* Never throws.  took may be MLC_FLIGHT_UNKNOWN. */
-extern void mlc_flight_end(uint64 key, MlcFlightEnd end, int32 took);
+extern void mlc_flight_end(uint64 key, uint64 round, MlcFlightEnd end, int32 took);
 
 extern MlcFlight mlc_flight_of(uint64 key);
 

@@ -381,17 +381,13 @@ go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, uint64 ru
 	{
 		MlcRead    *busy = palloc_extended(sizeof(MlcRead) * n, MCXT_ALLOC_HUGE);
 		int			count = 0;
-		bool		gives_up;
 
 		for (int i = 0; i < n; i++)
 			if (reads[i].state == MLC_READ_BUSY)
 				busy[count++] = reads[i];
-		gives_up = busy->link == NULL && !busy->impatient && !mlc_lease_await(&wait, busy, count);
+		mlc_lease_await(&wait, busy, count);
 		for (int i = 0; i < count; i++)
-		{
-			busy[i].impatient |= gives_up;
 			look_again(&busy[i], bound);
-		}
 		read_batches(busy, count, own_snapshot, bound, rules_seen);
 		count = 0;
 		for (int i = 0; i < n; i++)

@@ -31,11 +31,11 @@
 
 #define USUAL_PAUSE 20			/* ms between two looks at a busy key */
 #define LONGEST_PAUSE 200		/* the same after seconds of waiting */
+#define LAST_PAUSE 2			/* ms for a fill that is on its way to Redis */
 #define LONGEST_LEASE 300000	/* ms that slow loads can raise it to */
 #define BRIEF_WAIT 100			/* ms after which we see whom we hold up */
-#define FIRST_LOAD 2500			/* ms expected of a kind that has never run */
 #define SLACK 750				/* ms for stalls, and for a batch of mget */
-#define MOST_UNSTORED 3			/* loads in vain that end the waiting */
+#define GROWTH 4				/* of a lease over the age of a live load */
 
 /* The reads of this session that are in flight. */
 static dlist_head held = DLIST_STATIC_INIT(held);
@@ -88,15 +88,30 @@ kind_of(const MlcRead *read)
 	return hash_bytes_uint32_extended(read->rule ? (uint32) read->rule->id : read->query, MyDatabaseId);
 }
 
+/* The ms that the key's loads have taken, or else those of its kind. */
+static int64
+usual_time(const MlcRead *read, const MlcFlight *flight)
+{
+	int32		took = flight->took != MLC_FLIGHT_UNKNOWN ? flight->took : mlc_flight_kind_took(kind_of(read));
+
+	return Max(took, 0);
+}
+
 int
 mlc_lease_length(const MlcRead *read)
 {
-	int			twice;
+	MlcFlight	flight;
+	int64		length;
+	int64		age = 0;
 
 	if (!mlc_lease_is_lasting())
 		return mlc_lease_timeout;
-	twice = 2 * mlc_flight_kind_took(kind_of(read));
-	return Max(mlc_lease_timeout, Min(twice, LONGEST_LEASE));
+	flight = mlc_flight_of(key_of(read));
+	if (flight.loader && !flight.is_parked)
+		age = mlc_clock_coarse_ms() - flight.since;
+	length = 2 * usual_time(read, &flight);
+	length = Max(length, GROWTH * age);
+	return (int) Max(mlc_lease_timeout, Min(length, LONGEST_LEASE));
 }
 
 /* FATAL does not unwind the stack, so the reads are still there. */
@@ -120,7 +135,7 @@ missed_at(const MlcRead *read)
 }
 
 static bool
-begin(MlcRead *read, bool yields)
+begin(MlcRead *read, MlcFlightLease lease)
 {
 	static bool has_callback = false;
 
@@ -130,7 +145,8 @@ begin(MlcRead *read, bool yields)
 	if (read->lease.is_held)
 		return true;
 	read->lease.key = key_of(read);
-	if (!mlc_flight_begin(read->lease.key, read->ticket.token, yields, missed_at(read)))
+	if (!mlc_flight_begin(read->lease.key, read->ticket.token, lease, mlc_lease_length(read), missed_at(read),
+						  &read->lease.round))
 		return false;
 	read->lease.is_held = true;
 	read->lease.began = 0;
@@ -140,16 +156,34 @@ begin(MlcRead *read, bool yields)
 }
 
 void
-mlc_lease_begin(MlcRead *read)
+mlc_lease_begin(MlcRead *read, bool joins)
 {
-	(void) begin(read, false);
+	(void) begin(read, joins ? MLC_FLIGHT_JOINED_LEASE : MLC_FLIGHT_NEW_LEASE);
+}
+
+void
+mlc_lease_drop_line(MlcRead *read)
+{
+	MlcL1Ticket unused;
+
+	if (read->lease.has_line)
+		mlc_l1_begin(read->key, read->keylen, &unused);
+	read->lease.has_line = false;
 }
 
 bool
 mlc_lease_try(MlcRead *read)
 {
 	MLC_FAULT("lease-before-try");
-	if (!begin(read, true))
+
+	/* The line may have come since the miss, and its waiters need it too. */
+	if (read->lease.has_line && missed_at(read) != DT_NOEND)
+	{
+		read->lease.has_yielded = true;
+		return false;
+	}
+	mlc_lease_drop_line(read);
+	if (!begin(read, MLC_FLIGHT_NO_REDIS))
 	{
 		read->lease.has_yielded = true;
 		return read->impatient;
@@ -172,6 +206,13 @@ mlc_lease_load_ends(MlcRead *read)
 }
 
 void
+mlc_lease_park(const MlcRead *read, bool is_parked)
+{
+	if (read->lease.is_held && !MLC_FAULT_SKIP("lease-park"))
+		mlc_flight_park(read->lease.key, is_parked);
+}
+
+void
 mlc_lease_give_back(MlcRead *read)
 {
 	read->state = MLC_READ_ROW;
@@ -179,18 +220,6 @@ mlc_lease_give_back(MlcRead *read)
 		return;
 	mlc_call_append(read->link->conn, mlc_call_give_back(read->key, read->keylen, read->token));
 	(void) mlc_conn_push(read->link->conn);
-}
-
-/*
- * Was the loader cancelled, or its session ended?  That says nothing of the key.  Only an
- * error or the exit leaves a load unfinished, so one of them is being handled.
- */
-static bool
-was_interrupted(const MlcRead *read)
-{
-	if (read->lease.took != MLC_FLIGHT_UNKNOWN)
-		return false;
-	return proc_exit_inprogress || geterrcode() == ERRCODE_QUERY_CANCELED;
 }
 
 static void
@@ -202,11 +231,13 @@ end_flight(MlcRead *read, bool is_stored)
 		return;
 	read->lease.is_held = false;
 	dlist_delete(&read->lease.node);
-	if (read->lease.began != 0 && !was_interrupted(read))
+
+	/* The round of a session that dies goes on, so one waiter takes over. */
+	if (read->lease.began != 0 && !proc_exit_inprogress)
 		end = is_stored ? MLC_FLIGHT_STORED : MLC_FLIGHT_UNSTORED;
 	if (read->link == NULL)
 		mlc_l1_keep(&read->ticket, false);
-	mlc_flight_end(read->lease.key, end, read->lease.took);
+	mlc_flight_end(read->lease.key, read->lease.round, end, read->lease.took);
 }
 
 void
@@ -249,34 +280,50 @@ holds_others_up(void)
 	return mlc_own_locks_any(has_waiters) && !MLC_FAULT_SKIP("lease-deadlock");
 }
 
+/* Makes the read impatient once the round that it met first is over. */
+static void
+follow_round(MlcRead *read, const MlcFlight *flight)
+{
+	if (!wait_follows_loads())
+		return;
+	if (read->lease.awaited_round != 0)
+		read->impatient |= flight->round != read->lease.awaited_round;
+	else if (flight->loader)
+		read->lease.awaited_round = flight->round;
+}
+
 /* Until when a read that has waited since then goes on waiting for its key. */
 static int64
-patience(MlcRead *read, int64 since)
+patience(MlcRead *read, const MlcFlight *flight, int64 since, int64 now)
 {
+	/* Read without a lock, since a wrong answer only costs a load or a pause. */
+	bool		is_blocked = flight->loader && flight->loader->waitLock != NULL;
 	int64		least = since + mlc_lease_wait;
-	MlcFlight	flight = mlc_flight_of(key_of(read));
-	int32		kind_took = mlc_flight_kind_took(kind_of(read));
-	int64		took = Max(flight.took, kind_took);
+	int64		until;
 
-	if (!wait_follows_loads())
-		return least;
-	if (flight.pid == MyProcPid || flight.unstored >= MOST_UNSTORED)
-		return read->link ? least : since;
-	if (MLC_FAULT_SKIP("lease-clock"))
-		return PG_INT64_MAX;
+	/* Our own load will meet that lock, and PostgreSQL will time the wait. */
+	if (is_blocked && LockTimeout > 0)
+		return since;
 
-	/*
-	 * A load in flight is given twice the usual time.  If it fails, so is its
-	 * successor.  The time never shrinks, since no load is in flight between
-	 * the two, or between a fill and our next look.
-	 */
-	if (flight.pid != 0)
-	{
-		int64		allowed = 2 * (took == 0 && kind_took == MLC_FLIGHT_UNKNOWN ? FIRST_LOAD : took) + SLACK;
+	if (!wait_follows_loads() || flight->loader == MyProc)
+		until = least;
+	else if (MLC_FAULT_SKIP("lease-clock"))
+		until = PG_INT64_MAX;
+	else if (flight->loader == NULL || now >= flight->due)
+		until = least + 2 * usual_time(read, flight);
+	else if (flight->is_parked)
+		until = Max(least, flight->since + Max(flight->took, 0) + SLACK);
+	else if (is_blocked)
+		until = Max(least, flight->since + 2 * usual_time(read, flight) + SLACK);
+	else
+		until = read->lease.seen_running = now;
 
-		read->lease.awaited_until = Max(read->lease.awaited_until, Min(flight.since, since + allowed) + allowed);
-	}
-	return Max(read->lease.awaited_until, least + 2 * took);
+	/* A loader that we cannot see may be waiting for a lock. */
+	if (flight->loader == NULL && LockTimeout > 0)
+		until = Min(until, since + LockTimeout);
+
+	/* This also spans the gap between a load and its successor. */
+	return Max(until, read->lease.seen_running + SLACK);
 }
 
 /* Returns the time.  Each key that has come gives the others their time anew. */
@@ -325,8 +372,16 @@ mlc_lease_pause(MlcLeaseWait *wait, MlcRead *reads, int n)
 	now = note_progress(wait, keys);
 	for (int i = 0; i < n; i++)
 	{
-		int64		its_end = reads[i].state == MLC_READ_ASK ? patience(&reads[i], wait->since) : 0;
+		MlcFlight	flight;
+		int64		its_end;
 
+		if (reads[i].state != MLC_READ_ASK)
+			continue;
+		flight = mlc_flight_of(key_of(&reads[i]));
+		follow_round(&reads[i], &flight);
+
+		/* An impatient read asks once more, for what the round has stored. */
+		its_end = reads[i].impatient ? now + LAST_PAUSE : patience(&reads[i], &flight, wait->since, now);
 		until = Max(until, its_end);
 	}
 	if (may_go_on(wait, now, until))
@@ -346,20 +401,39 @@ mlc_lease_pause(MlcLeaseWait *wait, MlcRead *reads, int n)
 	return false;
 }
 
-bool
-mlc_lease_await(MlcLeaseWait *wait, MlcRead *read, int keys)
+/* Without Redis: would mlc_lease_try() still refuse the read? */
+static bool
+is_still_busy(const MlcRead *read, const MlcFlight *flight)
+{
+	if (read->link || read->impatient || flight->loader == NULL || mlc_clock_coarse_ms() >= flight->due)
+		return false;
+	return flight->ticket == read->ticket.token && !mlc_l1_is_void(&read->ticket);
+}
+
+void
+mlc_lease_await(MlcLeaseWait *wait, MlcRead *reads, int n)
 {
 	for (;;)
 	{
-		MlcFlight	flight = mlc_flight_of(key_of(read));
-		int64		now = note_progress(wait, keys);
-		int64		until;
+		int64		now = note_progress(wait, n);
+		int64		until = 0;
+		bool		are_all_busy = true;
 
-		if (flight.pid == 0 || flight.ticket != read->ticket.token || mlc_l1_is_void(&read->ticket))
-			return true;
-		until = patience(read, wait->since);
+		for (int i = 0; i < n; i++)
+		{
+			MlcFlight	flight = mlc_flight_of(key_of(&reads[i]));
+			int64		its_end = flight.loader == MyProc ? 0 : patience(&reads[i], &flight, wait->since, now);
+
+			follow_round(&reads[i], &flight);
+			are_all_busy = are_all_busy && is_still_busy(&reads[i], &flight);
+			until = Max(until, its_end);
+		}
+		if (!are_all_busy)
+			return;
 		if (!may_go_on(wait, now, until))
-			return false;
+			break;
 		nap(wait, now, until);
 	}
+	for (int i = 0; i < n; i++)
+		reads[i].impatient = true;
 }

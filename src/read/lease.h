@@ -22,9 +22,9 @@ extern int	mlc_lease_length(const MlcRead *read);
 
 /*
  * Redis has given a lease.  The read must stay where it is until mlc_lease_end(), which
- * the caller must reach after an error too.  FATAL is seen to.
+ * the caller must reach after an error too.  FATAL is seen to.  joins: an overdue load may still fill too.
  */
-extern void mlc_lease_begin(MlcRead *read);
+extern void mlc_lease_begin(MlcRead *read, bool joins);
 
 /*
  * The same where there is no Redis.  False: another session loads the key or has just done so, and the
@@ -32,9 +32,15 @@ extern void mlc_lease_begin(MlcRead *read);
  */
 extern bool mlc_lease_try(MlcRead *read);
 
+/* Removes the line that mlc_fill_alone() has spared, so that no later read goes back to it. */
+extern void mlc_lease_drop_line(MlcRead *read);
+
 /* Around each run of the loader, with a lease or without. */
 extern void mlc_lease_load_begins(MlcRead *read);
 extern void mlc_lease_load_ends(MlcRead *read);
+
+/* Says whether the session is busy with other keys of the read's batch. */
+extern void mlc_lease_park(const MlcRead *read, bool is_parked);
 
 /* Gives a lease back, without waiting for the answer.  The state becomes MLC_READ_ROW. */
 extern void mlc_lease_give_back(MlcRead *read);
@@ -62,9 +68,9 @@ typedef struct MlcLeaseWait
 extern bool mlc_lease_pause(MlcLeaseWait *wait, MlcRead *reads, int n);
 
 /*
- * Waits until the load that mlc_lease_try() has met is over, or a change has made it useless.
- * keys is how many the caller still lacks.  False: it has taken too long.
+ * Waits until one of the reads that mlc_lease_try() has refused is to look again.  Those that are
+ * not to wait any more become impatient.
  */
-extern bool mlc_lease_await(MlcLeaseWait *wait, MlcRead *read, int keys);
+extern void mlc_lease_await(MlcLeaseWait *wait, MlcRead *reads, int n);
 
 #endif							/* MLC_READ_LEASE_H */

@@ -52,11 +52,14 @@ typedef struct MlcReadLease
 {
 	bool		is_held;
 	bool		has_yielded;	/* to another session, and has looked again */
+	bool		has_line;		/* did L1 have one when it gave the ticket? */
 	dlist_node	node;			/* among those that the session holds */
 	uint64		key;			/* its hash */
 	int64		began;			/* ms; 0: the loader has not run */
 	int32		took;			/* ms */
-	int64		awaited_until;	/* ms; for the load of another session */
+	uint64		round;			/* of its own load (read/flight.h) */
+	uint64		awaited_round;	/* of another session's; 0: none yet */
+	int64		seen_running;	/* ms; when that load was last seen to run */
 } MlcReadLease;
 
 typedef struct MlcRead

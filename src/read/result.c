@@ -140,7 +140,7 @@ look_alone(MlcResult *result)
 		if (mlc_lease_try(read))
 			return false;
 		read->state = MLC_READ_ROW;
-		read->impatient = !mlc_lease_await(&wait, read, 1);
+		mlc_lease_await(&wait, read, 1);
 		if (look_in_l1(result))
 			return true;
 	}

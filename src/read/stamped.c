@@ -135,7 +135,7 @@ look_or_wait(MlcResult *result, MlcHash128 key, bool is_recorded)
 		result->read.ticket.token = 0;
 		if (mlc_lease_try(&result->read))
 			return false;
-		result->read.impatient = !mlc_lease_await(&wait, &result->read, 1);
+		mlc_lease_await(&wait, &result->read, 1);
 	}
 	return true;
 }

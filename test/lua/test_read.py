@@ -78,10 +78,39 @@ class Lasting(LibraryTest):
                              ["refused", "ok", "refused"])
             self.r.unlink("k", "mlc:{k}")
 
-    def test_the_successor_has_twice_the_time(self):
+    def renew(self, token, lease=30000):
+        return self.fcall("mlc_get", ["k"], token, lease, "db", "renew")[0]
+
+    def test_the_successor_renews_up_to_a_limit(self):
         before = self.now()
         self.overtaken()
-        self.assertTrue(before + 40000 <= int(self.guard()["deadline"]) <= self.now() + 40000)
+        for asked, given in (30000, 30000), (200000, 80000):
+            self.assertEqual(self.renew(self.B, asked), "renewed")
+            self.assertTrue(before + given <= int(self.guard()["deadline"]) <= self.now() + given)
+        self.assertEqual([self.renew(self.A), self.fill(token=self.A)], ["refused", "ok"])
+
+    def test_a_renewal_revives_nothing(self):
+        self.overtaken()
+        self.fcall("mlc_invalidate", ["k"], "db", "", V(200))
+        self.assertEqual([self.renew(self.B), self.fill(token=self.B)], ["refused"] * 2)
+
+    def test_only_who_asks_is_told_that_it_has_joined(self):
+        for token, more in ("a-live-lasting", []), (self.B, []), ("c-live-lasting", ["joined"]):
+            self.assertEqual(self.get(token=token)[3:], more)
+            self.lease_over()
+
+    def test_busy_rises_only_after_a_load_in_vain(self):
+        self.overtaken()
+        self.renew(self.B)
+        self.assertEqual(self.get(token=self.C), ["busy", 50])
+        self.get(token=self.B, lease=1)
+        self.get(token=self.C, lease=200000)
+        self.assertGreater(self.get(token="t1")[1], 50)
+
+    def test_the_successor_has_the_time_that_it_asks_for(self):
+        before = self.now()
+        self.overtaken()
+        self.assertTrue(before + 20000 <= int(self.guard()["deadline"]) <= self.now() + 20000)
         self.assertEqual([self.get(token=token)[0] for token in (self.C, "t1")], ["busy"] * 2)
 
     def test_a_change_ends_all(self):
@@ -127,11 +156,11 @@ class Lasting(LibraryTest):
         self.assertIsNone(self.guard())
 
     def test_dead_holders_do_not_pile_up(self):
-        for number in range(20):
+        for number in range(130):
             self.get(token="t%d-lasting" % number)
             self.assertLessEqual(int(self.guard()["deadline"]), self.now() + 300000)
             self.lease_over()
-        self.assertEqual(len(self.guard()["token"].split(",")), 8)
+        self.assertEqual(self.guard()["token"].count("-lasting"), 120)
 
 
 class Stale(LibraryTest):

@@ -16,7 +16,7 @@ const { hasOwnView, load, select } = require('./postgres');
 const { Recorder } = require('./recorder');
 const { Redis, messageOf } = require('./redis');
 const { middleware, request } = require('./requests');
-const { Waiting, isLasting, newToken, usualPatience } = require('./waiting');
+const { Waiting, isLasting, keepAlive, newToken, usualPatience } = require('./waiting');
 const { withCaching, wrapPool } = require('./wrapper');
 
 /** @import * as api from './index' */
@@ -218,6 +218,7 @@ class Cache {
       const copy = cached(reply, options);
       if (copy) return { ...copy, tags };
       const leased = reply?.[0] === 'lease';
+      const stopRenewing = server && leased ? keepAlive(this.#gateway, server, key, token, reply) : null;
       let filled = false;
       try {
         // The loader would miss merged changes that are not in the table yet.
@@ -236,6 +237,7 @@ class Cache {
           }
         }
       } finally {
+        stopRenewing?.();
         if (server && leased && !filled) await this.#gateway.giveBack(server, key, token);
       }
       return this.#select(key, options, outcomeOf(reply));

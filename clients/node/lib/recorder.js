@@ -11,7 +11,7 @@ const { InnerVaries } = require('./nested');
 const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 const { Sessions } = require('./sessions');
-const { GIVEN_BACK, Waiting, loadAge, newToken, usualPatience } = require('./waiting');
+const { GIVEN_BACK, Waiting, keepAlive, newToken, usualPatience } = require('./waiting');
 
 /** @import { Kept } from './copies' */
 /** @import { Gateway, Server } from './gateway' */
@@ -149,6 +149,7 @@ class Recorder {
       return job.produce(null);
     }
     load.applied = reply[1];
+    const stopRenewing = outside(() => keepAlive(this.#gateway, server, load.key, token, reply));
     try {
       const value = await job.produce(load);
       await outside(() => this.#fill(server, load, token, epoch, () => job.serializer.stringify(value)));
@@ -157,6 +158,7 @@ class Recorder {
       load.skip('It has thrown an error.');
       throw error;
     } finally {
+      stopRenewing?.();
       const { source, reason, isHopeless } = load;
       if (isHopeless) evict(this.#refusals.set(source, { until: performance.now() + REFUSAL_TIME * this.settings.retryAfter, reason }), MAX_REFUSALS);
       // Otherwise each of the loads to come would give it out for another while.
@@ -212,7 +214,8 @@ class Recorder {
         continue;
       }
       if (reply[0] !== 'busy') return { reply };
-      if (load.stale && loadAge(lease, reply[1]) <= load.stale) {
+      const age = lease - reply[1]; // of the load, up to one lease
+      if (load.stale && age <= load.stale) {
         const epoch = (await this.#command(['mget', epochKey(server)]))?.[0];
         const entry = epoch && unseal(load, (await this.#command(['mget', previousKey(load, epoch)]))?.[0], serializer);
         if (entry && fits(entry)) return { reply, entry };

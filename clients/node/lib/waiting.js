@@ -1,41 +1,53 @@
 'use strict';
-// Leases, and one caller's wait for the loads of others.
+// Leases, and one caller's wait for the load of another.
 
 const { randomUUID } = require('node:crypto');
+const { clearInterval, setInterval } = require('node:timers');
 const { DEFAULTS } = require('./options');
 
 const GIVEN_BACK = 1; // ms that are left of a lease that is given back
-const MAX_LEASES = 2; // to wait for, or the callers of a loader that throws would take turns
+const RENEW_EVERY = 1000; // ms
 
 /** May a load still fill when a lease of this length is overdue? @param {number} lease */
 const isLasting = (lease) => lease === DEFAULTS.lease;
 
 /** @param {number} lease */
-const newToken = (lease) => randomUUID() + (isLasting(lease) ? '-lasting' : '');
+const newToken = (lease) => randomUUID() + (isLasting(lease) ? '-live-lasting' : '');
 
-/** A lasting lease is followed by one of twice its length. @param {number} lease */
-const usualPatience = (lease) => lease * (isLasting(lease) ? 3 : 1);
+/** A lasting lease is followed by one that can be renewed to four times its length. @param {number} lease */
+const usualPatience = (lease) => lease * (isLasting(lease) ? 5 : 1);
 
-/** For how long the key has been loading, from what is left of the lease. @param {number} lease @param {number} left */
-const loadAge = (lease, left) => (left > lease && isLasting(lease) ? Infinity : lease - left);
+/**
+ * Renews a lease that has joined an overdue load, until the returned function is called.
+ * @param {import('./gateway').Gateway} gateway @param {import('./gateway').Server} server
+ * @param {string} key @param {string} token @param {string[]} reply
+ */
+function keepAlive(gateway, server, key, token, reply) {
+  if (!reply.includes('joined')) return null;
+  const timer = setInterval(() => {
+    gateway.fcall(server, 'mlc_get', [key], token, gateway.settings.lease, server.namespace, 'renew').then(
+      ([word]) => word === 'refused' && clearInterval(timer),
+      (error) => gateway.monitor.warn('a lease was not renewed', error));
+  }, RENEW_EVERY).unref();
+  return () => clearInterval(timer);
+}
 
 class Waiting {
   pause = 0;
-  #leases = 0;
-  #left = 0;
+  #left = Infinity;
 
   /** @param {number} patience */
   constructor(patience) {
     this.giveUp = performance.now() + patience;
   }
 
-  /** Takes the ms that are left of the present lease, and sets the next pause. @param {number} left */
+  /** Takes the ms of the answer 'busy', and sets the next pause. @param {number} left */
   goesOn(left) {
-    if (left > Math.max(this.#left, GIVEN_BACK)) this.#leases += 1;
-    this.#left = left;
+    if (Number(left) > this.#left) return false; // The load has stored nothing, and another has begun.
+    if (left > GIVEN_BACK) this.#left = left;
     this.pause = Math.min(this.pause * 2 || 1, 50);
-    return this.#leases <= MAX_LEASES && performance.now() < this.giveUp;
+    return performance.now() < this.giveUp;
   }
 }
 
-module.exports = { GIVEN_BACK, Waiting, isLasting, loadAge, newToken, usualPatience };
+module.exports = { GIVEN_BACK, Waiting, isLasting, keepAlive, newToken, usualPatience };

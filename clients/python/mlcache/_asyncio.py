@@ -13,7 +13,8 @@ from ._base import BaseCache, Taker
 from ._database import lend, own_connection
 from ._exchanges import Commands, Exchanges, Link
 from ._gather import Gatherer
-from ._io import PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, columns, published
+from ._io import (PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, Step, columns,
+                  published)
 from ._locks import BaseLock
 from ._options import Options
 from ._redis import UNLIMITED, node_of, own_client, pools_of, timeout_of
@@ -204,6 +205,14 @@ class AsyncIo(Exchanges):
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+    def repeat(self, step: Step, seconds: float) -> Callable[[], object]:
+        async def work() -> None:
+            await asyncio.sleep(seconds)
+            while await step():
+                await asyncio.sleep(seconds)
+
+        return self.gatherer.start(work(), asyncio.get_running_loop()).cancel
 
     def keep_running(self, job: Job) -> None:
         task = self.tasks.get(job)

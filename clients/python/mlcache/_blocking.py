@@ -14,7 +14,7 @@ from ._base import BaseCache, Taker
 from ._database import lend, own_connection
 from ._direct import Direct
 from ._exchanges import Commands, Exchanges, Link
-from ._io import PURPOSE, Argument, Batch, Job, Params, Receive, columns, published, run
+from ._io import PURPOSE, Argument, Batch, Job, Params, Receive, Step, columns, published, run
 from ._jobs import Worker
 from ._locks import BaseLock
 from ._options import Options
@@ -138,6 +138,16 @@ class BlockingIo(Exchanges):
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
+
+    def repeat(self, step: Step, seconds: float) -> Callable[[], object]:
+        stopped = threading.Event()
+
+        def work() -> None:
+            while not stopped.wait(seconds) and run(step()):
+                pass
+
+        Worker(work)
+        return stopped.set
 
     def keep_running(self, job: Job) -> None:
         worker = self.workers.get(job)

@@ -2,8 +2,6 @@
 import asyncio
 import base64
 import json
-import math
-import os
 import zlib
 from typing import Any, Callable
 
@@ -13,14 +11,13 @@ from ._copies import Copies
 from ._gateway import Gateway
 from ._interrupts import let_through
 from ._io import REDIS_ERRORS, Argument
+from ._leases import GIVEN_BACK, Waiting, is_lasting, keep_alive, new_token, usual_patience
 from ._load import GLOBAL, INNER, Load, Request
-from ._options import Options, ms
+from ._options import ms
 from ._requests import look_again
 
 FORMAT = "py3"          # is part of every name
 PREVIOUS = ":previous"
-GIVEN_BACK = 1          # ms that are left of a lease that is given back
-MOST_LEASES = 2         # to wait for, or the callers of a function that raises would take turns
 LARGEST_RESULT = 2 ** 20    # of a statement, which nobody has chosen to cache
 LIFE = 3600             # seconds for which Redis keeps an entry that has no ttl
 EPOCH_LIFE = 86400      # seconds
@@ -53,41 +50,6 @@ def decode(request: Request, payload: str) -> tuple[Any, float, dict[str, str]]:
 def _epoch_key(load: Load) -> str:
     """The relay removes it when rights or definitions change, which ends all previous values."""
     return f"#r:{load.server.namespace}:{'0' * 32}"
-
-
-def is_lasting(options: Options) -> bool:
-    """May a load still fill when its lease is overdue?"""
-    return options.lease == Options.lease
-
-
-def new_token(options: Options) -> str:
-    return os.urandom(12).hex() + ("-lasting" if is_lasting(options) else "")
-
-
-def usual_patience(options: Options) -> float:
-    """A lasting lease is followed by one of twice its length."""
-    return options.lease * (3 if is_lasting(options) else 1)
-
-
-def _load_age(options: Options, left: int) -> float:
-    """For how long the key has been loading, from the ms that are left of the lease."""
-    age = options.lease - left / 1000
-    return math.inf if age < 0 and is_lasting(options) else age
-
-
-class Waiting:
-    """One caller's wait for the loads of others."""
-
-    pause, leases, left = 0.0, 0, 0
-
-    def __init__(self, patience: float) -> None:
-        self.give_up = time.monotonic() + patience
-
-    def goes_on(self, left: int) -> bool:
-        """Takes the ms that are left of the present lease, and sets the next pause."""
-        self.leases += left > max(self.left, GIVEN_BACK)
-        self.left, self.pause = left, min(self.pause * 2 or 0.001, 0.05)
-        return self.leases <= MOST_LEASES and time.monotonic() < self.give_up
 
 
 class Entries:
@@ -144,7 +106,8 @@ class Entries:
                 continue
             if word != "busy":
                 break
-            if may_be_stale and _load_age(options, reply[1]) < (load.request.stale or 0):
+            age = max(options.lease - reply[1] / 1000, 0)   # of the load, up to one lease
+            if may_be_stale and age < (load.request.stale or 0):
                 may_be_stale = False
                 copy = await self._command("GET", load.key + PREVIOUS) or ""
                 epoch, _, previous = copy.partition(" ")
@@ -160,6 +123,7 @@ class Entries:
             if load.request.stale:      # before it reads, so that a REVOKE meanwhile counts too
                 await self._command("SET", _epoch_key(load), token, "NX", "PX", ms(EPOCH_LIFE))
                 load.epoch = await self._command("GET", _epoch_key(load)) or token
+            load.stop_renewing = keep_alive(self.gateway, load.server, load.key, token, reply)
         elif word in ("hit", "absent", "miss"):
             load.outcome = "not_stored"
         else:

@@ -19,6 +19,7 @@ T = TypeVar("T")
 Params = Sequence[object] | Mapping[str, object] | None
 Argument = str | bytes | int
 Job = Callable[[], Coroutine[Any, Any, None]]
+Step = Callable[[], Coroutine[Any, Any, bool]]
 Batch = Callable[[Any, list[Any]], Awaitable[list[Any]]]
 Receive = Callable[[float], Awaitable[str | None]]
 
@@ -101,6 +102,9 @@ class Io(Protocol):
 
     async def sleep(self, seconds: float) -> None:
         """Waits."""
+
+    def repeat(self, step: Step, seconds: float) -> Callable[[], object]:
+        """Repeats a step in the background while it gives True.  Returns what stops that."""
 
     def keep_running(self, job: Job) -> None:
         """Starts the background job, unless it runs."""

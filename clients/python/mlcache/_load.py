@@ -90,6 +90,7 @@ class Load:
     token = ""
     applied = ""
     began = 0.0
+    stop_renewing: Callable[[], object] | None = None
     epoch = ""                          # of the copy for "stale"
     hi = ""                             # empty until something has been recorded
     reason = ""                         # why it must not be cached

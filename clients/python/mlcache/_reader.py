@@ -8,11 +8,11 @@ from typing import Any, Awaitable, Callable, Iterable, Sequence
 from . import _bykey as bykey
 from . import _clock as time
 from . import _postgres as postgres
-from ._entries import Waiting, is_lasting, new_token, usual_patience
 from ._gateway import Gateway
 from ._holder import Holder, clock
 from ._io import Params
 from ._keys import tag_index
+from ._leases import Waiting, is_lasting, keep_alive, new_token, usual_patience
 from ._lines import Line
 from ._locks import Floor
 from ._monitor import HITS
@@ -140,6 +140,8 @@ class Reader:
             leased, filled, outcome = bool(reply and reply[0] == "lease"), False, _outcome(reply)
             # The loader would miss merged changes that are not in the table yet.
             by_rule = bool(reply and reply[-1] == MERGING)
+            stop_renewing = leased and server and keep_alive(
+                self.gateway, server, key, token, reply)
             try:
                 if not by_rule:
                     began = time.monotonic()
@@ -150,6 +152,8 @@ class Reader:
                     # Only the extension can make a standby catch up for a strong key.
                     by_rule = loaded.on_standby and await bykey.is_strong(self.io, key)
             finally:
+                if stop_renewing:
+                    stop_renewing()
                 if server and leased and not filled:
                     await self._give_back(server, key, token)
             if by_rule:

@@ -13,10 +13,11 @@ from . import _postgres as postgres
 from ._admission import Admission
 from ._database import IDLE
 from ._drivers.django import run_hooks
-from ._entries import FORMAT, Entries, Waiting, encode
+from ._entries import FORMAT, Entries, encode
 from ._gateway import Gateway
 from ._interrupts import let_through
 from ._io import Io, run
+from ._leases import Waiting
 from ._load import Load, Request, open_loads
 from ._recording import record
 from ._refusals import NO_QUERY, RAISED, UNREGISTERED, UNSTORABLE, UNTRACKED, Refusals
@@ -269,6 +270,8 @@ class Recorder:
             payload = "" if failed else await self._payload(load, value)
             stored = bool(payload) and await self.entries.fill(load, payload, value)
         finally:
+            if load.stop_renewing:
+                load.stop_renewing()
             if not stored:
                 await self.entries.give_back(load)
         if failed:

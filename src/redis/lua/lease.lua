@@ -7,8 +7,9 @@
 -- the guard keeps both tokens, the latest first, and the first fill wins.  A change removes the
 -- guard, and so ends them all.
 --
--- So a slow loader needs no renewal, and a dead one holds nobody up beyond its deadline.  Each
--- further holder has twice the time, which keeps the loads of a slow key few.
+-- So a loader that hangs or dies holds nobody up beyond its deadline.  A reader that joins an overdue
+-- one may renew its lease, which keeps the loads of a slow key few.  It could hang too, so there is
+-- a limit, which grows with each holder.  That time follows the tokens, as in "b,a,~TIME".
 --
 -- To parse the guard and read the clock again would be a tenth of a miss.  So reading.leases has,
 -- by token, the texts of recent leases and what they say.  That counts only while Redis has the
@@ -17,8 +18,11 @@
 
 do
 	local LIFE = '600000'		-- ms of the guard; as text, which Redis takes faster
-	local LONGEST = 300000		-- ms that doubling leads to
-	local MAX_HOLDERS = 8
+	local LONGEST = 300000		-- ms that a lease can grow to
+	local GROWTH = 4
+	local OVERDUE = 50			-- ms that waiters are told once the first deadline is near or past
+	local GIVEN_BACK = 0		-- in place of a deadline
+	local MAX_HOLDERS = 120		-- one every five seconds of LIFE
 	local MAX_REMEMBERED = 1000
 	local remembered = 0
 
@@ -65,33 +69,67 @@ do
 			return redis.call('UNLINK', name)
 		end
 		local was_latest = match(guard.token, '^[^,]*') == token
-		write(name, guard.floor, guard.tags, concat(others, ','), was_latest and 1 or guard.deadline, guard.nonce, true)
+		write(name, guard.floor, guard.tags, concat(others, ','), was_latest and GIVEN_BACK or guard.deadline,
+			guard.nonce, true)
 		return 1
 	end
 
+	local function renewal_limit(guard)
+		return tonumber(match(guard.token, ',~(%d+)$'))
+	end
+
+	-- Returns the guard's text, and whether the reader has joined an overdue load.
 	local function write_lasting(name, guard, floor, tagged, token, lease_ms, now, nonce)
+		local joins = false
 		-- Earlier holders stay only if the guard goes on saying of their loads what it has said.
 		if guard and guard.nonce == nonce and guard.floor == floor and guard.tags == tagged then
 			local others = other_holders(guard, token)
-			token, lease_ms = concat({token, unpack(others)}, ','), lease_ms * 2 ^ #others
+			token = concat({token, unpack(others)}, ',')
+			joins = #others > 0 and guard.deadline ~= GIVEN_BACK
+			if joins then
+				token = token .. ',~' .. print_ms(now + math.min(lease_ms * GROWTH ^ #others, LONGEST))
+			end
 		end
-		return write(name, floor, tagged, token, now + (lease_ms < LONGEST and lease_ms or LONGEST), nonce, true)
+		return write(name, floor, tagged, token, now + (lease_ms < LONGEST and lease_ms or LONGEST), nonce, true), joins
 	end
 
-	-- Writes the guard of a lease.  A lasting one of 1 ms is how programs give theirs back.
+	-- The ms of the answer "busy".  They rise only after a load has come to nothing, which is how
+	-- waiters learn of that.
+	function keyspace.busy_for(guard, now)
+		if renewal_limit(guard) then
+			return OVERDUE
+		end
+		return math.max(guard.deadline - now, is_lasting(guard.token) and OVERDUE or 0)
+	end
+
+	-- Never gives a new lease, since a change may have ended this one during the load.
+	function keyspace.renew_lease(name, token, lease_ms)
+		local guard, now = parse_guard(redis.call('MGET', name)[1]), now_ms()
+		local limit = guard and guard.standing == 0 and match(guard.token, '^[^,]*') == token and renewal_limit(guard)
+		if not limit or limit <= now then
+			return {'refused'}
+		end
+		write(name, guard.floor, guard.tags, guard.token, math.min(now + lease_ms, limit), guard.nonce, true)
+		return {'renewed'}
+	end
+
+	-- Writes the guard of a lease.  A lasting one of 1 ms is how programs give theirs back.  Returns
+	-- a word to add to the answer, but only for tokens that ask for it: older programs expect none.
 	function keyspace.give_lease(name, guard, floor, tagged, token, lease_ms, now, nonce)
-		local text
+		local text, joins
 		if not is_lasting(token) then
 			text = write(name, floor, tagged, token, now + lease_ms, nonce, false)
 		elseif lease_ms == 1 then
-			return give_back(name, guard, token)
+			give_back(name, guard, token)
+			return nil
 		else
-			text = write_lasting(name, guard, floor, tagged, token, lease_ms, now, nonce)
+			text, joins = write_lasting(name, guard, floor, tagged, token, lease_ms, now, nonce)
 		end
 		if remembered == MAX_REMEMBERED then
 			reading.leases, remembered = {}, 0
 		end
 		reading.leases[token], remembered = {text, nonce, floor, tagged}, remembered + 1
+		return joins and sub(token, -13) == '-live-lasting' and 'joined' or nil
 	end
 
 	-- If the guard's text has a lease with which this token may still fill: its nonce, floor and tags.

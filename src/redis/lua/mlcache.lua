@@ -1082,7 +1082,7 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 		end
 	end
 	if guard and guard.nonce == nonce and guard.deadline > now and not keyspace.holds(guard, token) then
-		return {'busy', guard.deadline - now,
+		return {'busy', keyspace.busy_for(guard, now),
 			stale and redis.call('MGET', kept_name(name))[1] or nil}
 	end
 	if keyspace.needs_loader(ns, key, token) then
@@ -1094,19 +1094,20 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 	if tags == false then
 		return {'quarantined'}
 	end
-	keyspace.give_lease(name, guard, floor, tags or '', token, lease_ms, now, nonce)
-	return {'lease', applied, waivers[ns] == nonce and 'ffffffffffffffffffffffff' or applying}
+	local joined = keyspace.give_lease(name, guard, floor, tags or '', token, lease_ms, now, nonce)
+	return {'lease', applied, waivers[ns] == nonce and 'ffffffffffffffffffffffff' or applying, joined}
 end
 
 -- 1 key; token, lease_ms [, ns [, stale (0/1)]] ->
 --	 {'hit', payload, lo, hi, applied}
 --	 {'absent', lo, hi, applied}	   cached: there is no such row
 --	 {'lease', applied, applying}	   load the row in a new snapshot, mlc_fill
---	 {'busy', ms [, payload]}		   somebody else loads; at most so long.  With
+--	 {'busy', ms [, payload]}		   somebody else loads (lease.lua).  With
 --									   stale: what was removed a short while ago
 --	 {'quarantined'}				   load the row, do not fill
 --	 {'unarmed'}					   the same
--- The holder of a lease that asks again is given it again.
+-- The holder of a lease that asks again is given it again.  With 'renew' for stale, the answer
+-- is {'renewed'} or {'refused'}.  That is no function of its own, which existing ACLs would refuse.
 local function mlc_get(keys, args)
 	need_keys(keys, 1, 1)
 	need_args(args, 2, 4)
@@ -1114,6 +1115,9 @@ local function mlc_get(keys, args)
 	local name = guard_name(key)
 	local token = need_token(args[1])
 	local lease_ms = need_ms('lease', args[2], 1)
+	if args[4] == 'renew' then
+		return keyspace.renew_lease(name, token, lease_ms)
+	end
 	local stale = args[4] and need_flag('stale', args[4])
 	local ns = args[3] or default_namespace()
 	if not ns then

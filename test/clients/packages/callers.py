@@ -483,6 +483,26 @@ class Tasks(Case):
             applied(revoke)
             self.assertIsInstance(await beside_a_load(), psycopg.errors.InsufficientPrivilege)
 
+    async def test_a_load_that_joins_another_is_renewed_and_stale_serves_meanwhile(self):
+        cache = await self.enterAsyncContext(mlcache.AsyncCache(
+            URL, self.connection, dataclasses.replace(OPTIONS, lease=mlcache.Options.lease)))
+        read = cache.memoize(stale=PATIENCE)(self.slow)
+        await self.assert_no_lease(read)
+        key, = entries()
+        applied("UPDATE item SET name = 'pump'")
+        self.go.clear()
+        self.loading.clear()
+        REDIS.fcall("mlc_get", 1, key, "dead-lasting", 2, key.split(":")[1])
+        deadline = int(REDIS.get(guard := f"mlc:{{{key}}}").split("|")[5])
+        until(lambda: REDIS.time()[0] * 1000 > deadline)
+        loading = asyncio.create_task(read())
+        await self.loading.wait()
+        first = REDIS.get(guard)
+        await asyncio.to_thread(until, lambda: REDIS.get(guard) != first)
+        self.assertEqual(await asyncio.wait_for(read(), PATIENCE), "shoe")
+        self.go.set()
+        self.assertEqual(await loading, "pump")
+
     async def test_a_task_leaves_its_parents_connection_alone(self):
         pool = await self.enterAsyncContext(asyncpg.create_pool(min_size=2, max_size=2))
         cache = await self.enterAsyncContext(mlcache.AsyncCache(URL, pool, OPTIONS))

@@ -367,6 +367,26 @@ class Reads(Scenario):
             until(lambda: begin_a_load() and read.done())
         self.assertEqual(read.result(), "mine")
 
+    def test_a_reader_waits_for_one_load_only(self):
+        self.open()
+        REDIS.fcall("mlc_get", 1, self.free, "other", 600_000)
+        WIRE.commands.clear()
+        self.cache.begin("by_query", self.free, "SELECT 'mine'")
+        until(lambda: WIRE.count(b"mlc_get") > 1)
+        REDIS.fcall("mlc_get", 1, self.free, "other", 1_200_000)
+        self.assertEqual(self.cache.answer(), "mine")
+
+    def test_a_reader_that_joins_an_overdue_load_renews_its_lease(self):
+        self.open(lease=None)
+        REDIS.fcall("mlc_get", 1, self.free, "dead-lasting", 2)
+        sql("SELECT pg_advisory_lock(1)")
+        self.cache.begin("by_query", self.free, "SELECT 'mine' FROM pg_advisory_xact_lock(1)")
+        until(lambda: sql("SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"))
+        first = REDIS.get(guard := f"mlc:{{{self.free}}}")
+        until(lambda: REDIS.get(guard) != first)
+        sql("SELECT pg_advisory_unlock(1)")
+        self.assertEqual([self.cache.answer(), REDIS.get(self.free)], ["mine"] * 2)
+
     def test_a_dead_loader_is_waited_for_but_not_for_ever(self):
         self.open(patience=0.1)
 

@@ -130,20 +130,20 @@ def waits_follow_loads(rows):
         loading.result()
 
 
-def overtaken(way):
+def overtaken(way, point):
     """Without Redis.  One reader has missed, and another loads the key before it goes on."""
     def source(*switches):
         row = new_row()
         keeper = Session("SELECT pg_advisory_lock(classid, objid)"
-                         " FROM mlcache.fault_lock('lease-before-try')")
-        points = ", ".join(("lease-before-try=wait", *switches))
+                         f" FROM mlcache.fault_lock('{point}')")
+        points = ", ".join((f"{point}=wait", *switches))
         late = Session(f"SET mlcache.fault_points = '{points}'").start(way, row, "Lock")
         until(lambda: keeper.read(way, row)[1] in HITS, "a hit of the other reader")
         keeper.connection.close()
         return late.result()[1]
 
     seen = source(), source("lease-second-look=skip")
-    check(f"{way}: a reader takes what came after its miss, by a second look",
+    check(f"{way}: a reader takes what came after its miss, by a second look, at {point}",
           seen[0] in HITS and seen[1] not in HITS, seen)
 
 
@@ -241,36 +241,81 @@ def lease_is_kept():
     check("and would lose it otherwise", seen == [(0, "load"), (0, "load")], seen)
 
 
-def loads_in_vain(what, call):
-    """After three loads that nobody could use, a reader does not wait for the fourth."""
-    def attempt():
-        keeper, loader = Session(GATE_LOCKS), Session()
-        loading = pool.submit(loader, f"SELECT {call} IS NULL;" * 3 + f"{GATES}; SELECT {call}")
-        loader.await_state(loading, "Lock")
-        seen = would_wait(call)
-        keeper.connection.close()
-        loading.result()
-        return seen
-
-    # A stall of a second between two of the loads begins the count anew.
-    seen = attempt() and attempt() and attempt()
-    check(f"nobody goes on waiting for loads {what}", not seen, seen)
+def loading_now(sessions):
+    pids = [session.pid for session in sessions]
+    return admin("SELECT count(*) FROM pg_stat_activity"
+                 f" WHERE wait_event = 'PgSleep' AND pid = ANY (ARRAY{pids})")
 
 
-def cancelled_loads(way):
-    """Without Redis, since there a reader always waits a little."""
-    row, keeper, loader = new_row(20), Session(GATE_LOCKS), Session()
-    for _ in range(3):
-        loading = loader.start(way, row, "Timeout")
-        admin(f"SELECT pg_cancel_backend({loader.pid})")
-        assert loading.exception()
-    loader(GATES)
-    loading = loader.start(way, row, "Lock")
-    seen = would_wait(WAYS[way].format(row, QUERY))
-    check(f"{way}: readers still wait after three loads were cancelled", seen, seen)
-    admin(f"SELECT pg_cancel_backend({loader.pid})")
-    assert loading.exception()
+def end_all(sessions):
+    for session in sessions:
+        admin(f"SELECT pg_terminate_backend({session.pid})")
+
+
+def behind_endless_load(way, *settings):
+    """A row, its loader and three waiters."""
+    row, loader = new_row(1000), Session("SET mlcache.lease_timeout = '1 h'")
+    loader.start(way, row, "Timeout")
+    waiters = [Session("SET mlcache.fault_points = 'get-busy=wait'", *settings) for _ in range(3)]
+    keeper = Session("SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('get-busy')")
+    for waiter in waiters:
+        waiter.start(way, row, "Lock")
     keeper.connection.close()
+    return row, loader, waiters
+
+
+def one_load_only(way):
+    """The other ways may notice a change only when the load ends."""
+    for ending in ["cancel"] + ["change"] * (way in ("get", "mget")):
+        row, loader, waiters = behind_endless_load(way, "SET mlcache.lease_timeout = '1 h'")
+        if ending == "cancel":
+            admin(f"SELECT pg_cancel_backend({loader.pid})")
+        else:
+            change(row)
+        seen = until(lambda waiters=waiters: loading_now(waiters) == 3, "three loads at once")
+        check(f"{way}: after a {ending}, nobody waits for a second load", seen, seen)
+        end_all([loader, *waiters])
+
+
+def lock_timeouts(way):
+    row, keeper, _, loading = gated(way, "SET mlcache.lease_timeout = '1 h'")
+    waiter = Session(GATES, "SET mlcache.lease_wait = '1 h'; SET lock_timeout = 10")
+    seen = pool.submit(waiter.read, way, row).exception()
+    check(f"{way}: behind a loader that waits for a lock, lock_timeout counts",
+          isinstance(seen, psycopg2.errors.LockNotAvailable), seen)
+    keeper.connection.close()
+    loading.result()
+
+
+def first_slow_loads():
+    """All loads so far were quick."""
+    row, loader = new_row(1000), Session()
+    loader.start("fetch", row, "Timeout")
+    waiters = [Session("SET lock_timeout = '3 s'") for _ in range(3)]
+    for waiter in waiters:
+        pool.submit(waiter.read, "fetch", row)
+    seen = until(lambda: loading_now(waiters), "a second load")
+    is_late = admin("SELECT now() - query_start > '4.9 s' FROM pg_stat_activity"
+                    f" WHERE pid = {loader.pid}")
+    check("a load that runs is waited for, and one reader joins it when it is overdue",
+          seen == 1 and is_late, (seen, is_late))
+    end_all([loader, *waiters])
+
+
+def other_keys_of_a_batch():
+    def outcome(*settings):
+        slow, quick = new_row(1000), new_row()
+        loader = Session("SET mlcache.lease_timeout = '1 h'", *settings)
+        batch = f"SELECT count(*) FROM mlcache.mget('{{report:{slow}, report:{quick}}}')"
+        loader.await_state(pool.submit(loader, batch), "Timeout")
+        reader = Session(*["SET statement_timeout = '1.5 s'"] * len(settings))
+        error = pool.submit(reader.read, "get", quick).exception()
+        end_all([loader])
+        return error
+
+    seen = outcome(), outcome("SET mlcache.fault_points = 'lease-park=skip'")
+    check("a reader does not wait for another key of an mget, since its own is parked",
+          seen[0] is None and isinstance(seen[1], psycopg2.errors.QueryCanceled), seen)
 
 
 def deadlines():
@@ -347,6 +392,10 @@ admin = Session()
 set_up()
 for each_way in WAYS:
     endings(each_way)
+    one_load_only(each_way)
+    lock_timeouts(each_way)
+if CACHE != "cluster":
+    first_slow_loads()
 endings_without_safeguards()
 history()
 stampedes(0.03)
@@ -355,22 +404,15 @@ if LONG:
     stampedes(10)
 if CACHE in ("l1", "stamps"):
     for each_way in WAYS:
-        overtaken(each_way)
+        overtaken(each_way, "lease-before-try")
+        if CACHE == "l1":
+            overtaken(each_way, "lease-before-ticket")
 if CACHE != "stamps":
     change_ends_lease()
     crossed_mgets()
+    other_keys_of_a_batch()
 if CACHE == "l1":
     lease_is_kept()
-    cancelled_loads("get")
-    cancelled_loads("query")
-    admin("CREATE TABLE large AS SELECT 1 AS id, repeat('x', 5000000) AS body;"
-          "ALTER TABLE large ADD PRIMARY KEY (id)")
-    admin("SELECT mlcache.attach('large', 'large:{id}')")
-    until(lambda: admin.read("get", 100)[1] in HITS, "a hit after attach()")
-    loads_in_vain("that are too large for L1", "length(mlcache.get('large:1'))")
-if CACHE == "stamps":
-    loads_in_vain("that outlast their ttl",
-                  f"mlcache.query('{QUERY}', ARRAY['{new_row(0.05)}'], ttl => '10 ms')")
 if CACHE == "redis":
     deadlines()
     crash()

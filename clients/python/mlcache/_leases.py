@@ -1,0 +1,56 @@
+"""Leases, and one caller's wait for the load of another."""
+import math
+import os
+from typing import Any, Callable
+
+from . import _clock as time
+from ._gateway import Gateway
+from ._options import Options, ms
+from ._postgres import Server
+
+GIVEN_BACK = 1          # ms that are left of a lease that is given back
+RENEW_EVERY = 1.0       # seconds
+
+
+def is_lasting(options: Options) -> bool:
+    """May a load still fill when its lease is overdue?"""
+    return options.lease == Options.lease
+
+
+def new_token(options: Options) -> str:
+    return os.urandom(12).hex() + ("-live-lasting" if is_lasting(options) else "")
+
+
+def usual_patience(options: Options) -> float:
+    """A lasting lease is followed by one that can be renewed to four times its length."""
+    return options.lease * (5 if is_lasting(options) else 1)
+
+
+def keep_alive(gateway: Gateway, server: Server, key: str, token: str,
+               reply: Any) -> Callable[[], object] | None:
+    """Renews a lease that has joined an overdue load, until the returned function is called."""
+    if "joined" not in reply:
+        return None
+
+    async def renew() -> bool:
+        answer = await gateway.fcall(
+            server, "mlc_get", [key], token, ms(gateway.options.lease), server.namespace, "renew")
+        return bool(answer[0] != "refused")
+
+    return gateway.io.repeat(renew, RENEW_EVERY)
+
+
+class Waiting:
+    pause, left = 0.0, math.inf
+
+    def __init__(self, patience: float) -> None:
+        self.give_up = time.monotonic() + patience
+
+    def goes_on(self, left: int) -> bool:
+        """Takes the ms of the answer "busy", and sets the next pause."""
+        if left > self.left:        # the load has stored nothing, and another has begun
+            return False
+        if left > GIVEN_BACK:
+            self.left = left
+        self.pause = min(self.pause * 2 or 0.001, 0.05)
+        return time.monotonic() < self.give_up
