@@ -4,7 +4,8 @@ Blocks marked sql go to one psql session, which begins anew after a restart of
 the server; blocks marked sh go to bash.  A block marked text directly after one
 of them holds lines that its output must contain, blanks and the rules of tables
 apart, where "…" stands for any text; an error is expected if it shows one.  A
-block is left out when the line before it is "<!-- not run: reason -->".
+block is left out when the line before it is "<!-- not run: reason -->".  A
+block marked go becomes the file main.go.
 """
 import argparse
 import re
@@ -15,7 +16,7 @@ import tempfile
 from typing import Optional
 
 BLOCK = re.compile(r"(?P<skip>^<!-- not run: [^\n]+ -->\n+)?"
-                   r"^```(?P<kind>sql|sh)\n(?P<code>.*?)^```\n"
+                   r"^```(?P<kind>sql|sh|go)\n(?P<code>.*?)^```\n"
                    r"(?:\n*```text\n(?P<shown>.*?)^```$)?", re.M | re.S)
 END = "-- the end of the block --"
 
@@ -85,6 +86,10 @@ def main() -> None:
         code, shown = block["code"], block["shown"] or ""
         if re.search(r"rediss?://(?!127\.0\.0\.1:)", code):
             sys.exit(f"{code}names another host, and must be marked as not run")
+        if block["kind"] == "go":
+            with open("main.go", "w", encoding="utf-8") as file:
+                file.write(code)
+            continue
         if block["kind"] == "sql":
             succeeded, output = session.run(code)
         else:
