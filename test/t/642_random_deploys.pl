@@ -23,10 +23,19 @@ CREATE TABLE a (id int PRIMARY KEY, n int); CREATE TABLE b (LIKE a INCLUDING ALL
 INSERT INTO a SELECT generate_series(1, 5), 0; INSERT INTO b TABLE a;
 CREATE TABLE deployed (turn serial, file json);
 CREATE FUNCTION read_all(id int) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	rule record;
 BEGIN
-	PERFORM mlcache.get(replace(key, '{id}', $1::text)) FROM mlcache.rules WHERE action <> 'delete';
-EXCEPTION WHEN undefined_object THEN
-	NULL;	-- the rule has just been detached
+	FOR rule IN SELECT * FROM mlcache.rules WHERE action <> 'delete' LOOP
+		BEGIN
+			PERFORM mlcache.get(replace(rule.key, '{id}', $1::text));
+		EXCEPTION WHEN OTHERS THEN
+			-- Only the read of a rule that has just been detached may fail.
+			IF EXISTS (SELECT FROM mlcache.rules r WHERE r.id = rule.id) THEN
+				RAISE;
+			END IF;
+		END;
+	END LOOP;
 END $$;
 SELECT mlcache.attach('a', 'a:{id}')
 SQL
