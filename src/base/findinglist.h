@@ -51,6 +51,8 @@ MLC_FINDING(RETAINED, "retained WAL", RELAY, WARNING, ALERT, 0,
 			"The slot holds more WAL than `mlcache.alert_retained`.")
 MLC_FINDING(MEMORY, "Redis memory", REDIS, WARNING, ALERT, 0,
 			"Redis uses more of its `maxmemory` than `mlcache.alert_memory`.")
+MLC_FINDING(SLOT_OPEN, "hash slot open", REDIS, WARNING, ALERT, 10,
+			"A Redis Cluster gives no hits [until its resharding ends or is fixed](redis.md#resharding-and-outages-in-a-cluster).")
 MLC_FINDING(SEEDS_FEW, "url out of date", REDIS, WARNING, ALERT, 0,
 			"Only one node in the url still leads to the Redis Cluster. Update the url.")
 MLC_FINDING(CLOCK, "clock jumped", REDIS, WARNING, ALERT, 0,

@@ -139,6 +139,12 @@ mlc_call_place(const char *ns, const char *tag)
 }
 
 static inline MlcCall *
+mlc_call_record_number(const char *ns, int64 number)
+{
+	return mlc_call("mlc_record_number", "i", "ss", ns, psprintf(INT64_FORMAT, number));
+}
+
+static inline MlcCall *
 mlc_call_placed(const char *ns)
 {
 	return mlc_call("mlc_placed", "s", "s", ns);

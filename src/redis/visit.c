@@ -7,7 +7,7 @@
  * name holds the fields of MlcVisit, so a change of state is one rename.  Its
  * content is the server's name and then the name and value of each setting, each
  * ended by a NUL.  That includes the password, as the catalog beside it does.  The
- * relay's note comes last, in the form of a setting.
+ * relay's notes come last, in the form of settings.
  *
  * Files are used since they outlive DROP EXTENSION and DROP DATABASE, and can be
  * read without a database.
@@ -29,7 +29,9 @@
 #include "storage/fd.h"
 
 #define DIRECTORY "mlcache"
-#define NOTE "first purges"		/* the name of no option */
+
+/* By MlcVisitNote.  No option has these names. */
+static const char *const notes[] = {"first purges", "cluster record"};
 
 static const char *const endings[] = {"used", "moved", "left", "refused"};
 
@@ -162,17 +164,18 @@ add_text(StringInfo content, const char *text)
 
 /* As mlc_visit_note(). */
 static char *
-find_note(StringInfo content)
+find_note(StringInfo content, MlcVisitNote kind)
 {
 	if (content->len == 0)
 		return content->data;
+	content->cursor = 0;
 	(void) next_text(content);
 	while (content->cursor < content->len)
 	{
 		char	   *option = next_text(content);
 		char	   *value = next_text(content);
 
-		if (strcmp(option, NOTE) == 0)
+		if (strcmp(option, notes[kind]) == 0)
 			return value;
 	}
 	return NULL;
@@ -180,7 +183,7 @@ find_note(StringInfo content)
 
 /* A NULL note leaves that as it is. */
 static void
-store(const MlcServer *server, const MlcVisit *visit, const char *note)
+store(const MlcServer *server, const MlcVisit *visit, MlcVisitNote kind, const char *note)
 {
 	StringInfo	old = read_file(path_of(visit));
 	StringInfo	content = makeStringInfo();
@@ -194,10 +197,14 @@ store(const MlcServer *server, const MlcVisit *visit, const char *note)
 		add_text(content, def->defname);
 		add_text(content, defGetString(def));
 	}
-	if (note != NULL || (note = find_note(old)) != NULL)
+	for (MlcVisitNote each = 0; each < lengthof(notes); each++)
 	{
-		add_text(content, NOTE);
-		add_text(content, note);
+		const char *text = note && each == kind ? note : find_note(old, each);
+
+		if (text == NULL)
+			continue;
+		add_text(content, notes[each]);
+		add_text(content, text);
 	}
 	if (old->len != content->len || memcmp(old->data, content->data, old->len) != 0)
 		write_file(path_of(visit), content);
@@ -208,24 +215,24 @@ mlc_visit_record(const MlcServer *server, MlcVisitState state, uint64 id)
 {
 	MlcVisit	visit = {MyDatabaseId, server->serverid, server->place, id, state};
 
-	store(server, &visit, NULL);
+	store(server, &visit, MLC_NOTE_JOINING, NULL);
 }
 
 char *
-mlc_visit_note(const MlcServer *server)
+mlc_visit_note(const MlcServer *server, MlcVisitNote kind)
 {
 	MlcVisit   *visit = mlc_visit_find(server, MLC_VISIT_USED);
 
-	return find_note(visit ? read_file(path_of(visit)) : makeStringInfo());
+	return find_note(visit ? read_file(path_of(visit)) : makeStringInfo(), kind);
 }
 
 void
-mlc_visit_set_note(const MlcServer *server, const char *note)
+mlc_visit_set_note(const MlcServer *server, MlcVisitNote kind, const char *note)
 {
 	MlcVisit   *visit = mlc_visit_find(server, MLC_VISIT_USED);
 
 	if (visit)
-		store(server, visit, note);
+		store(server, visit, kind, note);
 }
 
 MlcServer *
@@ -241,7 +248,7 @@ mlc_visit_server(const MlcVisit *visit)
 		char	   *option = next_text(content);
 		Node	   *value = (Node *) makeString(next_text(content));
 
-		if (strcmp(option, NOTE) != 0)
+		if (strcmp(option, notes[MLC_NOTE_JOINING]) != 0 && strcmp(option, notes[MLC_NOTE_CLUSTER]) != 0)
 			settings = lappend(settings, makeDefElem(option, value, -1));
 	}
 	server = mlc_server_make(visit->dbid, visit->serverid, name, settings);

@@ -34,6 +34,12 @@ typedef struct MlcVisit
 	MlcVisitState state;
 } MlcVisit;
 
+typedef enum MlcVisitNote
+{
+	MLC_NOTE_JOINING,			/* of delivery/deliver/joining.c */
+	MLC_NOTE_CLUSTER			/* of delivery/cluster/record.c */
+} MlcVisitNote;
+
 /* The records (MlcVisit) of a database, or of all for InvalidOid. */
 extern List *mlc_visit_list(Oid dbid);
 
@@ -45,12 +51,12 @@ extern void mlc_visit_record(const MlcServer *server, MlcVisitState state, uint6
 
 /*
  * A text that the record of a server in use keeps for the relay.  It is empty at first, and
- * without a record.  NULL: the record is of format 1.6 or older.
+ * without a record.  NULL: the record is of a format that lacks it.
  */
-extern char *mlc_visit_note(const MlcServer *server);
+extern char *mlc_visit_note(const MlcServer *server, MlcVisitNote kind);
 
 /* Replaces that text durably, if there is such a record. */
-extern void mlc_visit_set_note(const MlcServer *server, const char *note);
+extern void mlc_visit_set_note(const MlcServer *server, MlcVisitNote kind, const char *note);
 
 /* The server as it was recorded, or NULL if the record is gone or damaged. */
 extern MlcServer *mlc_visit_server(const MlcVisit *visit);

@@ -122,7 +122,7 @@ mlc_tier_third-sanitizers-results()
 mlc_tier_third-long-faults()
 {
 	echo long:tap:{214,036,091,265,093,035} "${MLC_LATE_TAP[@]}"
-	echo long:{tap,redis8,valkey9}:{094,445,446}
+	echo long:{tap,redis8,valkey9}:{094,445,446,630,631}
 	echo long:tap:{080,001,002,003,004,005,006,007,008,009,010,011,015,018,019,130}
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423,426,044,602}
 }

@@ -61,7 +61,8 @@ move(10, map { ("r:$_", "u:$_") } 20 .. 23);
 $cluster->fail_over((grep { $_ != $new } $cluster->masters)[0]);
 $t->let_write(200);
 $t->wait_armed;
-$t->finish_load('masters replaced');
+# A failover just after a move purges all masters.
+$t->finish_load('masters replaced', purged => 1);
 
 # ---------- an election ----------
 

@@ -1,5 +1,6 @@
 # Histories of a strong rule, of tags and of fetch() in a Redis Cluster, through both kinds of
 # migration, added masters, eviction and failovers.  A range moves atomically where Redis can do that.
+# A program renews its locks all the while, and one session stays open.
 use strict;
 use warnings;
 use FindBin;
@@ -7,6 +8,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcFetchLoad;
 use MlcHistory;
 use MlcListed;
+use MlcSession;
 use Test::More;
 
 my $t = MlcListed->new('cluster_day', terms => 1, cluster => { seeds => 6 },
@@ -17,10 +19,38 @@ my $history = MlcHistory->new($t);
 my @added = $cluster->add_nodes(MlcTest::LONG ? 2 : 1);
 my ($rounds, $changes) = MlcTest::LONG ? (4, 60) : (1, 15);
 
+my $locks = $t->sql('SELECT mlcache.lock_namespace()');
+my $pooled = MlcSession->new($t);
+my $try_locks = "SELECT mlcache.lock_acquire_xact('free') > 0, mlcache.lock_acquire_xact('job', wait => '0')";
+my $lost_locks = 0;
+
+# A call for each of the program's locks, which follows ASK.
+sub for_locks
+{
+	my ($function, @args) = @_;
+	my $owner = $cluster->owner($cluster->slot($locks));
+
+	for my $call (map { [ 'FCALL', $function, 1, "mlc:lock:$locks", $locks, "job:$_", 'program', @args ] } 1 .. 3)
+	{
+		my $reply = $owner->try(@$call);
+
+		for my $node (ref $reply eq 'SCALAR' ? grep { $$reply =~ /ASK .*:$_->{port}\b/ } $cluster->running : ())
+		{
+			$node->command('ASKING');
+			$reply = $node->try(@$call);
+		}
+		$lost_locks += $reply eq '0';
+	}
+	return;
+}
+
+sub renew { return for_locks('mlc_renew', 86_400_000) }
+
 sub go_on
 {
 	my ($n) = @_;
 
+	renew();
 	$load->let_write($n);
 	return $history->let_change($n);
 }
@@ -74,11 +104,14 @@ my @faults = (
 		$cluster->move_slot($_, other_owner($_), batch => 2, between => sub { $load->let_write(2) })
 		  for map { $cluster->slot($_) } some_keys(@_);
 	} ],
+	[ 'the locks move' => sub { $cluster->move_slot($_, other_owner($_), batch => 1, between => \&renew) for $cluster->slot($locks) } ],
 	[ 'ranges move' => sub { move_around($cluster->slot($_)) for some_keys(@_) } ],
 	[ 'states move' => sub { move_around($_->{last}) for $cluster->last_slots } ],
 );
 
 $t->wait_listed;
+for_locks('mlc_lock', 'X', 86_400_000, 0);
+$pooled->ask($try_locks);
 $history->begin('strong', 6, rule => "consistency => 'strong'");
 $load->start(qw(reader reader writer noter));
 go_on($changes);
@@ -96,11 +129,22 @@ for my $round (1 .. $rounds)
 	}
 
 	# Only the first masters have replicas, one each.
-	next if $round > 3;
-	$cluster->fail_over((grep { $cluster->replicas_of($_) } $cluster->masters)[0]);
-	$t->wait_armed;
+	next if $round <= $rounds - 3;
+	my ($victim) = grep { $cluster->replicas_of($_) } $cluster->masters;
+	my ($slot) = grep { $cluster->owner($_) != $victim } map { $cluster->slot($history->key($_)) } 1 .. 8;
+
+	# In the last round it crashes in the middle of a move.
+	$cluster->move_keys($slot, $victim) if $round == $rounds;
+	$cluster->wait_replicated($victim);
+	$cluster->fail_over($victim);
 	go_on($changes);
+	$cluster->settle;
+	$t->wait_recorded;
+	go_on($changes);
+	is($pooled->ask($try_locks), 't|', 'the old session gets a free lock, and none of the program');
 }
+is($lost_locks, 0, 'which has lost none');
+$pooled->quit;
 evict();
 $load->let_read('L2', 'load', 'free L2');
 $load->stop;

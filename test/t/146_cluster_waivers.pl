@@ -13,7 +13,7 @@ my $t = MlcTest->new('cluster_waivers', no_tables => 1, cluster => { replicas =>
 my $cluster = $t->redis;
 my $busy = $cluster->owner($cluster->slot('t:1'));
 my $idle = $cluster->other_master('t:1');
-my ($unread, $unchanged, @given) = grep { $cluster->owner($cluster->slot($_)) == $idle } map { "t:$_" } 2 .. 30;
+my ($unread, $unchanged) = grep { $cluster->owner($cluster->slot($_)) == $idle } map { "t:$_" } 2 .. 30;
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
@@ -74,36 +74,6 @@ $t->wait_log(qr/:$idle->{port}" is armed/, $position);
 $t->wait_applied;
 is($t->look_up($unchanged), $t->row($unchanged), 'a new relay arms the master anew, and keeps its entries');
 
-# ---------- a master that is behind the others gives a key away ----------
-
-# It has lost a removal, and the key leaves while that is being sent again.
-for my $skip (0, 1)
-{
-	my $key = shift @given;
-	my $state = 'mlc:state:{' . $idle->command('FCALL', 'mlc_placed', 0, $t->ns) . '}' . $t->ns;
-
-	$t->set_relay_fault('relay-aside=skip', 'relay-before-applying=wait', $skip ? 'relay-loss-moved=skip' : ());
-	$t->wait_for('a fill', sub { $t->fill_key($key) =~ /^(ok|hit)$/ });
-	my $old = $t->row($key);
-	my @before = map { [ $_, 0, $idle->command('DUMP', $_), 'REPLACE' ] } $state, $key, "mlc:{$key}";
-
-	$t->sql("UPDATE t SET n = 1 WHERE 't:' || id = '$key'");
-	$t->wait_applied;
-	my $turn = $t->hold('relay-turn');
-
-	$t->wait_held('relay-turn');
-	my $batch = $t->hold('relay-before-applying');
-
-	$idle->command('RESTORE', @$_) for @before;
-	$idle->command('FUNCTION', 'FLUSH');
-	$turn->quit;
-	$t->wait_held('relay-before-applying');
-	$cluster->move_slot($cluster->slot($key), $busy);
-	$batch->quit;
-	$t->wait_applied;
-	is($cluster->command('GET', $key), $skip ? $old : undef,
-		$skip ? '...but not without relay-loss-moved' : 'the removal follows a key that leaves during a catch-up');
-}
 $t->set_relay_fault('relay-waiver-count=skip');
 
 # ---------- a key moves to a master that has not heard of its removal ----------

@@ -16,7 +16,8 @@ my ($rights) = slurp_file("$FindBin::RealBin/../../docs/reference/redis.md") =~ 
 
 sub add_user
 {
-	$_->command(qw(ACL SETUSER mlcache), split(' ', $rights), qw(+asking +cluster|slots +zcard ~page:* ~added:* ~*many*)) for @_;
+	$_->command(qw(ACL SETUSER mlcache), split(' ', $rights), qw(+asking +cluster|slots +cluster|nodes +cluster|countkeysinslot +zcard
+		~page:* ~added:* ~*many*)) for @_;
 	return;
 }
 
@@ -83,17 +84,6 @@ for my $skip ($t->with_and_without('listing-scans'))
 		'commits that were applied before do not count as lag');
 }
 
-# The survey after a pattern asks one hash slot of each master.
-{
-	$t->wait_listed;
-	my $asked = $cluster->calls('exists');
-
-	$t->apply("SELECT mlcache.invalidate_pattern('page:none*')");
-	$t->wait_for('a survey', sub { $cluster->calls('exists') > $asked });
-	$t->apply("SELECT mlcache.invalidate_tag('none')");
-	cmp_ok($cluster->calls('exists') - $asked, '<', 100, 'a cluster that stays settled is not asked for all hash slots again');
-}
-
 {
 	my $key = tagged();
 	my $master = $cluster->owner($cluster->slot($key));
@@ -152,16 +142,14 @@ if ($cluster->migrates_atomically)
 	$scanning->quit;
 }
 
-for my $skip (MlcTest::LONG ? ('', 'cluster-settled') : ())
+for my $skip (MlcTest::LONG ? ('', 'cluster-calm') : ())
 {
 	my $key = tagged();
 	my ($slot, $to) = ($cluster->slot($key), $cluster->other_master($key));
-	my $asked = $cluster->calls('exists');
 	my $position = $t->log_position;
 
 	$cluster->move_keys($slot, $to);
 	$t->restart_relay($t->skipping($skip));
-	$t->wait_for('three surveys', sub { $cluster->calls('exists') - $asked >= 3 * 16_383 }) unless $skip;
 	$t->ok_soon(sub { $t->count_log(qr/tags ask all hash slots/, $position) }, 'the log says why tags are dear') unless $skip;
 	$t->wait_listed if $skip;
 	goes_unless($skip, $key, 'and one that is on its way all the time');
@@ -275,12 +263,7 @@ for my $skip (MlcTest::LONG ? ('', 'listing-aside') : ())
 	my $key = tagged();
 	my ($from, $to) = move_away($key);
 
-	# With a new connection the relay forgets the move.
-	my $position = $t->log_position;
-
-	$t->behind_relay(sub { $to->command(qw(CLIENT KILL USER mlcache)) }, $t->skipping('listing', $skip));
-	$t->wait_log(qr/is connected/, $position);
-	$t->wait_applied;
+	$t->wait_recorded;
 	local $t->{always} = [];
 	$t->set_relay_fault($t->skipping('listing', $skip));
 	$from->command(qw(CLIENT PAUSE 3600000 WRITE));

@@ -1,4 +1,4 @@
-# Ranges of hash slots move at once, also to added masters.  What has changed goes, and nothing else.
+# Ranges of hash slots move at once, also to added masters.  What has changed goes, and the old masters keep the rest.
 use strict;
 use warnings;
 use FindBin;
@@ -10,7 +10,7 @@ use Test::More;
 my $t = MlcListed->new('cluster_moves', patient => 1, cluster => { replicas => 0 }, conf => "mlcache.delete_delays = ''");
 my $cluster = $t->redis;
 my @old = $cluster->masters;
-my @new = $cluster->add_nodes(MlcTest::LONG ? 7 : 3);
+my @new = $cluster->add_nodes(MlcTest::LONG ? 3 : 2);
 my $ranges = 0;
 
 $t->apply("CREATE TABLE fence (n int);
@@ -49,99 +49,46 @@ sub armings_of_old
 sub state_of { return $t->sql("SELECT state FROM mlcache.stat_nodes WHERE node ~ ':$_[0]{port}\$'") }
 sub state_key { return 'mlc:state:{' . $_[0]->command('FCALL', 'mlc_placed', 0, $t->ns) . '}' . $t->ns }
 
-# Until the relay has found the cluster settled since its last pattern or purge.  Before, an added master is emptied.
-sub wait_settled
-{
-	$t->wait_applied;
-	$t->set_relay_fault('added-known=wait', @_);
-	my $holder = $t->hold('added-known');
-
-	$t->wait_held('added-known');
-	return $holder->quit;
-}
-
 $t->wait_listed;
-wait_settled();
 
 for my $skip ($t->with_and_without('owed-slots'))
 {
 	my @range = next_range();
-	my ($changed, @current) = keys_in('page', 10, @range);
+	my ($changed) = keys_in('page', 1, @range);
 	my ($tagged, $free) = keys_in('free', 2, @range);
 	my ($id) = numbers_in('stock', 1, @range);
 	my ($name) = $changed =~ /:(.*)/;
 
-	$t->apply("SELECT mlcache.set('$tagged', 'old', tags => '{tag:$name}'), mlcache.set('$free', 'old', tags => '{other}')");
-	$t->put($changed, @current);
+	$t->apply("SELECT mlcache.set('$tagged', 'old', tags => '{tag:$name}')");
+	$t->put($changed);
 	my $position = $t->log_position;
 
 	$t->behind_relay(sub {
 		$cluster->move_range(@range, shift @new);
-		$t->sql("INSERT INTO page VALUES ('$name'); INSERT INTO stock VALUES ($id, 1)");
+		$t->sql("INSERT INTO page VALUES ('$name'); INSERT INTO stock VALUES ($id, 1); SELECT mlcache.set('$free', 'new')");
 	}, $t->skipping($skip));
-	is($t->present($changed), $skip ? $changed : '', $skip ? "...but not without $skip" : 'an added master gets what it has missed');
+	is($t->present($changed, $tagged, $free), $skip ? '' : $free,
+		$skip ? "...but not without $skip" : 'an added master gets what it has missed');
 	next if $skip;
-	is($t->present($tagged), '', 'also by tag');
-	like($cluster->command('GET', "stock:$id"), qr/"n":1/, 'and a replicated row');
-	is($t->present($free, @current), join(',', $free, @current), 'it keeps what is current');
+	like($cluster->command('GET', "stock:$id"), qr/"n":1/, 'also a replicated row');
 	is(armings_of_old($position), 0, 'the other masters stay armed');
 }
+$t->set_relay_fault;
 
-# One master has had its library reloaded.  Another gives the hash slot of its state to a new
-# one, and is still to be connected anew when that is found.
+# Keys go one by one to a master that owns no hash slot yet, and miss their removal there.
 {
-	my ($giver, $reloaded, $to) = (@old[ 1, 2 ], shift @new);
-	my $slot = $cluster->slot(state_key($giver));
-	my $key = 'page:' . $cluster->key_in($slot);
-	my @faults = qw(cluster-step=skip added-deadline=skip added-waits=wait);
+	my ($changed) = keys_in('page', 1, next_range());
+	my ($slot, $to, $free) = ($cluster->slot($changed), shift @new, "free{$changed}");
+	my $position = $t->log_position;
 
-	$t->behind_relay(sub { $reloaded->command('FUNCTION', 'FLUSH') }, @faults);
-	$t->put($key);
-	my $turn = $t->hold('relay-turn');
-
-	$t->wait_held('relay-turn');
-	my $waits = $t->hold('added-waits');
-
-	$cluster->move_slot($slot, $to);
-	$giver->command(qw(ACL SETUSER default -fcall));
-	$t->sql("SELECT mlcache.invalidate_tag('any')");
-	$turn->quit;
-	$t->wait_for('the relay to find the new master', sub { $t->is_held('added-waits') || state_of($to) =~ /armed|catch/ });
-	$giver->command(qw(ACL SETUSER default +fcall));
-	$waits->quit;
-	$t->wait_applied;
-	is($t->present($key), $key, 'an added master keeps its entries while others are connected anew');
-}
-
-# Keys go one by one to a master that owns no hash slot yet, and miss a removal there.
-for my $skip ($t->with_and_without('added-miss'))
-{
-	my ($changed, $current) = keys_in('page', 2, next_range());
-	my ($slot, $to) = ($cluster->slot($changed), shift @new);
-
-	$t->put($changed, $current);
+	$t->put($changed);
+	$t->apply("SELECT mlcache.set('$free', 'old')");
 	$cluster->move_keys($slot, $to);
-	$t->set_relay_fault($t->skipping($skip));
-	$t->apply("INSERT INTO page VALUES (substr('$changed', 6)); SELECT mlcache.set('{$changed}free', 'new')");
-	$t->behind_relay(sub { $cluster->move_slot($_, $to) for $slot, $cluster->slot($current) }, $t->skipping($skip));
-	$t->wait_for('the new master', sub { state_of($to) eq 'armed' });
-	is($t->present($changed, $current), $skip ? "$changed,$current" : $current,
-		$skip ? "...but not without $skip" : 'only the hash slot that has missed a change is purged');
-}
-
-for my $skip (MlcTest::LONG ? ('', 'added-miss-any') : ())
-{
-	my ($key) = keys_in('free', 1, next_range());
-	my ($slot, $to) = ($cluster->slot($key), shift @new);
-
-	$t->restart_relay($t->skipping($skip));
-	wait_settled($t->skipping($skip));
-	$t->apply("SELECT mlcache.set('$key', 'old')");
-	$cluster->move_keys($slot, $to);
-	$t->apply("SELECT mlcache.invalidate_pattern('$key*')");
+	$t->apply("INSERT INTO page VALUES (substr('$changed', 6)); SELECT mlcache.invalidate_pattern('free*')");
 	$cluster->move_slot($slot, $to);
 	$t->wait_for('the new master', sub { state_of($to) eq 'armed' });
-	is($t->present($key), $skip ? $key : '', $skip ? "...but not without $skip" : 'what a pattern has missed there is purged');
+	is($t->present($changed, $free), '', 'an added master is emptied');
+	is($t->count_log(qr/is purged/, $position), 1, 'and no other');
 }
 
 # Between masters that the relay knows.  Redis 8 reloads the library of the one that receives a range.
@@ -228,52 +175,6 @@ like(connect_beside_slow_master(sub { $t->wait_log(qr/delivered once more/, @_) 
 	qr/delivered once more(?:(?!starting logical decoding).)*:$old[0]{port}" is connected/s,
 	'one that is too slow is connected anew before changes come again');
 
-# A master loses a removal, and gives the key away before it is caught up.
-sub is_left_after_loss
-{
-	my ($key, $removal, $move, $skip) = @_;
-	my $slot = $cluster->slot($key);
-
-	$t->wait_for('the entry', sub { $t->present($key) });
-	$t->wait_published;
-	my @before = map { [ $_, 0, $old[0]->command('DUMP', $_), 'REPLACE' ] } state_key($old[0]), $key, "mlc:{$key}";
-
-	$t->apply($removal);
-	$t->behind_relay(sub {
-		$old[0]->command('RESTORE', @$_) for @before;
-		$old[0]->command('FUNCTION', 'FLUSH');
-		$cluster->$move($slot, $old[2]);
-	}, $t->skipping($skip));
-	$cluster->move_slot($slot, $old[2]);
-
-	# This shows the relay the move, which would otherwise count for the next loss.
-	$t->apply("SELECT mlcache.delete('{$key}other')");
-	return $cluster->command('EXISTS', $key);
-}
-
-for my $skip ($t->with_and_without('relay-loss-moved'))
-{
-	my ($key) = keys_in('free', 1, next_range());
-
-	$t->apply("SELECT mlcache.set('$key', 'old')");
-	is(is_left_after_loss($key, "SELECT mlcache.delete('$key')", 'move_slot', $skip), $skip ? 1 : 0,
-		$skip ? "...but not without $skip" : 'a removal that a master has lost follows its key');
-}
-
-# No map shows this move, and no scan notices it.
-for my $skip ($t->with_and_without('relay-loss-scanned'))
-{
-	my ($free) = keys_in('free', 1, next_range());
-	my ($id) = numbers_in('stock', 1, next_range());
-
-	$t->apply("SELECT mlcache.set('$free', 'old')");
-	is(is_left_after_loss($free, "SELECT mlcache.invalidate_pattern('$free*')", 'move_keys', $skip), $skip ? 1 : 0,
-		$skip ? "...but not without $skip" : 'so does a pattern, while the hash slot is on its way');
-	$t->apply("INSERT INTO stock VALUES ($id, 3)");
-	is(is_left_after_loss("stock:$id", 'TRUNCATE stock', 'move_keys', $skip), $skip ? 1 : 0,
-		$skip ? "...but not without $skip" : 'and a purge');
-}
-
 # The hash slot of a state leaves, and so does the next one before its master is armed again.
 {
 	my @current = map { "page:current$_" } 1 .. 30;
@@ -295,6 +196,16 @@ for my $skip ($t->with_and_without('relay-loss-scanned'))
 		$old[0]->command('FUNCTION', 'FLUSH');
 	});
 	is($t->stat('purges'), $purges, 'nor does one whose master has just had its library reloaded');
+
+	my $placed = $t->hold('cluster-placed');
+
+	$t->set_relay_fault('cluster-placed=wait');
+	$old[0]->command('FUNCTION', 'FLUSH');
+	$t->wait_held('cluster-placed');
+	$cluster->move_slot($state_slot->(), $old[1]);
+	$placed->quit;
+	$t->wait_applied;
+	is($t->stat('purges'), $purges, 'nor one that leaves while its master is being connected');
 	is($t->present(@current), join(',', @current), 'and all keys stay');
 
 	# Redis 8 and Valkey look for the state in the hash slot of the key that is set.
@@ -315,37 +226,6 @@ for my $skip ($t->with_and_without('relay-loss-scanned'))
 	});
 	$t->ok_soon(sub { $t->stat('purges') > $purges }, 'a master that restarts after its state has left is purged');
 	$t->wait_applied;
-}
-
-# A master loses its data, and with it a removal.  The key is on its way to another, which no map shows.
-for my $skip ($t->with_and_without('relay-purge-escaped'))
-{
-	my ($key) = keys_in('free', 1, next_range());
-	my $slot = $cluster->slot($key);
-	my $position = $t->log_position;
-
-	# With a new connection the relay forgets earlier moves.
-	$t->behind_relay(sub { $old[0]->command(qw(CLIENT KILL TYPE normal)) });
-	$t->wait_log(qr/is connected/, $position);
-	$t->apply("SELECT mlcache.set('$key', 'old')");
-
-	# Its index too, which the relay may tidy away after the removal.
-	my @before = map { [ $_, 0, $old[0]->command('DUMP', $_), 'REPLACE' ] } @{ $old[0]->command('CLUSTER', 'GETKEYSINSLOT', $slot, 10) };
-
-	$t->apply("SELECT mlcache.delete('$key')");
-	$t->wait_published;
-	$t->behind_relay(sub {
-		$old[0]->command('RESTORE', @$_) for @before;
-		$cluster->move_keys($slot, $old[2]);
-		$old[0]->kill9;
-		$old[0]->start;
-		$cluster->wait_ok(0);
-	}, $t->skipping($skip));
-	$t->wait_log(qr/:$old[0]{port}" is purged/, $position);
-	$t->wait_applied;
-	is(scalar $cluster->copies($key), $skip ? 1 : 0, $skip ? "...but not without $skip" : 'a purge follows the keys that are on their way');
-	$cluster->move_slot($slot, $old[2]);
-	$t->apply("SELECT mlcache.delete('{$key}other')");
 }
 
 {
@@ -391,8 +271,8 @@ for my $skip (MlcTest::LONG ? ('', 'relay-purge-unindexed') : ())
 	$old[0]->command('MSET', $foreign, 'old', "mlc:$foreign", $old[0]->command('GET', "mlc:{$key}") =~ s/\|\@/|\@other/r);
 	move_only($key, "mlc:{$key}", $foreign, "mlc:$foreign");
 	lose($old[0], 'FLUSHALL');
-	$t->wait_applied;
 	$cluster->move_slot($slot, $old[2]);
+	$t->wait_applied;
 	$t->apply("SELECT mlcache.invalidate_tag('lost')");
 	is($t->present($key, $foreign), $skip ? "$key,$foreign" : $foreign,
 		$skip ? "...but not without $skip" : 'a purge finds our values that are in no index');
@@ -402,15 +282,12 @@ if (MlcTest::LONG)
 {
 	my ($key) = keys_in('free', 1, next_range());
 
-	# The relay forgets earlier moves with this purge, so the next is the receiver's alone.
 	$t->set_relay_fault;
-	lose($old[0], 'FLUSHALL');
-	$t->wait_applied;
 	$t->apply("SELECT mlcache.set('$key', 'old')");
 	move_only("mlc:{$key}");
 	lose($old[2], 'UNLINK', state_key($old[2]));
-	$t->wait_applied;
 	$cluster->move_slot($cluster->slot($key), $old[2]);
+	$t->wait_applied;
 	is($t->present($key), '', 'and leaves no value behind whose guard it has removed');
 }
 
@@ -430,12 +307,12 @@ sub is_left_after_absence
 	$cluster->$move($slot, $old[2]);
 	lose($old[0], 'FLUSHALL');
 	$return->();
-	$t->wait_applied;
 	$cluster->move_slot($slot, $old[2]);
+	$t->wait_applied;
 	return $cluster->command('EXISTS', $key);
 }
 
-for my $skip (MlcTest::LONG ? ('relay-purge-missed', '') : ())
+for my $skip (MlcTest::LONG ? ('record-doubt', '') : ())
 {
 	$t->set_relay_fault($t->skipping($skip));
 	is(is_left_after_absence('move_keys', sub { $old[2]->command(qw(ACL SETUSER default +fcall)) }), $skip ? 1 : 0,

@@ -148,8 +148,8 @@ $t->is_soon(sub { scalar map { @{ $_->command('KEYS', 'mlc:state:{*}' . $t->ns) 
 	$from->command('FLUSHALL');
 	$from->command('CLUSTER', 'SETSLOT', $highest, 'MIGRATING', $to->{id});
 	$t->set_conf('');
-	$t->is_soon(sub { $from->command('FCALL', 'mlc_state', 0, $t->ns)->[4] }, 1,
-		'a master without a state is armed while its last hash slot is on its way');
+	$t->is_soon(sub { $from->command('FCALL', 'mlc_state', 0, $t->ns)->[1] ne '' }, 1,
+		'a master without a state gets one while its last hash slot is on its way');
 }
 $t->stop;
 done_testing();

@@ -129,9 +129,11 @@ if (MlcTest::LONG)
 
 	$cluster->move_keys($cluster->first_slot($_), $to) for $large, $flushed;
 	$flushed->command('FLUSHALL');
+	$t->wait_log(qr/waits for its hash slots/, $position);
+	$cluster->settle;
 	$t->wait_log($logged->($large, 'purged'), $position);
 	$t->wait_armed('cluster');
-	is($t->count_log($logged->($flushed, 'purged'), $position), 1, 'masters do not have each other purged in turn');
+	is($t->count_log($logged->($large, 'purged'), $position), 1, 'masters do not have each other purged in turn');
 }
 
 # The slot holds so much WAL that reading it takes longer than a scan.

@@ -20,7 +20,6 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/utf8.h"
-#include "delivery/cluster/added.h"
 #include "delivery/cluster/asking.h"
 #include "delivery/cluster/detour.h"
 #include "delivery/cluster/notes.h"
@@ -366,7 +365,7 @@ set_values(MlcGroup *group)
 
 		/*
 		 * A master that is down gets the batch again.  One that no map has
-		 * yet takes no value, and this hash slot will be purged there.
+		 * yet takes no value, and will be purged.
 		 */
 		if (failed && !detours->met_absent)
 			return false;
@@ -405,20 +404,6 @@ same_owners(const Bitmapset *slots, MlcClusterMap *a, MlcClusterMap *b)
 	return true;
 }
 
-/* They may be on their way to a master that no map has yet.  If one has, the batch comes again for it. */
-static void
-note_unserved(MlcGroup *group, const Bitmapset *slots)
-{
-	bool		comes_again = mlc_added_is_awaited(group);
-
-	for (int hash_slot = -1; (hash_slot = bms_next_member(slots, hash_slot)) >= 0;)
-	{
-		mlc_owed_add(group, hash_slot);
-		if (!comes_again)
-			mlc_added_miss(group, hash_slot);
-	}
-}
-
 static bool
 deliver(MlcGroup *group)
 {
@@ -429,11 +414,12 @@ deliver(MlcGroup *group)
 	 * come again.  Keys that a pattern has led to must keep their guards
 	 * until then, or they would not be found again.
 	 */
-	bool		comes_again = mlc_aside_any(group->destination.targets) || mlc_added_is_awaited(group);
+	bool		comes_again = mlc_aside_any(group->destination.targets) || mlc_map_awaits_added(group);
 
 	if (bms_is_empty(slots))
 		return true;
-	note_unserved(group, slots);
+	for (int hash_slot = -1; (hash_slot = bms_next_member(slots, hash_slot)) >= 0;)
+		mlc_owed_add(group, hash_slot);
 	if (comes_again)
 		group->detours->keys = NIL;
 	for (int attempt = 0; attempt < TRIES; attempt++)
@@ -457,7 +443,7 @@ deliver(MlcGroup *group)
 			return false;
 		same = same_owners(slots, group->map, map);
 		(void) mlc_map_take(group, map);
-		if (mlc_added_is_awaited(group))
+		if (mlc_map_awaits_added(group))
 			return true;
 		if (group->destination.unsure)
 			return false;

@@ -9,10 +9,7 @@
  * hash slot has had every event that its new master calls applied.  While one is away or
  * set aside, the others are delivered to, but nothing is called applied.
  *
- * A master that comes back may lack the last writes.  If it may have given hash slots away
- * before it is caught up, what it lost may be with the others, and all go back to where it stands.
- * That is always assumed if it has lost a pattern or a purge.  If it has to be purged instead, and
- * has given or is giving hash slots away, so have the others, each as soon as it is connected.
+ * A master that comes back may lack the last writes.  record.c decides what that costs the others.
  *
  *-------------------------------------------------------------------------
  */
@@ -20,15 +17,15 @@
 
 #include "base/fault.h"
 #include "base/list.h"
-#include "delivery/cluster/added.h"
 #include "delivery/cluster/detour.h"
 #include "delivery/cluster/group.h"
 #include "delivery/cluster/listing.h"
 #include "delivery/cluster/master.h"
 #include "delivery/cluster/owed.h"
 #include "delivery/cluster/place.h"
+#include "delivery/cluster/record.h"
 #include "delivery/cluster/resend.h"
-#include "delivery/cluster/settled.h"
+#include "delivery/cluster/survey.h"
 #include "delivery/cluster/waiver.h"
 #include "delivery/deliver/arming.h"
 #include "delivery/deliver/aside.h"
@@ -38,6 +35,7 @@
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/send.h"
 #include "delivery/deliver/stream.h"
+#include "delivery/deliver/tenure.h"
 #include "delivery/deliver/void.h"
 
 #define MOST_ROUNDS 5			/* of scans, however many hash slots move */
@@ -151,8 +149,6 @@ queue_share(MlcTarget *target, MlcBatch *batch)
 	{
 		bool		has_key = !mlc_map_is_for_all(event);
 
-		if (is_pattern(event) || event->op == MLC_OP_TRUNCATE)
-			mlc_map_note_scan(mlc_master(target), event->version);
 		if (has_key && !mlc_map_owns(target, mlc_map_hash_slot(event)))
 			continue;
 		if (has_key && mlc_owed_is_delivered(mlc_master(target)->group, event))
@@ -191,7 +187,6 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 			(MLC_FAULT_SKIP("relay-aside-members") && mlc_aside_is_for_others(target)))
 			continue;
 		MLC_FAULT("relay-before-applying");
-		mlc_master(target)->fresh = false;
 
 		/*
 		 * The first share is laid out while the publications are on their
@@ -226,7 +221,7 @@ may_have_passed(MlcGroup *group)
 		return true;
 	map = mlc_map_ask(group, &error);
 	moved = map && mlc_map_take(group, map);
-	if (map == NULL || (group->destination.unsure && !mlc_added_is_awaited(group)))
+	if (map == NULL || (group->destination.unsure && !mlc_map_awaits_added(group)))
 		mlc_map_fail_batch(group);
 	return moved && !group->failed && group->rounds < MOST_ROUNDS;
 }
@@ -271,18 +266,6 @@ untag_again(MlcGroup *group)
 	return send_bulks_again(group, is_by_index);
 }
 
-/*
- * A master that is set aside may list indexes that have moved to the others.  It gets their tags
- * later.  If it has to be purged instead, so must they be.
- */
-static void
-note_unread_listings(MlcGroup *group)
-{
-	if (group->batch_listing && mlc_listing_is_renewing(group) && mlc_aside_any(group->destination.targets) &&
-		count_bulks(group->batch, is_by_index) > 0 && !MLC_FAULT_SKIP("listing-aside"))
-		group->moved = true;
-}
-
 static bool
 reaches_all(MlcDestination *destination)
 {
@@ -321,6 +304,7 @@ send_stream(MlcGroup *group, MlcBatch *batch)
 	group->gap_is_sent = group->owes_gap;
 	if (group->owes_gap)
 		mlc_stream_queue_gap(streamer);
+	mlc_master(streamer)->streamed = batch->applying;
 	mlc_send_stream(streamer, batch);
 	return true;
 }
@@ -342,12 +326,12 @@ poll_batch(MlcDestination *destination)
 	mlc_owed_note(group);
 	if (untag_again(group) || scan_again(group) || mlc_resend(group))
 		return false;
+	if (group->detours)
+		mlc_map_suspect_move(group);
 	if (!mlc_detour_deliver(group))
 		mlc_map_fail_batch(group);
-	if (batch->purges != NIL || count_bulks(batch, is_pattern) > 0 || destination->voids)
-		mlc_added_miss_any(group);
-	group->awaits_added |= group->map && mlc_added_is_awaited(group);
-	note_unread_listings(group);
+	if (group->map && mlc_map_awaits_added(group))
+		group->awaits_added = destination->needs_rewind = true;
 	mlc_owed_end_batch(group);
 	group->batch = NULL;
 	return destination->server->stream == 0 || !send_stream(group, batch);
@@ -364,7 +348,7 @@ is_applied(MlcDestination *destination)
 {
 	MlcGroup   *group = (MlcGroup *) destination;
 
-	return (!group->failed && !group->awaits_added && !destination->needs_rewind && is_complete(destination)) ||
+	return (!group->failed && !destination->needs_rewind && is_complete(destination)) ||
 		MLC_FAULT_SKIP("relay-together");
 }
 
@@ -396,31 +380,6 @@ redelivery_shows(List *masters)
 	return false;
 }
 
-/* Is a master away that may yet turn out to have lost something? */
-static bool
-awaits_master(MlcDestination *destination)
-{
-	foreach_ptr(MlcTarget, target, destination->targets)
-	{
-		if (!mlc_target_is_reached(target) && !mlc_target_is_emptying(target) && target->state != MLC_TARGET_GIVEN_UP)
-			return true;
-	}
-	return destination->unsure;
-}
-
-/* May a master have given keys away that lack changes which it has lost? */
-static bool
-loss_may_have_moved(MlcGroup *group)
-{
-	foreach_ptr(MlcMaster, master, group->destination.targets)
-	{
-		if (master->came_back && mlc_target_is_live(&master->target) && !MLC_FAULT_SKIP("relay-loss-moved") &&
-			mlc_version_compare(master->target.frontier->applied, master->gave_until) < 0)
-			return true;
-	}
-	return false;
-}
-
 /* They may only have been slow for want of the one that has joined, so they are tried again at once. */
 static void
 drop_slow_masters(List *masters)
@@ -434,170 +393,94 @@ drop_slow_masters(List *masters)
 	}
 }
 
-/* Purges a live master for another's loss. */
 static void
-purge_along(MlcTarget *target, MlcVersion applied, MlcPurgeKind kind, bool may_pause)
+disarm_if_redelivery_shows(List *masters)
 {
-	MlcMaster  *master = mlc_master(target);
-
-	mlc_arming_purge(target, applied, "Slots came from a master that had to be purged.", kind, may_pause);
-	master->fresh = mlc_target_is_live(target);
-	master->is_purged_along = mlc_target_is_emptying(target);
-	if (!mlc_target_is_live(target))
-		master->run_id[0] = '\0';
+	foreach_ptr(MlcTarget, target, redelivery_shows(masters) ? masters : NIL)
+	{
+		if (is_ahead(target))
+			mlc_arming_go_back(target, target->frontier->applied);
+	}
 }
 
-/* A master has joined that has applied so much.  Takes the others back where needed. */
+/*
+ * A master has joined.  What is not applied comes again, even if that master was purged: the stream has
+ * waited for it, and only its listing may have named an index.  An added one goes back to where the
+ * others stand, since it goes on getting their keys.
+ */
 static void
-align_masters(MlcGroup *group, MlcVersion lowest, MlcPurgeKind purged)
+align_masters(MlcGroup *group)
 {
 	List	   *masters = group->destination.targets;
-	bool		has_spread = group->moved && (purged != MLC_NOT_PURGED || loss_may_have_moved(group));
-	bool		shows;
-	bool		purges_all;
+	MlcVersion	lowest = {PG_UINT32_MAX, PG_UINT64_MAX};
 
 	drop_slow_masters(masters);
-	if (has_spread)
-		mlc_owed_forget(group);
-
-	/*
-	 * A master that is purged in slices joins anew, and must then not have
-	 * this one purged in turn.
-	 */
-	purges_all = purged != MLC_NOT_PURGED && !awaits_master(&group->destination);
-	shows = redelivery_shows(masters);
+	disarm_if_redelivery_shows(masters);
 	foreach_ptr(MlcTarget, target, masters)
 	{
-		if (purged == MLC_NOT_PURGED && mlc_target_is_live(target) &&
-			mlc_version_compare(target->frontier->applied, lowest) < 0)
+		if (mlc_target_is_live(target) && mlc_version_compare(target->frontier->applied, lowest) < 0)
 			lowest = target->frontier->applied;
 	}
 	foreach_ptr(MlcTarget, target, masters)
 	{
-		if (!mlc_target_is_live(target))
-			continue;
-		if (group->moved && purged != MLC_NOT_PURGED && !mlc_master(target)->fresh)
-			purge_along(target, lowest, purged, purges_all);
-		else if (has_spread && mlc_version_compare(lowest, target->frontier->applied) < 0)
+		if (mlc_master(target)->standing == MLC_MASTER_ADDED && mlc_target_is_live(target) &&
+			mlc_version_compare(lowest, target->frontier->applied) < 0)
 			mlc_arming_go_back(target, lowest);
-		else if (shows && is_ahead(target))
-			mlc_arming_go_back(target, target->frontier->applied);
 	}
-	if (group->moved && !MLC_FAULT_SKIP("relay-purge-missed"))
-		mlc_map_miss_purge(group, purged);
-	if (is_complete(&group->destination) || (purges_all && !awaits_master(&group->destination)))
-		mlc_map_forget_moves(group);
+	if (mlc_version_compare(lowest, group->owed.sent) < 0 && !MLC_FAULT_SKIP("listing-aside"))
+		group->destination.needs_rewind = true;
 }
 
 static void
 rewound(MlcDestination *destination)
 {
-	static const MlcVersion no_limit = {PG_UINT32_MAX, PG_UINT64_MAX};
 	MlcGroup   *group = (MlcGroup *) destination;
-	bool		shows;
 
 	if (group->failed)
 		mlc_owed_forget(group);
-	if (group->failed && loss_may_have_moved(group))
-		align_masters(group, no_limit, MLC_NOT_PURGED);
-	shows = group->failed && redelivery_shows(destination->targets);
-	foreach_ptr(MlcTarget, target, destination->targets)
-	{
-		if (shows && is_ahead(target))
-			mlc_arming_go_back(target, target->frontier->applied);
-	}
-	group->failed = false;
-}
-
-/* The added master is live or given up, or has left the map again. */
-static void
-end_wait_for_added(MlcGroup *group)
-{
-	if (!group->awaits_added || group->batch != NULL || group->destination.unsure || mlc_added_is_awaited(group))
-		return;
-	group->awaits_added = false;
-	group->destination.needs_rewind = true;
+	if (group->failed || group->awaits_added)
+		disarm_if_redelivery_shows(destination->targets);
+	group->failed = group->awaits_added = false;
 }
 
 static bool
-make_live(MlcTarget *target, bool replaced, MlcPurgeKind *purged)
+make_live(MlcMaster *master, MlcPurgeKind *purged)
 {
-	MlcMaster  *master = mlc_master(target);
-	bool		is_same;
-	bool		is_live;
+	MlcTarget  *target = &master->target;
+	bool		is_new = !mlc_target_is_emptying(target);
+	bool		replaced;
 
-	if (replaced)
+	if (is_new && !mlc_survey_greet(master))
+		return false;
+	master->is_added |= mlc_record_is_added(master);
+	if (!mlc_place_state(target, &replaced) || !mlc_listing_connect(target) ||
+		(is_new && !mlc_record_examine(master, replaced)))
+		return false;
+	master->is_cut_off = master->purge_reason == NULL;
+	MLC_FAULT("cluster-placed");
+	if (replaced && master->purge_reason == NULL)
 		return mlc_arming_continue(target);
-	is_same = mlc_place_is_same_process(target);
-	master->run_id[0] = '\0';
-	if (master->is_added)
-		return mlc_added_may_join(target) ? mlc_added_join(target) : mlc_arming_connect(target, true, purged);
-	master->came_back = true;
 	mlc_owed_add_master(target);
-	is_live = mlc_arming_connect(target, false, purged);
-
-	/*
-	 * It may have lost changes, and have given their keys to a master that no
-	 * map has yet.
-	 */
-	if (!is_same || *purged != MLC_NOT_PURGED)
-		mlc_added_miss_any(master->group);
-	return is_live;
-}
-
-/*
- * The master has been purged.  Neither its scan nor a map shows the keys that have left it one by one.
- * One that was purged for another's loss is not asked, or two could have each other purged without end.
- */
-static void
-note_escaped_keys(MlcMaster *master)
-{
-	if (master->is_added || master->is_purged_along || MLC_FAULT_SKIP("relay-purge-escaped") ||
-		mlc_settled_has_all(&master->target))
-		return;
-	master->group->moved = true;
-
-	/* They may have arrived after the purge of their new master. */
-	foreach_ptr(MlcMaster, other, master->group->destination.targets)
-		other->fresh = other == master;
-}
-
-/* It is not purged in slices, since it would then join anew and have the others purged in turn. */
-static bool
-make_up_purge(MlcTarget *target)
-{
-	if (mlc_master(target)->missed_purge != MLC_NOT_PURGED)
-		purge_along(target, target->frontier->applied, mlc_master(target)->missed_purge, false);
-	return mlc_target_is_live(target);
+	return mlc_arming_connect(target, master->purge_reason, purged);
 }
 
 static bool
 connect_master(MlcDestination *destination, MlcTarget *target)
 {
-	MlcGroup   *group = (MlcGroup *) destination;
 	MlcMaster  *master = mlc_master(target);
-	bool		replaced;
 	MlcPurgeKind purged = MLC_NOT_PURGED;
 
-	if (mlc_added_put_off(target))
+	if (!make_live(master, &purged))
+	{
+		if (purged != MLC_NOT_PURGED || target->tenure->refused)
+			master->live_process = 0;
 		return false;
-
-	/* Its answers to a survey may have been lost. */
-	group->is_settled = false;
-	master->is_purged_along &= mlc_target_is_emptying(target);
-	if (!mlc_place_state(target, &replaced) || !mlc_listing_connect(target) || !make_live(target, replaced, &purged))
-		return false;
-	mlc_place_note_process(target);
-	if (!replaced)
-		master->fresh = purged != MLC_NOT_PURGED;
-	if (purged != MLC_NOT_PURGED)
-		note_escaped_keys(master);
-	else if (!make_up_purge(target))
-		return false;
-	master->missed_purge = MLC_NOT_PURGED;
-	align_masters(group, target->frontier->applied, master->is_added ? MLC_NOT_PURGED : purged);
+	}
+	master->is_cut_off = false;
+	master->live_process = master->status.process;
+	mlc_record_join(master, purged);
 	master->is_added = false;
-	end_wait_for_added(group);
+	align_masters(master->group);
 	return mlc_target_is_live(target);
 }
 
@@ -606,11 +489,9 @@ step(MlcDestination *destination)
 {
 	MlcGroup   *group = (MlcGroup *) destination;
 
-	if (!mlc_settled_all_answered(group) || MLC_FAULT_SKIP("cluster-step"))
-		return;
-	mlc_added_review(group);
-	if (!mlc_listing_step(group))
-		mlc_added_step(group);
+	mlc_record_step(group);
+	if (!group->survey.is_asked && !group->survey.is_new && !MLC_FAULT_SKIP("cluster-step"))
+		(void) mlc_listing_step(group);
 }
 
 static bool
@@ -619,7 +500,6 @@ watch(MlcDestination *destination, bool tick)
 	MlcGroup   *group = (MlcGroup *) destination;
 	bool		is_due = mlc_map_watch(destination, tick);
 
-	end_wait_for_added(group);
 	if (tick)
 		mlc_waiver_tick(destination->targets);
 	if (tick && group->detours == NULL)
@@ -642,6 +522,7 @@ const MlcDestinationKind mlc_group_kind = {
 	.applied = is_applied,
 	.rewound = rewound,
 	.watch = watch,
+	.review = mlc_record_review,
 	.step = step,
 	.discover = mlc_map_discover,
 	.recall_state = mlc_place_recall

@@ -11,7 +11,7 @@
  *
  * New listings are opened on all masters, and a scan adds the indexes that were there before,
  * such as those of an older release.  A scan may miss a key that is away for a moment.  So the
- * listings are used only if the cluster was settled before it, and nothing has moved since (settled.c).
+ * listings are used only if the cluster was calm before it, and nothing has moved since (survey.c).
  *
  * That is also done after hash slots have moved, to be rid of what has left.  Batches go by the
  * old listings meanwhile.
@@ -24,7 +24,7 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "delivery/cluster/listing.h"
-#include "delivery/cluster/settled.h"
+#include "delivery/cluster/survey.h"
 #include "delivery/deliver/aside.h"
 #include "delivery/deliver/bulk.h"
 #include "delivery/deliver/frontier.h"
@@ -55,8 +55,8 @@ mlc_listing_token(MlcGroup *group)
 	return group->listing.token[0] != '\0' ? pstrdup(group->listing.token) : NULL;
 }
 
-bool
-mlc_listing_is_renewing(const MlcGroup *group)
+static bool
+is_renewing(const MlcGroup *group)
 {
 	return group->listing.step < LISTING_DONE;
 }
@@ -75,9 +75,20 @@ mlc_listing_connect(MlcTarget *target)
 		return false;
 	if (reply->integer != 1 && !begins_empty)
 		mlc_map_lose_listings(group);
-	if (mlc_listing_is_renewing(group))
+	if (is_renewing(group))
 		listing->step = 0;
 	return true;
+}
+
+static bool
+have_all_answered(MlcGroup *group)
+{
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		if (!mlc_target_is_reached(target) || mlc_pipeline_answered(target) < mlc_master(target)->answers_due)
+			return false;
+	}
+	return group->destination.targets != NIL && !group->destination.unsure && mlc_survey_collect(group);
 }
 
 static void
@@ -87,7 +98,7 @@ open_all(MlcGroup *group, const char *next_token)
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
 		mlc_pipeline_ask(target, mlc_call_listing_open(target->server->ns, group->listing.token, next_token), NULL, NULL);
-		mlc_settled_push(target);
+		mlc_survey_push(target);
 	}
 }
 
@@ -117,7 +128,7 @@ scan_on(MlcGroup *group)
 		if (cursor->done)
 			continue;
 		mlc_pipeline_ask(target, mlc_call_listing_scan(target->server->ns, cursor, MLC_BULK_SCAN), read_scan, NULL);
-		mlc_settled_push(target);
+		mlc_survey_push(target);
 		any = true;
 	}
 	return any;
@@ -128,16 +139,13 @@ survey(MlcGroup *group)
 {
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 		memset(&master->listing_cursor, 0, sizeof(MlcCursor));
-
-	/* What has moved up to now does not matter. */
-	group->is_settled = false;
-	mlc_settled_ask(group);
+	mlc_survey_ask(group);
 }
 
 static void
 log_wait(MlcGroup *group)
 {
-	if (group->is_settled || group->listing.token[0] != '\0' || group->listing.has_logged)
+	if (group->survey.restless == NULL || group->listing.token[0] != '\0' || group->listing.has_logged)
 		return;
 	group->listing.has_logged = true;
 	ereport(LOG,
@@ -149,15 +157,21 @@ bool
 mlc_listing_step(MlcGroup *group)
 {
 	MlcListing *listing = &group->listing;
+	const MlcSurvey *last = &group->survey;
 
-	if (listing->step > 0 && mlc_listing_is_renewing(group) && !(group->is_settled && mlc_settled_is_counted(group)))
+	if (!have_all_answered(group))
+		return false;
+	if (listing->step == LISTING_OPEN)
+		listing->disturbances = last->disturbances;
+	if (listing->step > 0 && is_renewing(group) &&
+		(!last->is_whole || !last->is_counted || last->restless || last->disturbances != listing->disturbances))
 	{
 		log_wait(group);
 		mlc_map_renew_listings(group);
-		if (!mlc_settled_is_counted(group))
+		if (!last->is_counted)
 			listing->due += UNCOUNTED_PAUSE;
 	}
-	if (!mlc_listing_is_renewing(group) || mlc_clock_ms() < listing->due || MLC_FAULT_SKIP("listing"))
+	if (!is_renewing(group) || mlc_clock_ms() < listing->due || MLC_FAULT_SKIP("listing"))
 		return false;
 	if (listing->step == LISTING_SCAN && scan_on(group))
 		return true;
@@ -172,7 +186,7 @@ mlc_listing_step(MlcGroup *group)
 			break;
 		case LISTING_SCAN:
 			MLC_FAULT("listing-scanned");
-			mlc_settled_ask(group);
+			mlc_survey_ask(group);
 			break;
 		case LISTING_SWITCH:
 			strlcpy(listing->token, listing->next_token, sizeof(listing->token));
@@ -197,7 +211,7 @@ drain_all(MlcGroup *group)
 		if (!mlc_target_is_reached(target) || !mlc_aside_drain(target))
 			return false;
 	}
-	return mlc_settled_all_answered(group);
+	return true;
 }
 
 /*

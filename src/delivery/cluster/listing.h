@@ -15,13 +15,10 @@
 /* The token of the listings that a batch may go by, in the current context; NULL: none. */
 extern char *mlc_listing_token(MlcGroup *group);
 
-/* Until new ones are made, a listing may name indexes that are with another master. */
-extern bool mlc_listing_is_renewing(const MlcGroup *group);
-
 /* First thing on a new connection.  Waits.  False: the target has failed. */
 extern bool mlc_listing_connect(MlcTarget *target);
 
-/* Queues the next step of making new listings, once all was answered.  False: none is due. */
+/* Queues the next step of making new listings.  False: none is due, or answers are. */
 extern bool mlc_listing_step(MlcGroup *group);
 
 /* Before a batch with so many tags: takes more steps, if there are no listings.  Waits. */

@@ -91,8 +91,8 @@ mlc_map_ask(MlcGroup *group, char **error)
 	return make_map(group, idle ? idle->conn : NULL, NULL, error);
 }
 
-static int
-find_node(const MlcClusterMap *map, const MlcNode *node)
+int
+mlc_map_find_node(const MlcClusterMap *map, const MlcNode *node)
 {
 	for (int i = 0; map && i < map->nnodes; i++)
 		if (mlc_cluster_same_node(&map->nodes[i], node))
@@ -100,123 +100,65 @@ find_node(const MlcClusterMap *map, const MlcNode *node)
 	return -1;
 }
 
-/* Did a hash slot go from one master to another that was one before? */
-static bool
-has_moved(MlcClusterMap *old, MlcClusterMap *new)
+bool
+mlc_map_awaits_added(MlcGroup *group)
 {
-	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
+	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
-		uint8		was = old->owner[hash_slot];
-		uint8		is = new->owner[hash_slot];
-
-		if (was != MLC_NO_NODE && is != MLC_NO_NODE &&
-			!mlc_cluster_same_node(&old->nodes[was], &new->nodes[is]) &&
-			find_node(old, &new->nodes[is]) >= 0)
-			return true;
+		if (master->node < 0)
+			return false;
 	}
-	return false;
-}
-
-/* Is it being sent changes again that another master calls applied, and would not be sent? */
-static bool
-is_behind(MlcMaster *master)
-{
-	MlcVersion	applied = master->target.frontier->applied;
-
-	if (!mlc_target_is_live(&master->target) || mlc_version_compare(applied, master->gave_until) >= 0)
-		return false;
-	foreach_ptr(MlcTarget, other, master->group->destination.targets)
-	{
-		if (mlc_target_is_live(other) && mlc_version_compare(applied, other->frontier->applied) < 0)
-			return true;
-	}
-	return false;
-}
-
-static void
-note_giver(MlcMaster *master)
-{
-	MlcGroup   *group = master->group;
-
-	master->gave_until = mlc_version_later(mlc_version_later(master->gave_until, group->owed.sent),
-										   master->target.frontier->applying);
-
-	/* The others go back to where it stands (group.c). */
-	if (is_behind(master))
-		master->came_back = group->failed = group->destination.needs_rewind = true;
+	return group->destination.unsure && list_length(group->destination.targets) < group->map->nnodes;
 }
 
 void
-mlc_map_note_scan(MlcMaster *master, MlcVersion version)
+mlc_map_suspect_move(MlcGroup *group)
 {
-	foreach_ptr(MlcTarget, other, master->group->destination.targets)
-	{
-		if (mlc_version_compare(version, other->frontier->applied) > 0 || MLC_FAULT_SKIP("relay-loss-scanned"))
-			continue;
-		master->came_back = master->group->moved = true;
-		note_giver(master);
-	}
+	int64		due = mlc_clock_ms() + (group->survey.is_steady ? 0 : MLC_CALM);
+
+	group->record.due = Min(group->record.due, due);
 }
 
-/* Notes who has given hash slots away.  One that had no master may bring indexes that no scan could list. */
-static void
+/* Returns whether a hash slot has gone from one master to another that was one before. */
+static bool
 note_moves(MlcGroup *group, const MlcClusterMap *new)
 {
-	const MlcClusterMap *old = group->map;
-	int			now_at[MLC_NO_NODE + 1] = {[MLC_NO_NODE] = MLC_NO_NODE};
+	int			was_at[MLC_NO_NODE + 1] = {[MLC_NO_NODE] = MLC_NO_NODE};
 	bool		has_given[MLC_NO_NODE + 1] = {0};
+	bool		moved = false;
 
-	for (int node = 0; node < old->nnodes; node++)
-		now_at[node] = find_node(new, &old->nodes[node]);
+	for (int node = 0; node < new->nnodes; node++)
+		was_at[node] = mlc_map_find_node(group->map, &new->nodes[node]);
 	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
-		has_given[old->owner[hash_slot]] |= now_at[old->owner[hash_slot]] != new->owner[hash_slot];
+	{
+		int			from = group->map->owner[hash_slot];
+		int			to = was_at[new->owner[hash_slot]];
+
+		has_given[from] |= from != to;
+		moved |= from != to && from != MLC_NO_NODE && to != MLC_NO_NODE && to >= 0;
+	}
 	if (memchr(has_given, true, sizeof(has_given)))
 	{
 		mlc_grants_raise_map_generation(group->destination.server->place);
 		group->destination.moved_at = mlc_clock_ms();
+		mlc_map_suspect_move(group);
 		group->listing.step = 0;
 		if (group->listing.token[0] != '\0')
 			mlc_map_renew_listings(group);
 	}
+
+	/* One that had no master may bring indexes that no scan could list. */
 	if (has_given[MLC_NO_NODE])
 		mlc_map_lose_listings(group);
-	foreach_ptr(MlcMaster, master, group->destination.targets)
-	{
-		if (master->group && master->node >= 0 && has_given[master->node])
-			note_giver(master);
-	}
-}
-
-void
-mlc_map_miss_purge(MlcGroup *group, MlcPurgeKind kind)
-{
-	foreach_ptr(MlcMaster, master, group->destination.targets)
-	{
-		if (!mlc_target_is_live(&master->target) && !mlc_target_is_emptying(&master->target))
-			master->missed_purge = Max(master->missed_purge, kind);
-	}
-}
-
-void
-mlc_map_forget_moves(MlcGroup *group)
-{
-	group->moved = false;
-	foreach_ptr(MlcMaster, master, group->destination.targets)
-	{
-		master->came_back = false;
-		memset(&master->gave_until, 0, sizeof(MlcVersion));
-	}
+	return moved;
 }
 
 bool
 mlc_map_take(MlcGroup *group, MlcClusterMap *map)
 {
 	MlcDestination *destination = &group->destination;
-	bool		moved = group->map == NULL || has_moved(group->map, map);
+	bool		moved = group->map == NULL || note_moves(group, map);
 
-	if (group->map)
-		note_moves(group, map);
-	group->moved |= moved;
 	destination->moves += moved;
 	if (moved)					/* A mark may have passed the sweep by. */
 		pg_atomic_fetch_add_u64(&mlc_relay->sweeps, 1);
@@ -225,7 +167,7 @@ mlc_map_take(MlcGroup *group, MlcClusterMap *map)
 	destination->unsure |= list_length(destination->targets) != map->nnodes;
 	foreach_ptr(MlcMaster, master, destination->targets)
 	{
-		master->node = master->group && master->node >= 0 ? find_node(map, &master->address) : -1;
+		master->node = master->group && master->node >= 0 ? mlc_map_find_node(map, &master->address) : -1;
 		destination->unsure |= master->node < 0;
 	}
 	return moved;
@@ -259,7 +201,7 @@ read_coverage(MlcTarget *target, MlcReply *reply, void *arg)
 	MlcGroup   *group = arg;
 	char	   *error;
 	MlcClusterMap *map = make_map(group, target->conn, reply, &error);
-	int			node = find_node(map, &mlc_master(target)->address);
+	int			node = mlc_map_find_node(map, &mlc_master(target)->address);
 
 	for (int hash_slot = 0; node >= 0 && hash_slot < MLC_SLOTS; hash_slot++)
 	{
@@ -329,12 +271,6 @@ assign(MlcGroup *group, MlcTarget *target, int node)
 
 	master->group = group;
 	master->node = node;
-
-	/* Nothing is known of its past. */
-	master->gave_until = (MlcVersion)
-	{
-		PG_UINT32_MAX, PG_UINT64_MAX
-	};
 	address->host = pstrdup(group->map->nodes[node].host);
 	address->port = group->map->nodes[node].port;
 	target->label = psprintf("%s/%s:%d", target->server->name, address->host, address->port);
@@ -349,10 +285,8 @@ assign(MlcGroup *group, MlcTarget *target, int node)
 
 /* Until there is a map, the first target stands for the whole cluster. */
 static void
-provide_target(MlcGroup *group, int node, bool is_added)
+provide_target(MlcGroup *group, int node)
 {
-	MlcTarget  *target;
-
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
 		if (master->group == NULL)
@@ -360,22 +294,8 @@ provide_target(MlcGroup *group, int node, bool is_added)
 		if (master->node == node)
 			return;
 	}
-	if (!mlc_target_has_room())
-		return;
-	target = mlc_destination_add_target(&group->destination);
-	assign(group, target, node);
-	mlc_master(target)->is_added = is_added;
-}
-
-static bool
-all_masters_stay(MlcGroup *group)
-{
-	foreach_ptr(MlcMaster, master, group->destination.targets)
-	{
-		if (master->node < 0)
-			return false;
-	}
-	return true;
+	if (mlc_target_has_room())
+		assign(group, mlc_destination_add_target(&group->destination), node);
 }
 
 const char *
@@ -384,14 +304,14 @@ mlc_map_discover(MlcDestination *destination)
 	MlcGroup   *group = (MlcGroup *) destination;
 	char	   *error;
 	MlcClusterMap *map = mlc_map_ask(group, &error);
-	bool		all_stay;
+	bool		has_shrunk;
 
 	if (map == NULL)
 		return error;
 	(void) mlc_map_take(group, map);
-	all_stay = all_masters_stay(group);
+	has_shrunk = map->nnodes < list_length(destination->targets);
 	for (int node = 0; node < map->nnodes; node++)
-		provide_target(group, node, all_stay);
+		provide_target(group, node);
 	foreach_ptr(MlcMaster, master, list_copy(destination->targets))
 	{
 		if (master->node >= 0)
@@ -399,11 +319,12 @@ mlc_map_discover(MlcDestination *destination)
 		ereport(LOG, (errmsg("mlcache: server \"%s\" is no master any more", master->target.label)));
 
 		/* What it has missed may concern keys that are with the others now. */
-		if (group->moved && !mlc_target_is_reached(&master->target))
+		if (has_shrunk && !mlc_target_is_reached(&master->target))
 			group->failed = destination->needs_rewind = true;
 
-		/* Its replica has the same keys. */
-		mlc_map_miss_purge(group, master->missed_purge);
+		/* No replica takes over its record of the stream. */
+		if (has_shrunk && mlc_version_compare(master->target.frontier->applied, master->streamed) < 0)
+			group->owes_gap = true;
 
 		/*
 		 * It may have been the only one to list an index that is with the

@@ -12,7 +12,7 @@
 
 #include "delivery/deliver/arming.h"
 #include "delivery/deliver/destination.h"
-#include "redis/cluster.h"
+#include "redis/node.h"
 
 /* No key is passed by in so many rounds over all masters, unless its hash slot moves on. */
 #define MLC_ROUNDS 2
@@ -25,15 +25,43 @@ typedef struct MlcListing
 	char		next_token[MLC_NONCE_LEN + 1];
 	int			step;			/* the next one of making those */
 	int64		due;			/* by mlc_clock_ms() */
+	uint64		disturbances;	/* of the survey before the scan */
 	bool		has_logged;		/* that there are none */
 } MlcListing;
 
-/* By a master's INFO commandstats. */
-typedef struct MlcMoveCount
+typedef struct MlcSurvey
 {
-	uint64		moves;			/* calls that move hash slots or their keys */
-	uint64		fcalls;			/* 0: it does not tell; falls with a reset */
-} MlcMoveCount;
+	bool		is_asked;		/* answers are due */
+	bool		is_new;			/* record.c has yet to act on them */
+	bool		is_final;		/* it came after all catch-ups */
+	char	   *nodes_text;		/* the last answer to CLUSTER NODES, or NULL */
+
+	/* The last one that was answered. */
+	MemoryContext context;
+	List	   *nodes;			/* of MlcNodeStatus */
+	MlcNodeStatus *restless;	/* one of them that is not calm, or NULL */
+	bool		is_whole;		/* all targets have answered */
+	bool		is_counted;		/* they all count their commands */
+	bool		is_restricted;	/* one of them is */
+	bool		may_miss_strays;	/* so only later counts show their return */
+	bool		is_steady;		/* whole, calm, and equal to the one before */
+	uint64		disturbances;	/* how many were not */
+} MlcSurvey;
+
+typedef struct MlcRecord
+{
+	bool		is_loaded;
+	int64		number;			/* positive if there is a record */
+	List	   *nodes;			/* of MlcNodeStatus */
+	bool		withholds;		/* no master may be armed */
+	int64		due;			/* the next survey, by mlc_clock_ms() */
+} MlcRecord;
+
+/* What has become of a master since the record. */
+typedef enum MlcMasterStanding
+{
+	MLC_MASTER_KNOWN, MLC_MASTER_ADDED, MLC_MASTER_LOST
+} MlcMasterStanding;
 
 typedef struct MlcOwedKeys
 {
@@ -51,21 +79,10 @@ typedef struct MlcGroup
 	/* map.c */
 	MlcClusterMap *map;			/* NULL: nobody has told us yet */
 	MlcClusterMap *news;		/* one that waits for the end of a batch */
-	bool		moved;			/* hash slots have, since all masters were
-								 * last here */
 	int			informant;		/* number of the target to ask first */
 
-	/* settled.c */
-	bool		is_settled;		/* by the answers to the last survey */
-
-	/* added.c; times are those of mlc_clock_ms() */
-	bool		knows_missed;	/* false: any hash slot may be */
-	bool		missed[MLC_SLOTS];
-	uint64		misses;
-	uint64		misses_at_survey;
-	int64		scanned_at;
-	int64		survey_due;
-
+	MlcSurvey	survey;			/* of survey.c */
+	MlcRecord	record;			/* of record.c */
 	MlcListing	listing;		/* of listing.c */
 	MlcOwedKeys owed;			/* of owed.c */
 
@@ -92,31 +109,33 @@ typedef struct MlcMaster
 	MlcGroup   *group;			/* NULL until there is a map */
 	MlcNode		address;
 	int			node;			/* in the map; -1: it is no master any more */
-	bool		is_added;		/* it replaces none, and was never connected */
-	MlcVersion	gave_until;		/* no later change went to a hash slot that it
-								 * has given away */
-	bool		came_back;		/* it may have lost changes, since all masters
-								 * were last here */
 
 	/* place.c */
 	char		tag[12];		/* the hash tag of its state; "": not known */
 	int			place_tries;
-	char		run_id[41];		/* of the process that was live; "": none */
+	uint64		live_process;	/* the one that was last live; 0: none */
+	bool		is_cut_off;		/* its state was good when connecting failed */
 	bool		tidied[MLC_SLOTS];	/* it owns the hash slot, and no state
 									 * lies there */
 
-	uint64		answers_due;	/* of settled.c */
-	MlcMoveCount count;			/* of settled.c */
 	MlcCursor	listing_cursor; /* of listing.c */
 
-	/* added.c */
-	int64		waits_until;	/* for the others; 0: it has not begun to */
-	bool		is_joining;		/* it is being purged in part */
+	/* survey.c */
+	MlcNodeStatus status;
+	bool		is_restricted;
+	bool		seeks_strays;	/* in the next survey */
+	bool		is_surveyed;	/* over its present connection */
+	uint64		answers_due;	/* as mlc_pipeline_asked() counts */
 
-	/* group.c */
-	bool		fresh;			/* purged, and nothing sent since */
-	bool		is_purged_along;	/* in slices, for another's loss */
-	MlcPurgeKind missed_purge;	/* of the others, while it was away */
+	/* record.c */
+	bool		is_added;		/* it replaces none, and was never connected */
+	MlcMasterStanding standing;
+	MlcNodeStatus first;		/* before its catch-up or purge */
+	bool		is_purged;		/* since the record */
+	bool		is_doubted;		/* its state says that the record is erased */
+	const char *purge_reason;	/* for its next connection, or NULL */
+
+	MlcVersion	streamed;		/* of group.c: it has appended nothing later */
 } MlcMaster;
 
 static inline MlcMaster *
@@ -179,18 +198,14 @@ extern MlcClusterMap *mlc_map_ask(MlcGroup *group, char **error);
  */
 extern bool mlc_map_take(MlcGroup *group, MlcClusterMap *map);
 
-/*
- * The master is sent a pattern or a purge.  Its scan cannot tell whether keys have left, and no map
- * shows those that go one by one.  So if another master calls it applied, this one counts as having
- * given hash slots away.
- */
-extern void mlc_map_note_scan(MlcMaster *master, MlcVersion version);
+/* The place of a node in a map, which may be NULL; or -1. */
+extern int	mlc_map_find_node(const MlcClusterMap *map, const MlcNode *node);
 
-/* The masters that are away have missed a purge of this kind, if it is one. */
-extern void mlc_map_miss_purge(MlcGroup *group, MlcPurgeKind kind);
+/* Does the map have a master that is no target yet, and all that it had before? */
+extern bool mlc_map_awaits_added(MlcGroup *group);
 
-/* All masters are here, and none has anything to do with what another has lost. */
-extern void mlc_map_forget_moves(MlcGroup *group);
+/* Keys may be moving, so the record is to be renewed soon. */
+extern void mlc_map_suspect_move(MlcGroup *group);
 
 /* As MlcDestinationKind describes them. */
 extern bool mlc_map_watch(MlcDestination *destination, bool tick);

@@ -16,7 +16,6 @@
 #include "base/list.h"
 #include "base/throttle.h"
 #include "common/string.h"
-#include "delivery/cluster/added.h"
 #include "delivery/cluster/asking.h"
 #include "delivery/cluster/detour.h"
 #include "delivery/cluster/master.h"
@@ -245,6 +244,5 @@ const MlcDialect mlc_master_dialect = {
 	.remove = remove_keys,
 	.purge_tags = purge_tags,
 	.remove_stamped = remove_stamped,
-	.has_free_keys = mlc_tags_has_free_keys,
-	.spares = mlc_added_spares
+	.has_free_keys = mlc_tags_has_free_keys
 };

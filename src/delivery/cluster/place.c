@@ -193,42 +193,18 @@ mlc_place_tidy(MlcTarget *target)
 	(void) mlc_pipeline_push(target);
 }
 
-/* The name that Redis gives its process, or "" if it does not tell. */
-static const char *
-ask_run_id(MlcTarget *target)
-{
-	MlcReply   *reply = mlc_command_simple(target->conn, "INFO", "server", NULL);
-	const char *field = reply && reply->type == MLC_REPLY_STRING ? strstr(reply->str, "\nrun_id:") : NULL;
-
-	return field ? pnstrdup(field + strlen("\nrun_id:"), sizeof(mlc_master(target)->run_id) - 1) : "";
-}
-
-void
-mlc_place_note_process(MlcTarget *target)
-{
-	MlcMaster  *master = mlc_master(target);
-
-	strlcpy(master->run_id, ask_run_id(target), sizeof(master->run_id));
-}
-
-bool
-mlc_place_is_same_process(MlcTarget *target)
-{
-	MlcMaster  *master = mlc_master(target);
-
-	return master->run_id[0] != '\0' && strcmp(master->run_id, ask_run_id(target)) == 0;
-}
-
 /*
  * Redis 8 reloads the function library of a master that receives hash slots atomically.  The
- * library then knows of no nonce, but the process has kept its data.
+ * library then knows of no nonce, nor does it after half a connection.  But the process has kept its data.
  */
 static bool
-has_only_lost_library(MlcTarget *target)
+has_only_lost_nonce(MlcTarget *target)
 {
+	MlcMaster  *master = mlc_master(target);
 	MlcReply   *tag = mlc_call_ask(target->conn, mlc_call_placed(target->server->ns));
 
-	return tag && tag->type == MLC_REPLY_STRING && tag->len == 0 && mlc_place_is_same_process(target);
+	return tag && tag->type == MLC_REPLY_STRING && (tag->len == 0 || master->is_cut_off) &&
+		master->live_process == master->status.process;
 }
 
 /* Goes on in another hash slot, if this very process still serves for us. */
@@ -254,7 +230,7 @@ replace_state(MlcTarget *target, const MlcReply *redirection, bool *replaced)
 	 */
 	remove_state(target, old, redirection);
 	*replaced = reply->integer == 1;
-	if (!*replaced && has_only_lost_library(target))
+	if (!*replaced && has_only_lost_nonce(target))
 	{
 		if (!mlc_target_call(target, mlc_call_place(target->server->ns, master->tag)) ||
 			!mlc_target_call(target, mlc_call_begin(target->server->ns, nonce, sysid, target->frontier->applied)))

@@ -18,12 +18,6 @@
  */
 extern bool mlc_place_state(MlcTarget *target, bool *replaced);
 
-/* Notes which process an idle master is, now that it has all that its frontier says.  Waits. */
-extern void mlc_place_note_process(MlcTarget *target);
-
-/* Is it still that process, which then has lost nothing that it was sent?  Waits. */
-extern bool mlc_place_is_same_process(MlcTarget *target);
-
 /*
  * Queues the removal of states that have come to an armed master with their hash slots.
  * Its replica would go by the oldest one after a promotion, and be purged.

@@ -12,7 +12,6 @@
 #include "postgres.h"
 
 #include "base/fault.h"
-#include "delivery/cluster/added.h"
 #include "delivery/cluster/asking.h"
 #include "delivery/cluster/notes.h"
 #include "delivery/cluster/slots.h"
@@ -137,7 +136,7 @@ mlc_tags_empty_index(MlcTarget *target, const char *index)
 	MlcScan		scan = {0};
 	bool		good = true;
 
-	if (open == NULL || close == NULL || strlen(close) < to_what || mlc_added_spares(target, index, strlen(index)))
+	if (open == NULL || close == NULL || strlen(close) < to_what)
 		return true;
 	while (mlc_cursor_loop(&scan, good))
 	{

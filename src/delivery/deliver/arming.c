@@ -62,6 +62,7 @@ struct MlcArming
 	uint32		copies;			/* the request to the lock keeper */
 	int64		requested_at;
 	bool		copies_overdue;
+	MlcWithholding withholding;
 };
 
 static const char *const too_old = "It is further behind than the redelivery window.";
@@ -394,7 +395,7 @@ mlc_arming_next_slice(MlcTarget *target)
 }
 
 bool
-mlc_arming_connect(MlcTarget *target, bool is_added, MlcPurgeKind *purged)
+mlc_arming_connect(MlcTarget *target, const char *purge_reason, MlcPurgeKind *purged)
 {
 	MlcReply   *reply;
 	MlcStateAnswer *state;
@@ -414,7 +415,7 @@ mlc_arming_connect(MlcTarget *target, bool is_added, MlcPurgeKind *purged)
 	state = mlc_call_read_state(reply);
 	if (!mlc_stream_settle(target) || !discount_pending(target, state, &pending))
 		return false;
-	reason = gap(state, &applied);
+	reason = purge_reason ? purge_reason : gap(state, &applied);
 	if (reason == NULL && mlc_shape_is_unconverted(target))
 		reason = "Its entries are not in UTF-8.";
 	if (reason == NULL && is_too_slow_to_catch_up(target, applied))
@@ -431,8 +432,6 @@ mlc_arming_connect(MlcTarget *target, bool is_added, MlcPurgeKind *purged)
 		*purged = MLC_NOT_PURGED;
 		mlc_joining_end(target);
 	}
-	else if (is_added)
-		reason = "It is a new master, and got keys before the relay knew of it.";
 
 	/* Such a purge stands in for lost commits, and is repeated like them. */
 	target->frontier->has_lost_keys |= *purged == MLC_PURGED_AGAIN;
@@ -460,14 +459,9 @@ mlc_arming_go_back(MlcTarget *target, MlcVersion applied)
 }
 
 void
-mlc_arming_purge(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKind kind, bool may_pause)
+mlc_arming_withhold(MlcTarget *target, MlcWithholding how)
 {
-	if (!mlc_pipeline_drain(target))
-		return;
-	if (may_pause && may_purge_in_slices(target))
-		begin_slices(target, applied);
-	if (start_over(target, applied, reason, kind) && mlc_stream_resume(target))
-		go_live(target, false);
+	target->arming->withholding = how;
 }
 
 /* A program could take there what a session holds, until the server has all locks. */
@@ -515,6 +509,8 @@ is_obstructed(MlcTarget *target)
 {
 	MlcCommits *commits = target->arming->commits;
 
+	if (target->arming->withholding == MLC_WITHHELD_FOR_LONG)
+		return true;
 	return commits != NULL &&
 		(mlc_relay->has_prepared || (target->stat->served && !mlc_commits_are_over(commits)));
 }
@@ -580,7 +576,7 @@ mlc_arming_run(MlcTarget *target)
 	if (target->state == MLC_TARGET_CATCHUP)
 		mlc_target_set_obstructed(target, is_obstructed(target) || arming->copies_overdue);
 	if (target->state == MLC_TARGET_CATCHUP && mlc_pipeline_is_idle(target) &&
-		arming->commits == NULL &&
+		arming->commits == NULL && arming->withholding == MLC_NOT_WITHHELD &&
 		(target->frontier->applied.lsn >= arming->goal || MLC_FAULT_SKIP("relay-arm")))
 		arm(target);
 	else if (target->state == MLC_TARGET_ARMED && mlc_slot_read_up_to() >= arming->goal)

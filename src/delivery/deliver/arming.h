@@ -21,14 +21,21 @@ typedef enum MlcPurgeKind
 	MLC_PURGED_AGAIN
 } MlcPurgeKind;
 
+typedef enum MlcWithholding
+{
+	MLC_NOT_WITHHELD,
+	MLC_WITHHELD_BRIEFLY,
+	MLC_WITHHELD_FOR_LONG		/* wait_applied() does not wait for the arming */
+} MlcWithholding;
+
 extern MlcArming *mlc_arming_create(void);
 
 /*
  * Makes the target live.  It goes on from what Redis has applied if that can be
  * caught up.  Otherwise it is purged, and begins at the relay's position.
- * is_added: it has joined a cluster, and replaces no master that could have lost changes.
+ * With a purge_reason, which is a sentence for the log, it is purged in any case.
  */
-extern bool mlc_arming_connect(MlcTarget *target, bool is_added, MlcPurgeKind *purged);
+extern bool mlc_arming_connect(MlcTarget *target, const char *purge_reason, MlcPurgeKind *purged);
 
 /*
  * Beside other servers that purge goes in slices, which follow while it is scanning.  A master
@@ -43,9 +50,8 @@ extern bool mlc_arming_continue(MlcTarget *target);
 /* Disarms a live target until all after applied has been delivered again. */
 extern void mlc_arming_go_back(MlcTarget *target, MlcVersion applied);
 
-/* The same, and a master is purged as well.  may_pause: in slices, as above. */
-extern void mlc_arming_purge(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKind kind,
-							 bool may_pause);
+/* Keeps a target that is not armed from being armed.  It is delivered to all the same. */
+extern void mlc_arming_withhold(MlcTarget *target, MlcWithholding how);
 
 /* Could delivering a batch again create entries on this idle target? */
 extern bool mlc_arming_replicates(MlcTarget *target);

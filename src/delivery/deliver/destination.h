@@ -52,6 +52,9 @@ typedef struct MlcDestinationKind
 	 */
 	bool		(*watch) (MlcDestination *destination, bool tick);
 
+	/* Acts on the answers to its steps, with no batch in flight.  May wait. */
+	void		(*review) (MlcDestination *destination);
+
 	/* Queues a step of its own work, once in a cycle.  Never waits. */
 	void		(*step) (MlcDestination *destination);
 

@@ -54,9 +54,6 @@ typedef struct MlcDialect
 
 	/* May the target hold free keys? */
 	bool		(*has_free_keys) (MlcTarget *target);
-
-	/* Is a purge to leave that name, since it is current?  May be NULL. */
-	bool		(*spares) (MlcTarget *target, const char *name, uint32 len);
 } MlcDialect;
 
 #endif							/* MLC_DELIVER_DIALECT_H */

@@ -71,7 +71,7 @@ parse(char *text)
 static JoiningNote
 read_note(const MlcServer *server)
 {
-	char	   *text = mlc_visit_note(server);
+	char	   *text = mlc_visit_note(server, MLC_NOTE_JOINING);
 	List	   *present = addresses_of(server);
 	JoiningNote note = {.over = present};
 
@@ -97,7 +97,7 @@ write_note(const MlcServer *server, const JoiningNote *note)
 		appendStringInfo(text, " +%s", strVal(address));
 	foreach_ptr(String, address, note->pending)
 		appendStringInfo(text, " -%s", strVal(address));
-	mlc_visit_set_note(server, text->data);
+	mlc_visit_set_note(server, MLC_NOTE_JOINING, text->data);
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
 		if (target->server == server)

@@ -142,21 +142,6 @@ mlc_purge_keys(MlcTarget *target, List *keys)
 }
 
 static List *
-without_spared(MlcTarget *target, List *names)
-{
-	List	   *rest = NIL;
-
-	if (target->dialect->spares == NULL)
-		return names;
-	foreach_ptr(char, name, names)
-	{
-		if (!target->dialect->spares(target, name, strlen(name)))
-			rest = lappend(rest, name);
-	}
-	return rest;
-}
-
-static List *
 templates_of(List *rules)
 {
 	List	   *templates = NIL;
@@ -177,8 +162,6 @@ remove_names(MlcTarget *target, MlcReply *names, List *rules)
 	foreach_ptr(MlcRelayRule, rule, rules)
 		marks_stay |= rule->consistency == MLC_STRONG && !target->tenure->leaving;
 	found = mlc_purge_find(names, templates_of(rules));
-	found.keys = without_spared(target, found.keys);
-	found.kept = without_spared(target, found.kept);
 	if (marks_stay || unlinks_singly(target))
 		return mlc_purge_keys(target, found.keys) && unlink_names(target, found.kept);
 
@@ -210,7 +193,7 @@ remove_unindexed(MlcTarget *target, MlcReply *names, List *rules)
 	if (target->dialect->remove_stamped == NULL || MLC_FAULT_SKIP("relay-purge-unindexed"))
 		return true;
 	found = mlc_purge_find_by(names, is_guard_of_no_rule, mlc_templates_sort(templates_of(rules)));
-	return target->dialect->remove_stamped(target, without_spared(target, found.keys));
+	return target->dialect->remove_stamped(target, found.keys);
 }
 
 /* A scan may take minutes, in which neither claim nor terms must run out. */

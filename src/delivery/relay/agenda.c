@@ -76,7 +76,11 @@ mlc_agenda_between_batches(void)
 	mlc_refresh_run();
 	mlc_sweep_run(mlc_upkeep_has_strong());
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
 		destination->begins_cycle |= has_answered(destination);
+		if (destination->kind->review)
+			destination->kind->review(destination);
+	}
 }
 
 static bool

@@ -208,6 +208,25 @@ local function mlc_remove(keys, args)
 	return result
 end
 
+-- 0 keys; ns, number (0 = only ask) -> the number of the cluster's record that the state had, or 0
+-- (delivery/cluster/record.c).  A negative one says that the record is erased, and disarms.
+register('mlc_record_number', function(keys, args)
+	need_keys(keys, 0, 0)
+	need_args(args, 2, 2)
+	local ns, number = args[1], tonumber(args[2]) or arg_error('expected a number')
+	if number < 0 then
+		armed[ns] = nil
+	end
+	if not get_state(ns) then
+		return 0
+	end
+	local old = redis.call('HGET', state_key(ns), 'record')
+	if number ~= 0 then
+		redis.call('HSET', state_key(ns), 'record', args[2])
+	end
+	return tonumber(old) or 0
+end, 'allow-oom')
+
 register('mlc_place', mlc_place, 'allow-oom')
 register('mlc_placed', mlc_placed, 'no-writes')
 register('mlc_replace', mlc_replace, 'allow-oom')

@@ -593,6 +593,7 @@ local function mlc_disarm(keys, args)
 	armed[args[1]] = nil
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3])
 	redis.call('HDEL', key, 'applied', 'applying', 'stream')
+	redis.call('HDEL', key, 'record')
 	redis.call('HDEL', key, 'pending')
 	voids.forget(args[1])
 	return redis.status_reply('OK')

@@ -5,6 +5,7 @@ package MlcCluster;
 
 use strict;
 use warnings;
+use IPC::Run;
 use MlcRedis;
 use MlcWait;
 
@@ -251,18 +252,27 @@ sub elect
 	return $new;
 }
 
-# Ends whatever moves of slots were broken off: each slot stays where it is.
+# Ends whatever moves of slots were broken off, as the manual says.
 sub settle
 {
 	my ($self) = @_;
+	my $address = '127.0.0.1:' . ($self->masters)[0]{port};
+	my $tool = sub {
+		return IPC::Run::run([ $ENV{MLC_REDIS_CLI}, '--cluster', shift, $address, '--cluster-yes',
+			'--cluster-fix-with-unreachable-masters' ], '<', \undef, '>&', \my $output);
+	};
 
-	for my $node ($self->masters)
-	{
-		for my $slot ($node->command('CLUSTER', 'NODES') =~ /\[(\d+)-[<>]-/g)
-		{
-			$_->try('CLUSTER', 'SETSLOT', $slot, 'STABLE') for $self->masters;
-		}
-	}
+	return $self->wait_for('--cluster fix', sub { $tool->('fix'); $tool->('check') });
+}
+
+# A master crashes, and comes back with its last snapshot if it has one.
+sub restart
+{
+	my ($self, @nodes) = @_;
+
+	$_->kill9 for @nodes;
+	$_->start for @nodes;
+	return $self->wait_for('the cluster to be up', sub { !grep { $_->command('CLUSTER', 'INFO') !~ /cluster_state:ok/ } $self->running });
 }
 
 sub knows_master

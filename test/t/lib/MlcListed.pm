@@ -6,6 +6,8 @@ use strict;
 use warnings;
 use parent 'MlcKeys';
 
+use List::Util qw(sum0);
+
 # patient => 1: once fault points are set, no master is set aside for a stall, which would
 # send batches twice.
 sub new
@@ -48,6 +50,26 @@ sub wait_listed
 
 	return $self->wait_for('complete listings',
 		sub { $self->cost("SELECT mlcache.invalidate_tag('none')", 'exists') < 100 });
+}
+
+# Until the stored record has these masters, and all their moves.  A loss before that purges all.
+sub wait_recorded
+{
+	my ($self) = @_;
+	my $moving = qr/^cmdstat_cluster\|(?:setslot|syncslots|addslots|addslotsrange|failover):calls=(\d+)/m;
+
+	for my $master (grep { MlcCluster::knows_master($_, $_) } $self->redis->masters)
+	{
+		$self->wait_for('the record', sub {
+			my $moves = sum0 $master->command('INFO', 'commandstats') =~ /$moving/g;
+			my $text = join '', map { PostgreSQL::Test::Utils::slurp_file($_) } glob $self->node->data_dir . '/mlcache/*.used';
+
+			return $text =~ /cluster record\0(\d+).* $master->{port} 1 -1 \d+ $moves /s
+			  && "$1" eq $master->command('FCALL', 'mlc_record_number', 0, $self->ns, 0)
+			  && $master->command('FCALL', 'mlc_state', 0, $self->ns)->[4];
+		});
+	}
+	return $self->wait_applied;
 }
 
 # The next relay has these fault points from its start.

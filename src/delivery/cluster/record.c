@@ -1,0 +1,375 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/cluster/record.c
+ *	  Entries of a Redis Cluster survive a move or a loss, never both.
+ *
+ * A loss is a master that was restarted, replaced, flushed or purged.  The record is the last good
+ * survey, with a number, and is stored durably.  Each master's state has the number too.
+ *
+ * - Without a loss, each survey becomes the record.
+ * - After one loss, if the cluster is calm and nothing has moved since a calm record, that master is
+ *   caught up.  If its state lacks the number, it is older than the record, and is purged alone.
+ * - After anything else the record is erased.  All masters are disarmed, and purged once the cluster
+ *   is calm.  They get their changes meanwhile.
+ *
+ * A catch-up or purge counts only if a calm survey afterwards finds the master as it was before.
+ * No master is armed until then.
+ *
+ * A new url or an upgrade begins without a record.  The masters are then trusted if all can be
+ * caught up, and the cluster is calm.  So an erasure is also noted in their states.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "delivery/cluster/record.h"
+#include "delivery/cluster/survey.h"
+#include "delivery/deliver/frontier.h"
+#include "delivery/deliver/joining.h"
+#include "delivery/deliver/pipeline.h"
+#include "miscadmin.h"
+#include "redis/calls_state.h"
+#include "redis/visit.h"
+#include "shm/trouble.h"
+#include "utils/memutils.h"
+
+/* In place of a number. */
+#define NO_RECORD 0
+#define ERASED (-1)
+#define FIRST_PURGE (-2)		/* as ERASED, but no change was lost */
+
+/* Between surveys, in ms. */
+#define SHORT_PAUSE 100
+#define PAUSE 1000
+#define LONG_PAUSE 30000
+
+static const char *const in_doubt = "A master may have lost changes while keys moved, or beside another master.";
+
+/* The text is the number, and a line for each node.  One that is damaged counts as erased. */
+static void
+take_text(MlcGroup *group, const char *text)
+{
+	MlcRecord  *record = &group->record;
+	char	   *rest = pstrdup(text);
+	MemoryContext old = MemoryContextSwitchTo(group->destination.context);
+
+	list_free_deep(record->nodes);
+	record->nodes = NIL;
+	record->is_loaded = true;
+	record->number = strtoi64(rest, &rest, 10);
+	for (char *line = strtok_r(rest, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest))
+	{
+		MlcNodeStatus *node = mlc_node_parse(line);
+
+		if (node)
+			record->nodes = lappend(record->nodes, node);
+		else
+			record->number = ERASED;
+	}
+	MemoryContextSwitchTo(old);
+}
+
+static void
+store(MlcGroup *group, int64 number, List *nodes)
+{
+	char	   *text = psprintf(INT64_FORMAT "%s", number, mlc_node_print(nodes));
+
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		if (!mlc_target_is_live(target))
+			continue;
+		mlc_pipeline_ask(target, mlc_call_record_number(target->server->ns, number), NULL, NULL);
+		(void) mlc_pipeline_push(target);
+	}
+	mlc_visit_set_note(group->destination.server, MLC_NOTE_CLUSTER, text);
+	take_text(group, text);
+}
+
+static void
+withhold(MlcGroup *group, MlcWithholding how)
+{
+	group->record.withholds = how != MLC_NOT_WITHHELD;
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+		mlc_arming_withhold(target, how);
+}
+
+/* The number disarms them.  A new connection also empties L1, which may have copied a stale entry. */
+static void
+erase(MlcGroup *group, int64 number)
+{
+	store(group, number, NIL);
+	withhold(group, MLC_WITHHELD_BRIEFLY);
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		if (target->state == MLC_TARGET_ARMED)
+			mlc_target_put_off(target, 0, in_doubt);
+	}
+}
+
+/* ---- a master connects ---- */
+
+bool
+mlc_record_is_added(MlcMaster *master)
+{
+	MlcGroup   *group = master->group;
+
+	if (!group->record.is_loaded)
+	{
+		char	   *text = mlc_visit_note(master->target.server, MLC_NOTE_CLUSTER);
+
+		take_text(group, text ? text : "");
+	}
+	foreach_ptr(MlcNodeStatus, was, group->record.nodes)
+	{
+		MlcNode		address = {was->host, was->port, 0};
+		int			node = mlc_map_find_node(group->map, &address);
+
+		if (was->is_target && (node < 0 || node == master->node))
+			return false;
+	}
+	return group->record.number > 0 && master->standing == MLC_MASTER_KNOWN;
+}
+
+bool
+mlc_record_examine(MlcMaster *master, bool replaced)
+{
+	MlcRecord  *record = &master->group->record;
+	MlcNodeStatus *was = mlc_node_find(record->nodes, master->status.process);
+	MlcReply   *number = mlc_target_call(&master->target, mlc_call_record_number(master->target.server->ns, NO_RECORD));
+
+	if (number == NULL)
+		return false;
+	master->status.foreign_keys = was ? was->foreign_keys : 0;
+	master->is_doubted = number->integer < 0;
+	if (record->number <= 0 || (master->standing != MLC_MASTER_KNOWN && master->first.process == master->status.process))
+		return true;
+	if (!master->is_added && was && was->is_target && (replaced || number->integer > 0))
+		return !replaced || mlc_target_call(&master->target, mlc_call_record_number(master->target.server->ns, record->number)) != NULL;
+	master->standing = master->is_added ? MLC_MASTER_ADDED : MLC_MASTER_LOST;
+	master->first = master->status;
+	master->is_purged = false;
+	if (master->is_added)
+		master->purge_reason = "It is a new master, and got keys before the relay knew of it.";
+	else if (number->integer < record->number && !MLC_FAULT_SKIP("record-number"))
+		master->purge_reason = "It holds no state from after the last change of the cluster.";
+	return true;
+}
+
+void
+mlc_record_join(MlcMaster *master, MlcPurgeKind purged)
+{
+	MlcGroup   *group = master->group;
+	MlcRecord  *record = &group->record;
+	MlcTarget  *target = &master->target;
+
+	if (purged != MLC_NOT_PURGED)
+	{
+		master->standing = master->is_added ? MLC_MASTER_ADDED : MLC_MASTER_LOST;
+		master->first = master->status;
+		master->is_purged = true;
+		master->purge_reason = NULL;
+	}
+	if (record->number < 0 || master->standing != MLC_MASTER_KNOWN)
+	{
+		withhold(group, MLC_WITHHELD_BRIEFLY);
+		if (target->state == MLC_TARGET_ARMED)
+			mlc_arming_go_back(target, target->frontier->applied);
+	}
+	if (record->number == NO_RECORD && (purged != MLC_NOT_PURGED || master->is_doubted))
+		erase(group, purged == MLC_PURGED_FIRST ? FIRST_PURGE : ERASED);
+	else if (record->number == FIRST_PURGE && purged == MLC_PURGED_AGAIN)
+		erase(group, ERASED);
+	else if (record->number < 0 || master->standing == MLC_MASTER_KNOWN)
+		mlc_pipeline_ask(target, mlc_call_record_number(target->server->ns, record->number), NULL, NULL);
+	(void) mlc_pipeline_drain(target);
+	record->due = 0;
+}
+
+/* ---- judging a survey ---- */
+
+/* May keys have come out of hiding, or from a node that is no target?  They have missed their changes. */
+static bool
+have_strays_returned(const MlcGroup *group)
+{
+	bool		have_arrived = false;
+	bool		is_migration = !group->survey.is_whole;
+
+	foreach_ptr(MlcNodeStatus, is, group->survey.nodes)
+	{
+		MlcNodeStatus *was = mlc_node_find(group->record.nodes, is->process);
+
+		if (was == NULL)
+			continue;
+		if (was->is_target ? was->foreign_keys > 0 && !mlc_node_is_unchanged(was, is) : is->departures > was->departures)
+			return true;
+		have_arrived |= is->is_target && is->arrivals > was->arrivals && is->moves == was->moves;
+		is_migration |= was->open_slot != MLC_NO_SLOT || is->departures != was->departures;
+	}
+	return have_arrived && !is_migration;
+}
+
+/* A master that has given all its hash slots away has lost nothing if it is still that process. */
+static bool
+has_retired(const MlcGroup *group, MlcNodeStatus *was)
+{
+	MlcNode		address = {was->host, was->port, 0};
+	MlcNodeStatus *is = mlc_node_ask_outsider(&group->destination.server->options, &address);
+
+	return is && is->process == was->process;
+}
+
+static bool
+is_in_doubt(const MlcGroup *group)
+{
+	const MlcSurvey *survey = &group->survey;
+	const MlcMaster *lost = NULL;
+	int			losses = 0;
+	bool		has_moved = survey->restless || survey->is_restricted || !survey->is_counted;
+	bool		has_predecessor = false;
+
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		if (master->standing == MLC_MASTER_KNOWN)
+			continue;
+		has_moved |= master->standing == MLC_MASTER_ADDED || !mlc_node_is_unchanged(&master->first, &master->status);
+		if (master->standing == MLC_MASTER_LOST)
+		{
+			lost = master;
+			losses++;
+		}
+		else if (!mlc_node_find(group->record.nodes, master->status.process) && master->status.departures > 0)
+			return true;
+	}
+	foreach_ptr(MlcNodeStatus, was, group->record.nodes)
+	{
+		MlcNodeStatus *is = mlc_node_find(survey->nodes, was->process);
+
+		has_moved |= was->open_slot != MLC_NO_SLOT;
+		if (lost && was->is_target && was->slots == lost->first.slots)
+			has_predecessor = true;
+		else if (lost && !was->is_target && was->process == lost->first.process)
+			continue;			/* a new node, which then became a replica */
+		else if (is)
+		{
+			has_moved |= !mlc_node_is_unchanged(was, is);
+			losses += is->flushes > was->flushes && is->is_target;
+		}
+		else if (survey->is_whole && (was->is_target ? lost || !has_retired(group, was) : was->open_slot != MLC_NO_SLOT))
+			return true;
+	}
+	has_moved |= lost && !has_predecessor;
+	return losses > 1 || (losses == 1 && has_moved) || have_strays_returned(group);
+}
+
+static void
+report_unrest(MlcGroup *group)
+{
+	const MlcNodeStatus *node = group->survey.restless;
+	const char *server = group->destination.server->name;
+	bool		is_open = node->open_slot != MLC_NO_SLOT;
+	int			hash_slot = is_open ? node->open_slot : node->stray_slot;
+	char	   *detail = psprintf("No master gives hits until all are purged, which waits because %s %s at %s:%d.",
+								  hash_slot == MLC_ANY_SLOT ? "a hash slot" : psprintf("hash slot %d", hash_slot),
+								  is_open ? "is open" : "has stray keys", node->host, node->port);
+	char	   *advice = psprintf("Let the resharding end, or if it was interrupted: redis-cli --cluster fix %s:%d%s",
+								  node->host, node->port, is_open ? "" : " --cluster-search-multiple-owners");
+
+	if (!is_open && !node->is_target)
+		advice = psprintf("%s; failing that, FLUSHALL on that node, which has no hash slot", advice);
+	withhold(group, MLC_WITHHELD_FOR_LONG);
+	if (mlc_trouble_report(MyDatabaseId, MLC_FINDING_SLOT_OPEN, server, detail, advice))
+		ereport(LOG, (errmsg("mlcache: server \"%s\" waits for its hash slots", server), errdetail("%s", detail),
+					  errhint("%s", advice)));
+}
+
+/* Does each master's purge count?  The others connect anew for one, unless this is just a pause between moves. */
+static bool
+purge_all(MlcGroup *group)
+{
+	bool		is_done = true;
+
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		if (!master->is_surveyed || (master->is_purged && mlc_node_is_unchanged(&master->first, &master->status)))
+			continue;
+		is_done = false;
+		if (!group->survey.is_steady)
+			continue;
+		if (group->record.number == FIRST_PURGE)
+			mlc_joining_begin(&master->target);
+		master->purge_reason = in_doubt;
+		mlc_target_put_off(&master->target, 0, NULL);
+	}
+	return is_done;
+}
+
+static void
+accept_survey(MlcGroup *group)
+{
+	MlcRecord  *record = &group->record;
+	int64		now = GetCurrentTimestamp();
+
+	if (record->withholds || strcmp(mlc_node_print(record->nodes), mlc_node_print(group->survey.nodes)) != 0)
+		store(group, Max(record->number + 1, now), group->survey.nodes);
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		master->standing = MLC_MASTER_KNOWN;
+		master->is_purged = false;
+	}
+	withhold(group, MLC_NOT_WITHHELD);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_SLOT_OPEN, group->destination.server->name);
+}
+
+void
+mlc_record_review(MlcDestination *destination)
+{
+	MlcGroup   *group = (MlcGroup *) destination;
+	MlcSurvey  *survey = &group->survey;
+	MlcRecord  *record = &group->record;
+	int			pause = PAUSE;
+	int64		due;
+
+	if (!mlc_survey_collect(group) || !survey->is_new)
+		return;
+	survey->is_new = false;
+	if ((record->number == NO_RECORD ? survey->restless != NULL : record->number > 0 && is_in_doubt(group)) &&
+		!MLC_FAULT_SKIP("record-doubt"))
+		erase(group, ERASED);
+	else if (record->number < 0 && survey->restless)
+		report_unrest(group);
+	else if (survey->is_whole && (survey->is_final || !record->withholds) && (record->number >= 0 || purge_all(group)))
+		accept_survey(group);
+
+	if (record->withholds && survey->is_whole && !survey->restless)
+		pause = SHORT_PAUSE;
+	else if (survey->is_steady && !survey->may_miss_strays)
+		pause = LONG_PAUSE;
+	due = mlc_clock_ms() + pause;
+	record->due = Min(record->due, due);
+}
+
+void
+mlc_record_step(MlcGroup *group)
+{
+	MlcRecord  *record = &group->record;
+	MlcSurvey  *survey = &group->survey;
+	bool		is_final = record->number >= 0 || !survey->restless || survey->restless->open_slot == MLC_NO_SLOT;
+
+	if (!record->is_loaded || survey->is_asked || survey->is_new || mlc_clock_ms() < record->due)
+		return;
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		if (!mlc_target_is_reached(target))
+			is_final &= target->state == MLC_TARGET_GIVEN_UP;
+		else if (mlc_master(target)->standing == MLC_MASTER_LOST)
+			is_final &= target->frontier->applied.lsn >= mlc_arming_goal(target);
+	}
+	foreach_ptr(MlcMaster, master, is_final ? group->destination.targets : NIL)
+		master->seeks_strays = record->number == ERASED || (record->number > 0 && master->standing == MLC_MASTER_LOST);
+	mlc_survey_ask(group);
+	survey->is_final = is_final;
+	record->due = mlc_clock_ms() + LONG_PAUSE;
+}

@@ -1,0 +1,236 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/cluster/survey.c
+ *	  Asks all masters of a Redis Cluster whether anything is moving, or has moved.
+ *
+ * The cluster is calm if no hash slot is open, and no master holds keys of another's.  Counting
+ * such keys takes a command for each hash slot, so it is done only after a loss.
+ *
+ * A restricted master refuses CLUSTER NODES or COUNTKEYSINSLOT.  It is asked for a key that does
+ * not exist instead.  It refuses that in a hash slot which it is giving away, and after ASKING takes
+ * it in one which it is receiving.  That shows neither stray keys nor masters without hash slots.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/list.h"
+#include "common/hashfn.h"
+#include "delivery/cluster/asking.h"
+#include "delivery/cluster/survey.h"
+#include "redis/endpoint.h"
+#include "utils/memutils.h"
+
+static uint64
+slots_in_map(MlcTarget *target)
+{
+	uint64		hash = 1;
+
+	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
+	{
+		if (mlc_map_owns(target, hash_slot))
+			hash = hash_combine64(hash, hash_slot);
+	}
+	return hash;
+}
+
+bool
+mlc_survey_greet(MlcMaster *master)
+{
+	MlcTarget  *target = &master->target;
+	MlcNodeStatus *status = &master->status;
+	bool		has_nodes = mlc_node_ask(target->conn, status);
+	MlcReply   *count = mlc_call_ask(target->conn, mlc_node_count_call(0));
+
+	if (count == NULL)
+		return mlc_target_good(target, NULL, NULL);
+	master->is_surveyed = master->group->survey.is_new = false;
+	master->is_restricted = !has_nodes || count->type == MLC_REPLY_ERROR;
+	if (master->is_restricted)
+	{
+		status->slots = slots_in_map(target);
+		status->open_slot = MLC_ANY_SLOT;
+	}
+	status->is_target = true;
+
+	/* Without INFO, a reloaded library counts as a restart. */
+	if (status->process == 0)
+		status->process = mlc_endpoint_answer(mlc_target_call(target, mlc_endpoint_question()));
+	return status->process != 0;
+}
+
+static bool
+read_nodes(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	MlcGroup   *group = mlc_master(target)->group;
+
+	if (!mlc_node_read_nodes(&mlc_master(target)->status, reply))
+		return false;
+	if (group->survey.nodes_text)
+		pfree(group->survey.nodes_text);
+	group->survey.nodes_text = MemoryContextStrdup(group->destination.context, reply->str);
+	return true;
+}
+
+static bool
+read_info(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	MlcMaster  *master = mlc_master(target);
+	MlcNodeStatus before = master->status;
+
+	if (!mlc_node_read_info(&master->status, reply))
+		master->status.fcalls = 0;
+	if (!master->is_restricted)
+		return true;
+	master->status.slots = slots_in_map(target);
+	if (!mlc_node_is_unchanged(&before, &master->status))
+		master->status.open_slot = MLC_ANY_SLOT;
+	return true;
+}
+
+static bool
+read_own_slot(MlcTarget *target, MlcReply *reply, void *hash_slot)
+{
+	if (reply->type == MLC_REPLY_ERROR)
+		mlc_master(target)->status.open_slot = (int) (intptr_t) hash_slot;
+	return true;
+}
+
+static bool
+read_foreign_slot(MlcTarget *target, MlcReply *reply, void *hash_slot)
+{
+	MlcMaster  *master = mlc_master(target);
+
+	if (reply->type == MLC_REPLY_ERROR)
+		return master->is_restricted;
+	if (master->is_restricted || reply->integer > 0)
+		master->status.stray_slot = (int) (intptr_t) hash_slot;
+	return true;
+}
+
+static bool
+read_totals(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	return mlc_node_read_totals(&mlc_master(target)->status, reply);
+}
+
+static void
+ask_master(MlcMaster *master)
+{
+	MlcTarget  *target = &master->target;
+
+	/* One that had no open hash slot has none while its counts stand still. */
+	bool		probes = master->is_restricted && (master->status.open_slot != MLC_NO_SLOT || master->seeks_strays);
+
+	master->status.open_slot = master->status.stray_slot = MLC_NO_SLOT;
+	mlc_pipeline_ask(target, mlc_node_info_call(), read_info, NULL);
+	if (!master->is_restricted)
+		mlc_pipeline_ask(target, mlc_node_nodes_call(), read_nodes, NULL);
+	for (int hash_slot = 0; (probes || master->seeks_strays) && hash_slot < MLC_SLOTS; hash_slot++)
+	{
+		void	   *arg = (void *) (intptr_t) hash_slot;
+		bool		is_own = mlc_map_owns(target, hash_slot);
+
+		if (is_own && probes)
+			mlc_pipeline_ask(target, mlc_node_probe_call(hash_slot), read_own_slot, arg);
+		if (is_own || !master->seeks_strays)
+			continue;
+		if (master->is_restricted)
+			mlc_asking_ask(target, mlc_node_probe_call(hash_slot), read_foreign_slot, arg);
+		else
+			mlc_pipeline_ask(target, mlc_node_count_call(hash_slot), read_foreign_slot, arg);
+	}
+	if (master->seeks_strays && !master->is_restricted)
+	{
+		foreach_ptr(MlcCall, call, mlc_node_totals_calls(master->group->map, master->node))
+			mlc_pipeline_ask(target, call, read_totals, NULL);
+	}
+	mlc_survey_push(target);
+}
+
+void
+mlc_survey_push(MlcTarget *target)
+{
+	mlc_master(target)->answers_due = mlc_pipeline_asked(target);
+	(void) mlc_pipeline_push(target);
+}
+
+void
+mlc_survey_ask(MlcGroup *group)
+{
+	group->survey.is_asked = true;
+	group->survey.is_new = group->survey.is_final = false;
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		master->is_surveyed = mlc_target_is_reached(&master->target);
+		if (master->is_surveyed)
+			ask_master(master);
+		master->seeks_strays = false;
+	}
+}
+
+static void
+add_status(MlcSurvey *survey, const MlcNodeStatus *status)
+{
+	if (status == NULL || mlc_node_find(survey->nodes, status->process))
+		return;
+	survey->nodes = lappend(survey->nodes, memcpy(palloc(sizeof(MlcNodeStatus)), status, sizeof(MlcNodeStatus)));
+	if (MLC_FAULT_SKIP("cluster-calm"))
+		return;
+	if (status->open_slot != MLC_NO_SLOT || (status->stray_slot != MLC_NO_SLOT && survey->restless == NULL))
+		survey->restless = llast(survey->nodes);
+}
+
+bool
+mlc_survey_collect(MlcGroup *group)
+{
+	MlcSurvey  *survey = &group->survey;
+	List	   *before = survey->nodes;
+	MemoryContext before_context = survey->context;
+	MemoryContext old;
+
+	if (!survey->is_asked)
+		return true;
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		master->is_surveyed &= mlc_target_is_live(&master->target);
+		if (master->is_surveyed && mlc_pipeline_answered(&master->target) < master->answers_due)
+			return false;
+	}
+	survey->context = AllocSetContextCreate(group->destination.context, "mlcache survey", ALLOCSET_SMALL_SIZES);
+	old = MemoryContextSwitchTo(survey->context);
+	survey->nodes = NIL;
+	survey->restless = NULL;
+	survey->is_asked = survey->is_restricted = survey->may_miss_strays = false;
+	survey->is_new = survey->is_counted = true;
+	survey->is_whole = !group->destination.unsure;
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		/* One without hash slots has been demoted, and the map is old. */
+		if (!master->is_surveyed || master->status.slots == 0)
+		{
+			survey->is_whole &= master->target.state == MLC_TARGET_GIVEN_UP && group->record.withholds;
+			continue;
+		}
+		add_status(survey, &master->status);
+		survey->is_restricted |= master->is_restricted;
+		survey->may_miss_strays |= master->is_restricted || master->status.foreign_keys > 0;
+		survey->is_counted &= master->status.fcalls > 0;
+	}
+	foreach_ptr(MlcNode, node, survey->is_whole && survey->nodes_text ? mlc_node_slotless_masters(survey->nodes_text) : NIL)
+		add_status(survey, mlc_node_ask_outsider(&group->destination.server->options, node));
+	MemoryContextSwitchTo(old);
+
+	survey->is_steady = survey->is_whole && survey->restless == NULL && list_length(before) == list_length(survey->nodes);
+	foreach_ptr(MlcNodeStatus, was, before)
+	{
+		MlcNodeStatus *is = mlc_node_find(survey->nodes, was->process);
+
+		survey->is_steady &= is && mlc_node_is_unchanged(was, is);
+	}
+	survey->disturbances += !survey->is_steady;
+	if (before_context)
+		MemoryContextDelete(before_context);
+	return true;
+}

@@ -1,0 +1,306 @@
+/*-------------------------------------------------------------------------
+ *
+ * redis/node.c
+ *	  What a node of a Redis Cluster says about itself.
+ *
+ * Only a node's word about itself is current, since the others hear of it seconds later.  INFO
+ * counts the commands of migrations, and so also shows a slot that has left and returned.  A hosted
+ * service may move slots with commands of its own, which leaves the epoch to show that.
+ *
+ * Locks: none.  Must not: throw for trouble with the network.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/list.h"
+#include "common/hashfn.h"
+#include "lib/stringinfo.h"
+#include "redis/node.h"
+#include "redis/open.h"
+#include "utils/memutils.h"
+
+/* The fields of a line of CLUSTER NODES. */
+#define FIELD_ADDRESS 1
+#define FIELD_FLAGS 2
+#define FIELD_EPOCH 6
+#define FIELD_SLOTS 8
+
+#define RUN_ID_LEN 40
+#define OUTSIDER_TIMEOUT 2000	/* ms at most */
+
+/* Atomic migrations talk in CLUSTER SYNCSLOTS. */
+static const char *const moving_commands[] = {
+	"cluster|setslot", "cluster|syncslots", "cluster|addslots", "cluster|addslotsrange", "cluster|failover"
+};
+
+MlcCall *
+mlc_node_info_call(void)
+{
+	MlcCall    *call = mlc_call_plain("INFO", "s");
+
+	mlc_command_add_cstr(&call->cmd, "server");
+	mlc_command_add_cstr(&call->cmd, "commandstats");
+	return call;
+}
+
+MlcCall *
+mlc_node_nodes_call(void)
+{
+	MlcCall    *call = mlc_call_plain("CLUSTER", "s");
+
+	mlc_command_add_cstr(&call->cmd, "NODES");
+	return call;
+}
+
+MlcCall *
+mlc_node_count_call(int hash_slot)
+{
+	MlcCall    *call = mlc_call_plain("CLUSTER", "i");
+
+	mlc_command_add_cstr(&call->cmd, "COUNTKEYSINSLOT");
+	mlc_command_add_cstr(&call->cmd, psprintf("%d", hash_slot));
+	return call;
+}
+
+MlcCall *
+mlc_node_probe_call(int hash_slot)
+{
+	MlcCall    *call = mlc_call_plain("EXISTS", "i");
+
+	mlc_command_add_cstr(&call->cmd, psprintf("mlc:state:{%u}", mlc_cluster_tag(hash_slot)));
+	return call;
+}
+
+List *
+mlc_node_totals_calls(const MlcClusterMap *map, int node)
+{
+	List	   *calls = list_make2(mlc_call_plain("MULTI", "+"), mlc_call_plain("DBSIZE", NULL));
+
+	for (int slot = 0; slot < MLC_SLOTS; slot++)
+	{
+		MlcCall    *call;
+
+		if (map->owner[slot] != node)
+			continue;
+		call = mlc_node_count_call(slot);
+		call->answer = NULL;	/* it is only queued */
+		calls = lappend(calls, call);
+	}
+	return lappend(calls, mlc_call_plain("EXEC", "[i"));
+}
+
+bool
+mlc_node_read_totals(MlcNodeStatus *status, const MlcReply *reply)
+{
+	/* A Redis that is full refuses transactions. */
+	status->foreign_keys = 1;
+	if (reply->type != MLC_REPLY_ARRAY)
+		return true;
+	status->foreign_keys = reply->elements[0]->integer;
+	for (size_t i = 1; i < reply->nelements; i++)
+		status->foreign_keys -= reply->elements[i]->integer;
+	return true;
+}
+
+static uint64
+calls_of(const char *info, const char *command)
+{
+	char	   *label = psprintf("\ncmdstat_%s:calls=", command);
+	const char *line = strstr(info, label);
+
+	return line ? strtou64(line + strlen(label), NULL, 10) : 0;
+}
+
+bool
+mlc_node_read_info(MlcNodeStatus *status, const MlcReply *reply)
+{
+	const char *run_id = reply && reply->type == MLC_REPLY_STRING ? strstr(reply->str, "\nrun_id:") : NULL;
+
+	if (run_id == NULL)
+		return false;
+	run_id += strlen("\nrun_id:");
+	status->process = hash_bytes_extended((const unsigned char *) run_id, (int) strnlen(run_id, RUN_ID_LEN), 0);
+	status->moves = 0;
+	for (size_t i = 0; i < lengthof(moving_commands); i++)
+		status->moves += calls_of(reply->str, moving_commands[i]);
+	status->arrivals = calls_of(reply->str, "restore-asking");
+	status->departures = calls_of(reply->str, "migrate");
+	status->flushes = calls_of(reply->str, "flushall") + calls_of(reply->str, "flushdb");
+	status->fcalls = calls_of(reply->str, "fcall") + calls_of(reply->str, "fcall_ro");
+	return true;
+}
+
+static List *
+split(const char *text, const char *separators)
+{
+	List	   *parts = NIL;
+	char	   *rest;
+
+	for (char *part = strtok_r(pstrdup(text), separators, &rest); part; part = strtok_r(NULL, separators, &rest))
+		parts = lappend(parts, part);
+	return parts;
+}
+
+static bool
+has_flag(List *fields, const char *flag)
+{
+	return list_length(fields) >= FIELD_SLOTS &&
+		strstr(psprintf(",%s,", (char *) list_nth(fields, FIELD_FLAGS)), psprintf(",%s,", flag)) != NULL;
+}
+
+bool
+mlc_node_read_nodes(MlcNodeStatus *status, const MlcReply *reply)
+{
+	foreach_ptr(char, line, reply && reply->type == MLC_REPLY_STRING ? split(reply->str, "\r\n") : NIL)
+	{
+		List	   *fields = split(line, " ");
+
+		if (!has_flag(fields, "myself"))
+			continue;
+		status->slots = 0;
+		status->open_slot = MLC_NO_SLOT;
+
+		/* Open slots come last, as in "[93->-ID]". */
+		foreach_ptr(char, range, has_flag(fields, "master") ? list_copy_tail(fields, FIELD_SLOTS) : NIL)
+		{
+			if (range[0] == '[')
+				status->open_slot = (int) strtol(range + 1, NULL, 10);
+			if (range[0] != '[' || status->slots != 0)
+				status->slots = hash_bytes_extended((unsigned char *) range, (int) strlen(range), status->slots);
+		}
+		status->epoch = status->slots != 0 ? strtou64(list_nth(fields, FIELD_EPOCH), NULL, 10) : 0;
+		return true;
+	}
+	return false;
+}
+
+bool
+mlc_node_ask(MlcConn *conn, MlcNodeStatus *status)
+{
+	memset(status, 0, sizeof(MlcNodeStatus));
+	strlcpy(status->host, mlc_conn_host(conn), sizeof(status->host));
+	status->port = mlc_conn_port(conn);
+	status->open_slot = status->stray_slot = MLC_NO_SLOT;
+	(void) mlc_node_read_info(status, mlc_call_ask(conn, mlc_node_info_call()));
+	return mlc_node_read_nodes(status, mlc_call_ask(conn, mlc_node_nodes_call()));
+}
+
+static bool
+is_master_with_keys(MlcConn *conn)
+{
+	MlcReply   *reply = mlc_command_simple(conn, "INFO", "replication", "keyspace", NULL);
+
+	return reply && reply->type == MLC_REPLY_STRING && strstr(reply->str, "\nrole:master") && strstr(reply->str, ":keys=");
+}
+
+MlcNodeStatus *
+mlc_node_ask_outsider(const MlcRedisOptions *options, const MlcNode *node)
+{
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache node", ALLOCSET_SMALL_SIZES);
+	MlcNodeStatus *status = palloc0(sizeof(MlcNodeStatus));
+	MlcRedisOptions its;
+	MlcConn    *conn;
+
+	mlc_cluster_options(options, node, &its);
+	its.connect_timeout = Min(its.connect_timeout, OUTSIDER_TIMEOUT);
+	its.timeout = Min(its.timeout, OUTSIDER_TIMEOUT);
+	conn = mlc_conn_create(context, &its);
+	if (mlc_conn_open(conn) && mlc_node_ask(conn, status) && status->slots == 0 && is_master_with_keys(conn))
+		status->stray_slot = MLC_ANY_SLOT;
+	MemoryContextDelete(context);
+	return status->process != 0 ? status : NULL;
+}
+
+List *
+mlc_node_slotless_masters(const char *text)
+{
+	List	   *masters = NIL;
+
+	foreach_ptr(char, line, split(text, "\r\n"))
+	{
+		List	   *fields = split(line, " ");
+		MlcNode    *node;
+		char	   *colon;
+
+		if (list_length(fields) != FIELD_SLOTS || !has_flag(fields, "master") || has_flag(fields, "fail") ||
+			has_flag(fields, "fail?"))
+			continue;
+
+		/* The address is "ip:port@bus port,host name". */
+		node = palloc0(sizeof(MlcNode));
+		node->host = list_nth(fields, FIELD_ADDRESS);
+		node->host[strcspn(node->host, "@")] = '\0';
+		colon = strrchr(node->host, ':');
+		if (colon == NULL || colon == node->host)
+			continue;
+		*colon = '\0';
+		node->port = (int) strtol(colon + 1, NULL, 10);
+		masters = lappend(masters, node);
+	}
+	return masters;
+}
+
+bool
+mlc_node_is_unchanged(const MlcNodeStatus *was, const MlcNodeStatus *is)
+{
+	if (was->process != is->process || was->slots != is->slots)
+		return false;
+	if (MLC_FAULT_SKIP("cluster-counted"))
+		return true;
+	return was->epoch == is->epoch && was->moves == is->moves && was->arrivals == is->arrivals &&
+		was->departures == is->departures && was->fcalls <= is->fcalls;
+}
+
+MlcNodeStatus *
+mlc_node_find(List *statuses, uint64 process)
+{
+	foreach_ptr(MlcNodeStatus, status, statuses)
+	{
+		if (status->process == process)
+			return status;
+	}
+	return NULL;
+}
+
+#define NUMBER " " UINT64_FORMAT
+
+char *
+mlc_node_print(List *statuses)
+{
+	StringInfo	text = makeStringInfo();
+
+	foreach_ptr(MlcNodeStatus, status, statuses)
+		appendStringInfo(text, "\n%s %d %d %d" NUMBER NUMBER NUMBER NUMBER NUMBER NUMBER NUMBER NUMBER, status->host,
+						 status->port, status->is_target, status->open_slot, status->process, status->moves, status->arrivals,
+						 status->departures, status->flushes, status->slots, status->epoch, status->foreign_keys);
+	return text->data;
+}
+
+MlcNodeStatus *
+mlc_node_parse(char *line)
+{
+	MlcNodeStatus *status = palloc0(sizeof(MlcNodeStatus));
+	char	   *at = strchr(line, ' ');
+	uint64	   *numbers[] = {
+		&status->process, &status->moves, &status->arrivals, &status->departures, &status->flushes, &status->slots,
+		&status->epoch, &status->foreign_keys
+	};
+
+	if (at == NULL)
+		return NULL;
+	*at++ = '\0';
+	strlcpy(status->host, line, sizeof(status->host));
+	status->port = (int) strtol(at, &at, 10);
+	status->is_target = strtol(at, &at, 10) != 0;
+	status->open_slot = (int) strtol(at, &at, 10);
+	status->stray_slot = MLC_NO_SLOT;
+	for (size_t i = 0; i < lengthof(numbers); i++)
+	{
+		if (*at != ' ')
+			return NULL;
+		*numbers[i] = strtou64(at, &at, 10);
+	}
+	return status;
+}

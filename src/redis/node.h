@@ -1,0 +1,81 @@
+/*-------------------------------------------------------------------------
+ *
+ * redis/node.h
+ *	  What a node of a Redis Cluster says about itself.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_REDIS_NODE_H
+#define MLC_REDIS_NODE_H
+
+#include "postgres.h"
+
+#include "nodes/pg_list.h"
+#include "redis/calls.h"
+#include "redis/cluster.h"
+
+#define MLC_NO_SLOT (-1)
+#define MLC_ANY_SLOT MLC_SLOTS	/* there may be one, but nobody has told which */
+
+typedef struct MlcNodeStatus
+{
+	char		host[256];
+	int			port;
+	bool		is_target;		/* the relay delivers to it */
+
+	/* From INFO.  All but the first are counts of calls. */
+	uint64		process;		/* a hash of its run_id */
+	uint64		moves;			/* that begin or end a migration */
+	uint64		arrivals;		/* of keys from another node */
+	uint64		departures;
+	uint64		flushes;
+	uint64		fcalls;			/* 0: it does not tell; falls with a reset */
+
+	/* From its own line of CLUSTER NODES. */
+	uint64		slots;			/* a hash of its own and open ones; 0: it owns
+								 * none */
+	uint64		epoch;			/* 0 if it owns none */
+	int			open_slot;		/* one that is migrating or importing */
+
+	int			stray_slot;		/* another's, of which it has keys */
+	uint64		foreign_keys;	/* in all such slots, even if it hides them */
+} MlcNodeStatus;
+
+extern MlcCall *mlc_node_info_call(void);
+extern MlcCall *mlc_node_nodes_call(void);
+
+/* These take the replies to those calls.  False: it is NULL or an error, and nothing was changed. */
+extern bool mlc_node_read_info(MlcNodeStatus *status, const MlcReply *reply);
+extern bool mlc_node_read_nodes(MlcNodeStatus *status, const MlcReply *reply);
+
+/* COUNTKEYSINSLOT, and EXISTS for a key of the slot that never does. */
+extern MlcCall *mlc_node_count_call(int slot);
+extern MlcCall *mlc_node_probe_call(int slot);
+
+/*
+ * From 8.4 on, Redis counts no keys in another's slot, so neither we nor --cluster fix find them.  These
+ * calls are a transaction that compares its size with its own slots.  read takes each reply.
+ */
+extern List *mlc_node_totals_calls(const MlcClusterMap *map, int node);
+extern bool mlc_node_read_totals(MlcNodeStatus *status, const MlcReply *reply);
+
+/* Asks INFO and NODES over an idle connection, and waits.  False: CLUSTER NODES was not answered. */
+extern bool mlc_node_ask(MlcConn *conn, MlcNodeStatus *status);
+
+/* The same over a new connection, for a node that is not known to own a slot.  NULL: no answer. */
+extern MlcNodeStatus *mlc_node_ask_outsider(const MlcRedisOptions *options, const MlcNode *node);
+
+/* The masters (MlcNode) in a text of CLUSTER NODES that are up and own no slot. */
+extern List *mlc_node_slotless_masters(const char *text);
+
+/* Is it the same process, which no key and no slot has reached or left since? */
+extern bool mlc_node_is_unchanged(const MlcNodeStatus *was, const MlcNodeStatus *is);
+
+/* The status of a process in a list of them, or NULL. */
+extern MlcNodeStatus *mlc_node_find(List *statuses, uint64 process);
+
+/* Statuses as text, each behind a newline, and one such line as a status.  NULL: the line is damaged. */
+extern char *mlc_node_print(List *statuses);
+extern MlcNodeStatus *mlc_node_parse(char *line);
+
+#endif							/* MLC_REDIS_NODE_H */

@@ -1,0 +1,194 @@
+# The entries of a Redis Cluster survive a move or a loss, never both.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use List::Util qw(first);
+use MlcListed;
+use Test::More;
+
+my $t = MlcListed->new('cluster_record', patient => 1, cluster => { masters => 2, seeds => 4 },
+	conf => "mlcache.delete_delays = ''\nmlcache.l1_size = 0");
+my $cluster = $t->redis;
+my $id = 0;
+
+sub masters { return map { $cluster->owner($_) } 0, 16_383 }
+sub shown { return $t->sql("SELECT mlcache.get('$_[0]')::json ->> 'n'") }
+sub change { return $t->apply("UPDATE item SET n = 1 WHERE 'item:' || id = '$_[0]'") }
+sub finding { return $t->sql("SELECT detail || ' ' || advice FROM mlcache.health() WHERE finding = 'hash slot open'") }
+sub serving { return scalar grep { $_->command('FCALL', 'mlc_state', 0, $t->ns)->[4] } masters() }
+
+# A new row that is cached at the first master, and its hash slot.
+sub cached_item
+{
+	$id = first { $cluster->slot("item:$_") < 8000 } $id + 1 .. $id + 100;
+	$t->wait_recorded;
+	$t->apply("INSERT INTO item VALUES ($id, 0)");
+	$t->wait_for('an entry', sub { shown("item:$id"); $t->present("item:$id") });
+	return ("item:$id", $cluster->slot("item:$id"));
+}
+
+# Runs code, and returns how many masters have kept their entries.
+sub survivors
+{
+	my ($code) = @_;
+	my @keys = map { my $quarter = $_; first { int($cluster->slot($_) / 4096) == $quarter } map { "item:-$_" } 1 .. 100 } 0, 3;
+
+	$t->wait_recorded;
+	$t->put(@keys);
+	$code->();
+	$t->wait_recorded;
+	return scalar grep { $t->present($_) } @keys;
+}
+
+$t->apply("CREATE TABLE fence (n int); CREATE TABLE item (id int PRIMARY KEY, n int); SELECT mlcache.attach('item', 'item:{id}')");
+$t->attach_pages;
+
+# ---------- one of the two ----------
+
+is(survivors(sub {
+	for my $master (masters())
+	{
+		$cluster->hand_over($master);
+		$cluster->restart($master);
+		$t->wait_recorded;
+	}
+}), 2, 'a rolling restart purges nothing');
+is(survivors(sub {
+	$cluster->move_range(8100, 8110, (masters())[1]);
+	$t->wait_recorded;
+	$t->without_relay(sub { $cluster->hand_over((masters())[0]) });
+}), 2, 'nor does a move, and later a failover while no relay runs');
+is(survivors(sub { $t->without_relay("ALTER SERVER redis OPTIONS (SET url '" . $cluster->url =~ s/,[^,]*$//r . "')") }),
+	2, 'nor does a new url');
+
+for my $skip ($t->with_and_without('record-number'))
+{
+	my ($master, $other) = masters();
+
+	is(survivors(sub {
+		$master->command('SAVE');
+		$cluster->move_slot($skip ? 8120 : 8121, $other);
+		$t->wait_recorded;
+		$t->behind_relay(sub { $cluster->restart($master) }, $t->skipping($skip));
+	}), $skip ? 2 : 1, $skip ? "...but not without $skip" : 'a master whose snapshot is older than the record is purged alone');
+}
+
+# ---------- both ----------
+
+is(survivors(sub { $t->behind_relay(sub { $cluster->hand_over($_) for masters() }) }), 0, 'two losses purge all');
+
+# A master has lost a removal, and gives the key away while that is being sent again.
+for my $skip ($t->with_and_without('record-doubt'))
+{
+	my ($key, $slot) = cached_item();
+	my ($master, $other) = masters();
+
+	$master->command('SAVE');
+	change($key);
+	$t->set_relay_fault('relay-before-applying=wait', $t->skipping($skip));
+	my $turn = $t->hold('relay-turn');
+
+	$t->wait_held('relay-turn');
+	my $batch = $t->hold('relay-before-applying');
+
+	$cluster->restart($master);
+	$turn->quit;
+	$t->wait_held('relay-before-applying');
+	$cluster->move_slot($slot, $other);
+	$batch->quit;
+	$t->wait_recorded;
+	is(shown($key), $skip ? 0 : 1, $skip ? "...but not without $skip" : 'a catch-up does not count if keys have moved meanwhile');
+}
+$t->set_relay_fault;
+
+# The receiver of a hash slot is replaced.  Its replica has the keys, but no command reaches them.
+sub lose_receiver
+{
+	my ($rights) = @_;
+	my ($key, $slot) = cached_item();
+	my ($from, $to) = masters();
+
+	$cluster->move_keys($slot, $to);
+	$cluster->hand_over($to);
+	$t->ok_soon(sub { finding() =~ /hash slot $slot is open.*redis-cli --cluster fix 127\.0\.0\.1:\d+$/ },
+		"$rights: health() names the open hash slot and the command");
+	$t->is_soon(\&serving, 0, "$rights: no master serves");
+	$t->without_relay("UPDATE item SET n = 1 WHERE 'item:' || id = '$key'");
+	is(serving(), 0, "$rights: nor for the next relay");
+	is(shown($key), 1, "$rights: reads use the table");
+	$t->put('page:a');
+	$t->apply('UPDATE page SET n = n + 1');
+	is($t->present('page:a'), '', "$rights: rules go on deleting");
+	$cluster->settle;
+	$t->wait_recorded;
+	is(shown($key) . finding(), 1, "$rights: the purge comes after the fix");
+	return if $rights eq 'old rights';
+	$cluster->command('UNLINK', $key, "mlc:{$key}");
+	$cluster->move_slot($slot, (masters())[1]);
+	$t->wait_recorded;
+	is(shown($key), 1, 'no old entry appears when the move is made again');
+	return;
+}
+
+lose_receiver('all rights');
+
+# Nothing but the keys themselves shows this move.
+{
+	my ($key, $slot) = cached_item();
+	my ($from, $to) = masters();
+
+	$cluster->move_keys($slot, $to);
+	$t->without_relay(sub { $cluster->hand_over($to); $_->command('CLUSTER', 'SETSLOT', $slot, 'STABLE') for masters() });
+
+	# Redis 8.4 hides them until their hash slot is opened.
+	if ((masters())[1]->command('CLUSTER', 'COUNTKEYSINSLOT', $slot))
+	{
+		$t->ok_soon(sub { finding() =~ /hash slot $slot has stray keys.*--cluster-search-multiple-owners/ }, 'stray keys are waited for');
+	}
+	else
+	{
+		$t->wait_recorded;
+	}
+	change($key);
+	(masters())[1]->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', $from->{id});
+	$cluster->settle;
+	$t->wait_recorded;
+	is(shown($key), 1, 'stray keys are purged when they are back');
+}
+
+# The giver is replaced, and the keys are with a master that has no hash slot yet.
+{
+	my ($key, $slot) = cached_item();
+
+	$cluster->move_keys($slot, $cluster->add_node);
+	$cluster->hand_over((masters())[0]);
+	$t->ok_soon(sub { finding() =~ /hash slot $slot is open/ }, 'a master without hash slots is asked too');
+	change($key);
+	$cluster->settle;
+	$t->wait_recorded;
+	is(shown($key), 1, 'and its keys are purged');
+}
+
+# ---------- without the rights that 1.8 has added ----------
+
+my $outsider = $cluster->add_node;
+
+$_->command(qw(ACL SETUSER old on >secret ~* &* +@all -cluster +cluster|slots)) for $cluster->running;
+$t->without_relay("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'old', password 'secret')");
+is(survivors(sub { $cluster->move_slot((cached_item())[1], (masters())[1]) }), 2, 'old rights: a move purges nothing');
+is(survivors(sub { $cluster->hand_over((masters())[0]) }), 0, 'old rights: any loss purges all');
+lose_receiver('old rights');
+{
+	my ($key, $slot) = cached_item();
+
+	$cluster->move_keys($slot, $outsider);
+	$cluster->hand_over((masters())[0])->command('CLUSTER', 'SETSLOT', $slot, 'STABLE');
+	$t->wait_recorded;
+	change($key);
+	$cluster->settle;
+	$t->is_soon(sub { shown($key) }, 1, 'old rights: keys that return from an unknown master are purged');
+}
+
+$t->stop;
+done_testing();
