@@ -74,7 +74,7 @@ $t->wait_log(qr/is connected/, $position);
 cache($_) for 's:1', 's:2';
 
 my $session = $t->node->background_psql('postgres');
-$session->query_safe("SELECT mlcache.get('s:3')");
+$session->query_safe("SET mlcache.fault_points = 'link-generation=skip'; SELECT mlcache.get('s:3')");
 $t->set_relay_fault('term-dismiss=skip');
 $new->command('CONFIG', 'SET', 'requirepass', '');
 $old->command('ACL', 'SETUSER', 'default', '-cluster');
