@@ -28,7 +28,7 @@ like($t->messages("SELECT mlcache.attach('session', 'session:{id}', action => 'd
 
 my ($last) = grep { $cluster->owner(16383) == $_ } @masters;
 
-$last->command(qw(CLIENT PAUSE 600000 WRITE));
+$last->command(qw(ACL SETUSER default -fcall));
 $t->sql("SELECT mlcache.resume('redis')");
 $t->wait_log(qr/server "redis\S+" is connected/);
 
@@ -36,7 +36,7 @@ my $relay = $t->running_relay;
 
 $t->sql("SELECT pg_terminate_backend($relay)");
 $t->wait_for('its end', sub { !kill 0, $relay });
-$last->command(qw(CLIENT UNPAUSE));
+$last->command(qw(ACL SETUSER default +fcall));
 is(logins(), 30, 'a relay that ends between two masters leaves the next one a first purge');
 
 sub grow
