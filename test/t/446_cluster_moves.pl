@@ -85,7 +85,13 @@ $t->set_relay_fault;
 	$t->apply("SELECT mlcache.set('$free', 'old')");
 	$cluster->move_keys($slot, $to);
 	$t->apply("INSERT INTO page VALUES (substr('$changed', 6)); SELECT mlcache.invalidate_pattern('free*')");
+	$t->wait_for('the record to have it', sub { $t->record =~ / $to->{port} 0 $slot / });
+
+	# A survey sees the end of the move before any map does.
+	$_->command(qw(ACL SETUSER default -cluster|slots)) for $cluster->running;
 	$cluster->move_slot($slot, $to);
+	$t->wait_for('the next record', sub { $t->record !~ / $to->{port} 0 / });
+	$_->command(qw(ACL SETUSER default +cluster|slots)) for $cluster->running;
 	$t->wait_for('the new master', sub { state_of($to) eq 'armed' });
 	is($t->present($changed, $free), '', 'an added master is emptied');
 	is($t->count_log(qr/is purged/, $position), 1, 'and no other');

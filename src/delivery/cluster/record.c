@@ -211,9 +211,9 @@ have_strays_returned(const MlcGroup *group)
 	return have_arrived && !is_migration;
 }
 
-/* A master that has given all its hash slots away has lost nothing if it is still that process. */
+/* A survey may lack a master that has given its last hash slot away, or has just got its first. */
 static bool
-has_retired(const MlcGroup *group, MlcNodeStatus *was)
+still_runs(const MlcGroup *group, MlcNodeStatus *was)
 {
 	MlcNode		address = {was->host, was->port, 0};
 	MlcNodeStatus *is = mlc_node_ask_outsider(&group->destination.server->options, &address);
@@ -257,7 +257,7 @@ is_in_doubt(const MlcGroup *group)
 			has_moved |= !mlc_node_is_unchanged(was, is);
 			losses += is->flushes > was->flushes && is->is_target;
 		}
-		else if (survey->is_whole && (was->is_target ? lost || !has_retired(group, was) : was->open_slot != MLC_NO_SLOT))
+		else if (survey->is_whole && (was->is_target || was->open_slot != MLC_NO_SLOT) && (lost || !still_runs(group, was)))
 			return true;
 	}
 	has_moved |= lost && !has_predecessor;

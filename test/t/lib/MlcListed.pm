@@ -52,6 +52,14 @@ sub wait_listed
 		sub { $self->cost("SELECT mlcache.invalidate_tag('none')", 'exists') < 100 });
 }
 
+# The server's file, which ends with the cluster's record.
+sub record
+{
+	my ($self) = @_;
+
+	return join '', map { PostgreSQL::Test::Utils::slurp_file($_) } glob $self->node->data_dir . '/mlcache/*.used';
+}
+
 # Until the stored record has these masters, and all their moves.  A loss before that purges all.
 sub wait_recorded
 {
@@ -62,9 +70,8 @@ sub wait_recorded
 	{
 		$self->wait_for('the record', sub {
 			my $moves = sum0 $master->command('INFO', 'commandstats') =~ /$moving/g;
-			my $text = join '', map { PostgreSQL::Test::Utils::slurp_file($_) } glob $self->node->data_dir . '/mlcache/*.used';
 
-			return $text =~ /cluster record\0(\d+).* $master->{port} 1 -1 \d+ $moves /s
+			return $self->record =~ /cluster record\0(\d+).* $master->{port} 1 -1 \d+ $moves /s
 			  && "$1" eq $master->command('FCALL', 'mlc_record_number', 0, $self->ns, 0)
 			  && $master->command('FCALL', 'mlc_state', 0, $self->ns)->[4];
 		});
