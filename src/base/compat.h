@@ -485,11 +485,17 @@ mlc_my_proc_number(void)
 #define MLC_STRINGS_HAVE_ESCAPES (!standard_conforming_strings)
 #endif
 
-/* The local id of this transaction. */
+/* The local id of a process's transaction. */
 #if PG_VERSION_NUM >= 170000
-#define MLC_MY_LXID (MyProc->vxid.lxid)
+#define MLC_LXID(proc) ((proc)->vxid.lxid)
 #else
-#define MLC_MY_LXID (MyProc->lxid)
+#define MLC_LXID(proc) ((proc)->lxid)
+#endif
+#define MLC_MY_LXID MLC_LXID(MyProc)
+
+/* PostgreSQL 16 renamed it. */
+#if PG_VERSION_NUM < 160000
+#define pgstat_get_local_beentry_by_index(index) pgstat_fetch_stat_local_beentry(index)
 #endif
 
 /* The xmin of the row from which a PLpgSQL_function was compiled. */

@@ -13,6 +13,7 @@
 #define LONGEST_DELAY 600000	/* ms */
 
 MlcDelays	mlc_delete_delays;
+int			mlc_delete_max_lag = 60000;
 char	   *mlc_confirm_template = NULL;
 
 static char *delays_text = NULL;
@@ -63,9 +64,14 @@ mlc_delays_define(void)
 {
 	DefineCustomStringVariable("mlcache.delete_delays",
 							   "When the action delete repeats a deletion.",
-							   "The last time must cover the slowest load and the lag of a replica.",
+							   "The last time must cover the time between reading a row and storing it.",
 							   &delays_text, "100ms, 2s",
 							   PGC_SIGHUP, GUC_LIST_INPUT, check_delays, assign_delays, NULL);
+	DefineCustomIntVariable("mlcache.delete_max_lag",
+							"For how long the action delete waits for a standby or an older transaction.",
+							"If one was late, keys are deleted once more. 0 turns that off.",
+							&mlc_delete_max_lag, 60000, 0, LONGEST_DELAY,
+							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 	DefineCustomStringVariable("mlcache.confirm_template",
 							   "A key template that may take keys which have no row.",
 							   "attach does not look at what Redis holds under this template.",

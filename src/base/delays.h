@@ -19,8 +19,22 @@ typedef struct MlcDelays
 } MlcDelays;
 
 extern MlcDelays mlc_delete_delays;
+extern int	mlc_delete_max_lag; /* ms */
 extern char *mlc_confirm_template;
 
 extern void mlc_delays_define(void);
+
+static inline int
+mlc_delays_last(void)
+{
+	return mlc_delete_delays.n > 0 ? mlc_delete_delays.ms[mlc_delete_delays.n - 1] : 0;
+}
+
+/* Does a late standby or transaction cause one more deletion? */
+static inline bool
+mlc_delays_await_readers(void)
+{
+	return mlc_delete_delays.n > 0 && mlc_delete_max_lag > 0;
+}
 
 #endif							/* MLC_BASE_DELAYS_H */

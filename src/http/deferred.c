@@ -67,6 +67,8 @@ mlc_deferred_clock(MlcDeferred *deferred, const MlcRedisProgress *redis)
 
 	if (deferred->until == MLC_UNTIL_RETURN && redis->any_given_up)
 		return InvalidXLogRecPtr;
+	if (deferred->until == MLC_UNTIL_SETTLED)
+		return redis->settled;
 	if (deferred->until <= MLC_UNTIL_DELETED)
 		return redis->deleted;
 	now = mlc_clock_ms();

@@ -16,11 +16,13 @@
 /* What keys wait for.  A positive number stands for so many ms of a rule's "stale". */
 #define MLC_UNTIL_DELETED 0		/* the last repeated deletion */
 #define MLC_UNTIL_RETURN (-1)	/* the same, on a Redis that was given up */
+#define MLC_UNTIL_SETTLED (-2)	/* the deletion that waits for a late reader */
 
 typedef struct MlcRedisProgress
 {
 	XLogRecPtr	applied;		/* by every Redis that is waited for */
-	XLogRecPtr	deleted;		/* the same, with all repeated deletions */
+	XLogRecPtr	deleted;		/* the same, with the deletions of all delays */
+	XLogRecPtr	settled;		/* and with those that wait for late readers */
 	bool		any_given_up;	/* or still being purged */
 } MlcRedisProgress;
 

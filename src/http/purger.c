@@ -168,10 +168,17 @@ deferred_keys(MlcPurger *purger, int64 until)
 }
 
 /* Each change purges its key at once, so only the last one needs another purge. */
+static int
+deferred_limit(const MlcPurger *purger)
+{
+	int64		room = Min(mlc_relay_work_mem * INT64CONST(1024) / KEY_SIZE, PG_INT32_MAX);
+
+	return Max(purger->server->backlog, (int) room);
+}
+
 void
 mlc_purger_defer(MlcPurger *purger, const char *text, size_t len, XLogRecPtr commit, int64 until)
 {
-	int64		room = Min(mlc_relay_work_mem * INT64CONST(1024) / KEY_SIZE, PG_INT32_MAX);
 	char		key[MLC_SURROGATE_LEN + 1];
 
 	if (commit <= purger->heard || (text && len == 0))
@@ -182,7 +189,7 @@ mlc_purger_defer(MlcPurger *purger, const char *text, size_t len, XLogRecPtr com
 		mlc_backlog_remove(deferred_keys(purger, until), key);
 	}
 	mlc_backlog_add(deferred_keys(purger, until), text ? key : NULL, purger->heard, commit, 0,
-					Max(purger->server->backlog, (int) room));
+					deferred_limit(purger));
 }
 
 /* Of one that was given up, the changed keys are known. */
@@ -207,10 +214,24 @@ repeat_deferred(MlcPurger *purger, List *keys)
 	take_back_progress(purger, purger->heard - 1);
 }
 
+/* Redis has one more deletion to come for commits between these positions.  NIL stands for all pages. */
+static void
+defer_until_settled(MlcPurger *purger, List *keys, XLogRecPtr from, XLogRecPtr to)
+{
+	MlcBacklog *backlog = deferred_keys(purger, MLC_UNTIL_SETTLED);
+
+	if (keys == NIL)
+		mlc_backlog_add(backlog, NULL, from, to, 0, 0);
+	foreach_ptr(char, key, keys)
+		mlc_backlog_add(backlog, key, from, to, 0, deferred_limit(purger));
+}
+
 /* Many may fall due at once.  They get half of the room for repeats; false: that is taken. */
 static bool
-release(MlcPurger *purger, MlcDeferred *deferred, XLogRecPtr clock)
+release(MlcPurger *purger, MlcDeferred *deferred, const MlcRedisProgress *redis)
 {
+	XLogRecPtr	clock = mlc_deferred_clock(deferred, redis);
+
 	while (mlc_backlog_is_due(&deferred->keys, clock))
 	{
 		long		room = (purger->server->backlog + 1) / 2 - hash_get_num_entries(purger->repeats.keys);
@@ -224,6 +245,8 @@ release(MlcPurger *purger, MlcDeferred *deferred, XLogRecPtr clock)
 		if (deferred->until == MLC_UNTIL_RETURN ||
 			purger->changes.offered_at > mlc_backlog_settled(&deferred->keys, clock))
 			repeat_deferred(purger, keys);
+		if (deferred->until <= MLC_UNTIL_DELETED && redis->settled < clock)
+			defer_until_settled(purger, keys, mlc_backlog_settled(&deferred->keys, clock), clock);
 		mlc_backlog_done(&deferred->keys);
 	}
 	return true;
@@ -236,7 +259,7 @@ mlc_purger_release(MlcPurger *purger, const MlcRedisProgress *redis)
 
 	purger->lacks_redis = redis->any_given_up;
 	foreach_ptr(MlcDeferred, deferred, purger->deferred)
-		all_fit &= release(purger, deferred, mlc_deferred_clock(deferred, redis));
+		all_fit &= release(purger, deferred, redis);
 	if (all_fit)
 		purger->crowded_since = 0;
 	else if (purger->crowded_since == 0)

@@ -114,6 +114,37 @@ def measure_locales(seconds: int, reach: str, template: str, condition: str) -> 
     sql(f"SELECT mlcache.detach_query('{template}')")
 
 
+def measure_lag(seconds: int) -> None:
+    """Reads 100 rows from a standby that stalls for 4 s in every 10, while 5 change each second."""
+    standby = psycopg2.connect("", host=os.environ["MLC_WORK"] + "/standby")
+    standby.autocommit = True
+    reader = standby.cursor()
+    written = sql("SELECT pg_current_wal_flush_lsn()")
+    while not sql(f"SELECT replay_lsn >= '{written}' FROM pg_stat_replication"):
+        time.sleep(0.05)
+    chance, values = random.Random(1), [0] * 100
+    loads, old, began = 0, 0, time.monotonic()
+    for step in range(READS * seconds):
+        time.sleep(max(began + step / READS - time.monotonic(), 0))
+        if step % READS == 0:
+            verb = "pause" if step // READS % 10 < 4 else "resume"
+            reader.execute(f"SELECT pg_wal_replay_{verb}()")
+        if step % (READS // 5) == 0:
+            row = chance.randrange(100)
+            values[row] = sql(f"UPDATE item SET n = n + 1 WHERE id = {row} RETURNING n")
+        row = chance.randrange(100)
+        if (value := cache.get(f"delete:{row}")) is None:
+            reader.execute(f"SELECT n FROM item WHERE id = {row}")
+            value = reader.fetchall()[0][0]
+            cache.set(f"delete:{row}", value)
+            loads += 1
+        old += int(value) != values[row]
+    reader.execute("SELECT pg_wal_replay_resume()")
+    settle()
+    stay = sum(int(cache.get(f"delete:{row}") or n) != n for row, n in enumerate(values))
+    print(f"loads: {loads}  stale reads: {old}  keys that stay stale: {stay}")
+
+
 def measure_writers() -> None:
     ratios = sorted(commit_rate("delete") / commit_rate("invalidate") for _ in range(7))
     print(f"writers beside invalidate: {statistics.median(ratios):.2f}"
@@ -148,6 +179,9 @@ def main() -> None:
     if sys.argv[2:] == ["locales"]:
         for contender in LOCALES:
             measure_locales(int(sys.argv[1]), *contender)
+        return
+    if sys.argv[2:] == ["lag"]:
+        measure_lag(int(sys.argv[1]))
         return
     measure_reads(int(sys.argv[1]))
     measure_writers()

@@ -51,6 +51,18 @@ class Late(Cdn, unittest.TestCase):
         self.assert_comes("maker:1")
         self.assertNotIn("product:1", self.purged())
 
+    def test_after_the_last_delay_and_again_after_an_older_transaction(self) -> None:
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}', action => 'delete')",
+                     delete_delays="10min", delete_max_lag="10min")
+        with closing(psycopg2.connect("")) as reader:
+            reader.cursor().execute("TABLE maker")
+            applied(self.change(1))
+            configure("mlcache.delete_delays", "'1ms'")
+            self.assert_comes("maker:1", times=2)
+            applied(change(1))
+            self.account.calls.clear()
+        self.assert_comes("maker:1")
+
     def test_after_the_end_of_stale(self) -> None:
         self.prepare("""SELECT mlcache.attach('maker', 'maker:{id}', stale => '2 s'),
             mlcache.attach('model', 'model:{id}', stale => '1 h')""")

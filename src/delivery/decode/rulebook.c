@@ -251,6 +251,12 @@ mlc_rulebook_deleting(Oid server)
 }
 
 bool
+mlc_rulebook_any_deletes(void)
+{
+	return deleting != NIL;
+}
+
+bool
 mlc_rulebook_any_gives(List *rules, const char *key)
 {
 	foreach_ptr(MlcRelayRule, rule, rules)

@@ -81,6 +81,9 @@ mlc_rulebook_deletes(const MlcRelayRule *rule)
 /* A new list of those that are attached and go to this server. */
 extern List *mlc_rulebook_deleting(Oid server);
 
+/* Has the relay met such a rule, for any server? */
+extern bool mlc_rulebook_any_deletes(void);
+
 /* Could a row give the key under one of these rules?  They must have templates. */
 extern bool mlc_rulebook_any_gives(List *rules, const char *key);
 

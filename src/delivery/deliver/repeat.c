@@ -8,6 +8,10 @@
  * mlcache.delete_delays, and a purge after the last.  The keys of a batch pass through one
  * queue for each delay.  Deletions of different batches are never merged.
  *
+ * A standby or an older transaction can show the old row for longer than that.  So a batch
+ * that has not settled (settle.c) half a delay before its last deletion is held in one more
+ * queue, until the last delay after it settles.  That queue never pauses delivery.
+ *
  * The queues are in memory.  The state in Redis has a position, "pending", that lies before
  * every commit with a deletion to come, and the slot does not pass it.  A target that
  * connects is taken back to it (arming.c), so those commits are delivered again.  The
@@ -18,20 +22,26 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "base/clock.h"
 #include "base/delays.h"
 #include "base/guc.h"
 #include "base/list.h"
+#include "delivery/decode/intake.h"
 #include "delivery/deliver/dialect.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/repeat.h"
+#include "delivery/deliver/settle.h"
 #include "delivery/deliver/unlink.h"
 #include "delivery/deliver/void.h"
 #include "lib/ilist.h"
 #include "redis/calls_deliver.h"
+#include "miscadmin.h"
+#include "shm/trouble.h"
 #include "utils/memutils.h"
 
+#define HELD MLC_MAX_DELAYS		/* the queue behind those of the delays */
 #define STEP_PAUSE 10			/* ms, so that batches share commands */
 #define TELL_PAUSE 200			/* ms between two moves of "pending" */
 #define KEYS_A_STEP (4 * MLC_BATCH_EVENTS)	/* from each queue */
@@ -42,6 +52,7 @@ typedef struct Repetition
 	dlist_node	node;
 	int64		sent_at;		/* by mlc_clock_ms() */
 	MlcVersion	before;			/* its commits come after this */
+	MlcSettling settling;
 	bool		is_purge;
 	XLogRecPtr	floor;			/* of a purge that is being repeated */
 	int			len;
@@ -57,10 +68,12 @@ typedef struct ToldPending
 
 typedef struct MlcRepeats
 {
-	dlist_head	queues[MLC_MAX_DELAYS];
+	dlist_head	queues[HELD + 1];
 	dlist_head	purging;		/* purges that have left the last queue */
 	MlcUnlinks	unlinks;
-	Size		bytes;
+	Size		bytes;			/* in the queues of the delays */
+	Size		held_bytes;
+	MlcVersion	timed_from;		/* what "pending" would be without HELD */
 	int64		stepped_at;
 	int64		told_at;
 	ToldPending told[MLC_MAX_TARGETS];
@@ -79,16 +92,41 @@ earlier(MlcVersion a, MlcVersion b)
 	return both.before;
 }
 
+/* Do the held deletions take too much memory, or so much WAL that the slot is in danger? */
+static bool
+holds_too_much(const MlcRepeats *repeats, const Repetition *oldest)
+{
+	uint64		wal_limit = (uint64) max_slot_wal_keep_size_mb * 1024 * 1024 / 2;
+
+	if (repeats->held_bytes > (Size) mlc_relay_work_mem * 1024)
+		return true;
+	return max_slot_wal_keep_size_mb >= 0 && mlc_intake_position().lsn > oldest->before.lsn + wal_limit;
+}
+
+static int64
+held_until(const Repetition *held)
+{
+	if (!mlc_delays_await_readers())
+		return held->sent_at;
+	if (held->settling.settled_at == 0)
+		return held->sent_at + mlc_delete_max_lag + mlc_delays_last();
+	return held->settling.settled_at + mlc_delays_last();
+}
+
 /* When the head of a queue is due.  The setting may have lost that queue's delay. */
 static int64
 due_at(MlcRepeats *repeats, int queue)
 {
 	int			last = mlc_delete_delays.n - 1;
 	int			delay = last < 0 ? 0 : mlc_delete_delays.ms[Min(queue, last)];
+	Repetition *head;
 
 	if (dlist_is_empty(&repeats->queues[queue]))
 		return PG_INT64_MAX;
-	return dlist_head_element(Repetition, node, &repeats->queues[queue])->sent_at + delay;
+	head = dlist_head_element(Repetition, node, &repeats->queues[queue]);
+	if (queue != HELD)
+		return head->sent_at + delay;
+	return holds_too_much(repeats, head) ? repeats->stepped_at : held_until(head);
 }
 
 static int64
@@ -96,7 +134,7 @@ next_due(MlcRepeats *repeats)
 {
 	int64		next = PG_INT64_MAX;
 
-	for (int i = 0; i < MLC_MAX_DELAYS; i++)
+	for (int i = 0; i <= HELD; i++)
 		next = Min(next, due_at(repeats, i));
 	return next;
 }
@@ -133,17 +171,11 @@ bring_deadline_forward(MlcDestination *destination)
 /* ---- the position in Redis ---- */
 
 static MlcVersion
-oldest_pending(MlcRepeats *repeats)
+oldest_in(dlist_head *queue, MlcVersion oldest)
 {
-	MlcVersion	oldest = nothing;
 	dlist_iter	iter;
 
-	for (int i = 0; i < MLC_MAX_DELAYS; i++)
-	{
-		dlist_foreach(iter, &repeats->queues[i])
-			oldest = earlier(oldest, dlist_container(Repetition, node, iter.cur)->before);
-	}
-	dlist_foreach(iter, &repeats->purging)
+	dlist_foreach(iter, queue)
 		oldest = earlier(oldest, dlist_container(Repetition, node, iter.cur)->before);
 	return oldest;
 }
@@ -189,6 +221,19 @@ mlc_repeat_limit(XLogRecPtr lsn)
 	return lsn;
 }
 
+XLogRecPtr
+mlc_repeat_timed_limit(XLogRecPtr lsn)
+{
+	XLogRecPtr	timed = lsn;
+
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		if (destination->repeats && destination->repeats->timed_from.lsn != InvalidXLogRecPtr)
+			timed = Min(timed, destination->repeats->timed_from.lsn);
+	}
+	return Max(timed, mlc_repeat_limit(lsn));
+}
+
 bool
 mlc_repeat_has_lost_keys(void)
 {
@@ -214,32 +259,35 @@ need_repeats(MlcDestination *destination)
 	if (destination->repeats)
 		return destination->repeats;
 	destination->repeats = MemoryContextAllocZero(destination->context, sizeof(MlcRepeats));
-	for (int i = 0; i < MLC_MAX_DELAYS; i++)
+	for (int i = 0; i <= HELD; i++)
 		dlist_init(&destination->repeats->queues[i]);
 	dlist_init(&destination->repeats->purging);
 	return destination->repeats;
 }
 
+/* The commits lie between before and end. */
 static void
-enqueue(MlcDestination *destination, MlcVersion before, bool is_purge, const char *names, int len)
+enqueue(MlcDestination *destination, MlcVersion before, XLogRecPtr end, bool is_purge, const char *names, int len)
 {
 	Repetition *repetition = MemoryContextAlloc(destination->context, sizeof(Repetition) + len);
 	MlcRepeats *repeats = need_repeats(destination);
 
 	repetition->sent_at = mlc_clock_ms();
 	repetition->before = before;
+	repetition->settling = mlc_settle_begin(end);
 	repetition->is_purge = is_purge;
 	repetition->len = len;
 	memcpy(repetition->names, names, len);
 	dlist_push_tail(&repeats->queues[0], &repetition->node);
 	repeats->bytes += GetMemoryChunkSpace(repetition);
+	repeats->timed_from = earlier(repeats->timed_from, before);
 	foreach_ptr(MlcTarget, target, destination->targets)
 		tell(repeats, target, earlier(told_pending(repeats, target), before));
 	bring_deadline_forward(destination);
 }
 
 static void
-enqueue_purge(MlcDestination *destination, MlcVersion before, const MlcRelayRule *rule,
+enqueue_purge(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const MlcRelayRule *rule,
 			  const StringInfoData *parts)
 {
 	StringInfoData text;
@@ -248,7 +296,7 @@ enqueue_purge(MlcDestination *destination, MlcVersion before, const MlcRelayRule
 	appendBinaryStringInfo(&text, rule->signature, (int) strlen(rule->signature) + 1);
 	if (parts)
 		appendBinaryStringInfo(&text, parts->data, parts->len);
-	enqueue(destination, before, true, text.data, text.len);
+	enqueue(destination, before, end, true, text.data, text.len);
 	pfree(text.data);
 }
 
@@ -266,7 +314,7 @@ make_up_for_lost_keys(MlcDestination *destination)
 		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
 		{
 			mlc_purge_log(rule, "Redis has lost track of the deletions that were to be repeated.");
-			enqueue_purge(destination, before, rule, NULL);
+			enqueue_purge(destination, before, before.lsn, rule, NULL);
 		}
 	}
 }
@@ -323,11 +371,53 @@ mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
 			appendBinaryStringInfo(&keys, event->key, (int) event->keylen + 1);
 		else if (event->op == MLC_OP_TRUNCATE && !is_attach && stays_attached(event->rule, deleting) &&
 				 !mlc_purge_is_held(event, destination->server->serverid))
-			enqueue_purge(destination, before, event->rule, event->parts);
+			enqueue_purge(destination, before, batch->applying.lsn, event->rule, event->parts);
 	}
 	if (keys.len > 0)
-		enqueue(destination, before, false, keys.data, keys.len);
+		enqueue(destination, before, batch->applying.lsn, false, keys.data, keys.len);
 	pfree(keys.data);
+}
+
+/* ---- late readers ---- */
+
+static void
+note_settled(MlcRepeats *repeats)
+{
+	dlist_iter	iter;
+
+	for (int i = 0; i <= HELD; i++)
+	{
+		dlist_foreach(iter, &repeats->queues[i])
+			mlc_settle_update(&dlist_container(Repetition, node, iter.cur)->settling);
+	}
+}
+
+/* It holds a copy, since a purge is in the list "purging" meanwhile. */
+static void
+hold_if_late(MlcDestination *destination, const Repetition *done)
+{
+	MlcRepeats *repeats = destination->repeats;
+	int64		settled_at = done->settling.settled_at;
+	Repetition *copy;
+
+	if (!mlc_delays_await_readers())
+		return;
+	if (settled_at != 0 && settled_at + mlc_delays_last() / 2 <= repeats->stepped_at)
+		return;
+	copy = MemoryContextAlloc(destination->context, sizeof(Repetition) + done->len);
+	memcpy(copy, done, sizeof(Repetition) + done->len);
+	dlist_push_tail(&repeats->queues[HELD], &copy->node);
+	repeats->held_bytes += GetMemoryChunkSpace(copy);
+}
+
+static void
+end_hold(MlcDestination *destination, Repetition *held)
+{
+	destination->repeats->held_bytes -= GetMemoryChunkSpace(held);
+	if (held_until(held) > destination->repeats->stepped_at)
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name,
+								  "The deletions that wait for a standby or an older transaction have filled mlcache.relay_work_mem, or hold half of max_slot_wal_keep_size. The oldest were sent early, so their keys can keep old rows.",
+								  "Raise that setting, and call mlcache.invalidate_pattern() once the standbys have caught up.");
 }
 
 /* ---- deleting ---- */
@@ -400,6 +490,13 @@ run_queue(MlcDestination *destination, int queue, List *targets)
 		owed.before = earlier(owed.before, due->before);
 		for (int at = 0; !due->is_purge && at < due->len; at += (int) strlen(due->names + at) + 1)
 			keys = lappend(keys, due->names + at);
+		if (queue == HELD)
+			end_hold(destination, due);
+		else if (is_last)
+		{
+			repeats->bytes -= GetMemoryChunkSpace(due);
+			hold_if_late(destination, due);
+		}
 		if (is_last)
 			finished = lappend(finished, due);
 		else
@@ -409,7 +506,6 @@ run_queue(MlcDestination *destination, int queue, List *targets)
 		unlink_keys(destination, keys, owed);
 	foreach_ptr(Repetition, done, finished)
 	{
-		repeats->bytes -= GetMemoryChunkSpace(done);
 		if (done->is_purge && targets != NIL)
 		{
 			purge_again(linitial(targets), done);
@@ -434,8 +530,12 @@ step(MlcDestination *destination)
 	repeats->stepped_at = mlc_clock_ms();
 	if (repeats->stepped_at >= repeats->told_at + TELL_PAUSE)
 	{
-		MlcVersion	oldest = earlier(oldest_pending(repeats), missed.before);
+		MlcVersion	oldest = oldest_in(&repeats->purging, missed.before);
 
+		for (int i = 0; i < MLC_MAX_DELAYS; i++)
+			oldest = oldest_in(&repeats->queues[i], oldest);
+		repeats->timed_from = oldest;
+		oldest = oldest_in(&repeats->queues[HELD], oldest);
 		repeats->told_at = repeats->stepped_at;
 		foreach_ptr(MlcTarget, target, destination->targets)
 			tell(repeats, target, oldest);
@@ -445,7 +545,7 @@ step(MlcDestination *destination)
 		if (mlc_target_is_live(target))
 			live = lappend(live, target);
 	}
-	for (int i = 0; i < MLC_MAX_DELAYS; i++)
+	for (int i = 0; i <= HELD; i++)
 		run_queue(destination, i, live);
 	foreach_ptr(MlcTarget, target, live)
 		(void) mlc_pipeline_push(target);
@@ -467,11 +567,15 @@ may_step(MlcDestination *destination)
 void
 mlc_repeat_run(void)
 {
+	bool		has_looked = mlc_rulebook_any_deletes() && mlc_settle_look();
+
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
 		MemoryContext context;
 		MemoryContext old;
 
+		if (has_looked && destination->repeats)
+			note_settled(destination->repeats);
 		make_up_for_lost_keys(destination);
 		if (!may_step(destination))
 		{
@@ -494,6 +598,8 @@ mlc_repeat_timeout(long limit)
 	{
 		int64		left = destination->repeats ? next_due(destination->repeats) - mlc_clock_ms() : limit;
 
+		if (destination->repeats && destination->repeats->bytes > 0 && mlc_delays_await_readers())
+			left = Min(left, mlc_settle_pause());
 		limit = Min(limit, Max(left, STEP_PAUSE));
 	}
 	return limit;

@@ -27,6 +27,9 @@ extern bool mlc_repeat_is_full(void);
 /* The given position, or an earlier one that the slot must not pass yet. */
 extern XLogRecPtr mlc_repeat_limit(XLogRecPtr lsn);
 
+/* The same without the deletions that wait for a standby or an older transaction. */
+extern XLogRecPtr mlc_repeat_timed_limit(XLogRecPtr lsn);
+
 /* Is a purge to come for keys of unknown commits, which that position does not cover? */
 extern bool mlc_repeat_has_lost_keys(void);
 

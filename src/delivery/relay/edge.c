@@ -399,7 +399,10 @@ progress_of_redis(XLogRecPtr sent)
 			redis.applied = InvalidXLogRecPtr;
 	}
 	if (!mlc_repeat_has_lost_keys())
-		redis.deleted = mlc_repeat_limit(redis.applied);
+	{
+		redis.deleted = mlc_repeat_timed_limit(redis.applied);
+		redis.settled = mlc_repeat_limit(redis.applied);
+	}
 	return redis;
 }
 
