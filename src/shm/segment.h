@@ -163,6 +163,9 @@ typedef struct MlcRelayShared
 									 * all changes of cached tables */
 	pg_atomic_uint32 generation;	/* bumped to make the relay reload */
 	pg_atomic_uint32 hurry;		/* waiters want all changes now */
+	pg_atomic_uint32 quiescing; /* the pid of a session in sql/quiesce.c */
+	pg_atomic_uint64 quiet_lsn; /* relay, for that session: no work is left
+								 * for the commits up to here */
 	pg_atomic_uint32 reloads;	/* relay: replicas that are to be loaded again */
 	pg_atomic_uint64 reloaded;	/* relay: how often there were none left */
 	pg_atomic_uint64 refills_asked; /* relay: a server may lack replicated

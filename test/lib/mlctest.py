@@ -3,6 +3,7 @@ from __future__ import annotations
 
 import inspect
 import os
+import pathlib
 import sys
 import textwrap
 import time
@@ -32,6 +33,12 @@ def until(condition: Callable[[], T], what: str = "", patience: float | None = N
             raise AssertionError(f"waited in vain for {what or 'a condition'}: {last!r}")
         time.sleep(pause)
         pause = min(pause * 1.1, 0.1)
+
+
+def quiesce(sql: Callable[[str], object]) -> None:
+    """Waits at the barrier of quiesce.sql.  `sql` runs a statement, and commits it."""
+    sql(pathlib.Path(__file__).with_name("quiesce.sql").read_text())
+    sql(f"SELECT mlctest.quiesce('{PATIENCE} s')")
 
 
 def name_unix_sockets(redis: Any) -> None:

@@ -72,7 +72,7 @@ for my $skip (0, 1)
 	# nothing older is delivered again
 	$t->set_conf($window);
 	$t->sql("INSERT INTO r VALUES ($id, 0, 0)");
-	$before = substr($t->wait_published, 8);
+	$before = substr($t->quiesce, 8);
 	$t->wait_for('the slot to go on',
 		sub {
 			$t->sql('INSERT INTO fence VALUES (1);'

@@ -83,7 +83,7 @@ sub lose_a_change
 		$t->fill_key("$table:100$id");
 		is($t->look_up("$table:100$id"), $t->row("$table:100$id"), "$table: cached, $id");
 	}
-	$t->wait_published;
+	$t->quiesce;
 	$size = -s file();
 	$t->sql("UPDATE r SET n = 1 WHERE id = 1000 + $id;"
 		  . "UPDATE u SET n = 1 WHERE id = 1000 + $id;"
@@ -102,13 +102,13 @@ sub fresh
 
 lose_a_change();
 $t->redis->start;
-$t->wait_published;
+$t->quiesce;
 is(fresh(), 'r=fresh u=fresh i=none', 'what was lost is delivered again');
 
 lose_a_change();
 $t->set_relay_fault('relay-rewind=skip');
 $t->redis->start;
-$t->wait_published;
+$t->quiesce;
 is(fresh(), 'r=stale u=stale i=stale', 'not delivered again without that safeguard');
 $t->clear_fault;
 $t->sql("UPDATE $_ SET n = 2 WHERE id = 1000 + $id") for ('r', 'u', 'i');
@@ -128,7 +128,7 @@ for my $skip (0, 1)
 		$skip ? 'r=stale u=stale i=stale' : 'unarmed', $what);
 	$t->clear_fault;
 	$session->quit;
-	$t->wait_published;
+	$t->quiesce;
 	is(fresh(), 'r=fresh u=fresh i=none', 'and served afterwards');
 }
 $t->stop;

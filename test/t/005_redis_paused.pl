@@ -47,7 +47,7 @@ is($t->purges($log), 0, 'no purge was needed');
 $t->sql("CREATE TABLE late (id int PRIMARY KEY, n int, pad text);"
 	  . "SELECT mlcache.attach('late', key => 'late:{id}', action => 'replicate');"
 	  . "INSERT INTO late SELECT g, 0, repeat('x', 20) FROM generate_series(1, 3000) g");
-$t->wait_published;
+$t->quiesce;
 for my $n (1 .. 5)
 {
 	$position = $t->log_position;

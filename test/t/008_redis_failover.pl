@@ -113,7 +113,7 @@ sub fail_over
 	$t->fill_key("u:$id");
 	$old = $t->row("u:$id");
 	is($t->look_up("u:$id"), $old, 'cached');
-	$t->wait_published;
+	$t->quiesce;
 	$replica = new_replica();
 	cut_off($replica);
 	my $applied = substr($replica->command('FCALL', 'mlc_state', 0, $t->ns)->[1], 8);

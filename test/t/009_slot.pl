@@ -77,7 +77,7 @@ for my $skip (0, 1)
 	my $old = cached($key);
 	my $confirmed;
 
-	$t->wait_published;
+	$t->quiesce;
 	$position = $t->log_position;
 	$t->set_conf("mlcache.redelivery_window = 0\n"
 		  . ($skip ? "mlcache.fault_points = 'relay-confirm=skip'" : ''));
@@ -118,7 +118,7 @@ for my $skip (0, 1)
 	my $key = 'i:' . (1011 + $skip);
 	my $old = cached($key);
 
-	$t->wait_published;
+	$t->quiesce;
 	$position = $t->log_position;
 	# what a frozen server was sent reaches it in the end, a paused one is sent nothing
 	if ($skip)

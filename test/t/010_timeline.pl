@@ -68,7 +68,7 @@ for my $skip (0, 1)
 	$t->wait_applied;
 	$t->fill_key($key);
 	like($t->look_up($key), qr/"n":4711/, 'cached by the old primary');
-	$t->wait_published;
+	$t->quiesce;
 	$t->node->stop;
 	$t->{node} = $node;
 	$t->set_fault('relay-gap=skip') if $skip;

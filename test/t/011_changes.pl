@@ -72,7 +72,7 @@ $t->redis->command('FCALL', 'mlc_get', 1, "category:$category", 'x', 1000, $t->n
 $t->sql("BEGIN; UPDATE i SET n = 100 WHERE id = 7; UPDATE u SET n = 100 WHERE id = 7;"
 	  . "UPDATE r SET n = 100 WHERE id = 7; UPDATE p SET n = 100 WHERE id = 7;"
 	  . "PREPARE TRANSACTION 'crash'");
-$t->wait_published;
+$t->quiesce;
 $t->node->stop('immediate');
 $t->node->start;
 $t->wait_applied;

@@ -62,7 +62,7 @@ SELECT mlcache.attach('heard', key => 'heard:{id}', capture => 'trigger');
 COMMIT;
 SQL
 $t->wait_armed;
-$t->wait_published;
+$t->quiesce;
 $t->ok_soon(sub { wrong() == 0 }, 'the rows are replicated');
 
 # ---------- rules that cache what is read ----------
@@ -79,7 +79,7 @@ for my $table (qw(plain fresh heard parts))
 	is(is_applied($version), 'f', '...which wait_applied does not count');
 	cmp_ok(events($table) - $events, '<', 10, '...and no row was rendered') if $table ne 'heard';
 	$t->clear_fault;
-	$t->wait_published;
+	$t->quiesce;
 	is(bare("$table:7999"), 'nothing', '...until they are gone');
 }
 
@@ -91,7 +91,7 @@ sub purged
 
 	$t->fill_key("$_:8000") for @tables;
 	$t->sql($sql);
-	$t->wait_published;
+	$t->quiesce;
 	return join ' ', map { purges($_) > $before{$_} ? 'purged' : bare("$_:8000") ne 'nothing' ? 'kept' : 'lost' } @tables;
 }
 
@@ -184,7 +184,7 @@ like(bare('copy:7100'), qr/y{5000}/, '...with its large values');
 
 for my $fault ('relay-after-send=exit', 'relay-before-applied=exit')
 {
-	$t->wait_published;
+	$t->quiesce;
 	$t->fill_key("plain:$_") for 1, 4500;
 	$t->set_relay_fault($fault);
 	$position = $t->log_position;
@@ -199,7 +199,7 @@ for my $fault ('relay-after-send=exit', 'relay-before-applied=exit')
 
 $t->sql("CREATE TABLE seen (LIKE lamp INCLUDING ALL); INSERT INTO seen SELECT generate_series(1, 200), 0;"
 	  . " SELECT mlcache.watch('seen')");
-$t->wait_published;
+$t->quiesce;
 my $read = q{SELECT count(*) FILTER (WHERE mlcache.query('SELECT n FROM seen WHERE id = $1', ARRAY[g::text])::text LIKE '%1%')}
   . ' FROM generate_series(1, 200) g';
 is($t->sql($read), 0, 'read sets are cached');

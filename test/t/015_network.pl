@@ -75,7 +75,7 @@ for my $skip (0, 0, 1)
 	$t->set_fault('relay-late-removal=skip') if $skip;
 	$t->sql("INSERT INTO r VALUES (7001, 0, 0) ON CONFLICT DO NOTHING;"
 		  . "INSERT INTO r VALUES (7002, 0, 0) ON CONFLICT (id) DO UPDATE SET n = 0");
-	$t->wait_published;
+	$t->quiesce;
 	@old = connections();
 	network('cut');
 

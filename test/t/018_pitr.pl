@@ -26,7 +26,7 @@ $t->sql('UPDATE i SET n = 4711 WHERE id = 1001');
 $t->wait_applied;
 $t->fill_key($key);
 like($t->look_up($key), qr/"n":4711/, 'cached after the point');
-$t->wait_published;
+$t->quiesce;
 
 my $last = $t->sql('SELECT pg_walfile_name(pg_current_wal_lsn())');
 $t->sql('SELECT pg_switch_wal()');

@@ -76,7 +76,7 @@ like((read_there($keys[0]))[1], qr/"n":4711/, 'nothing older than what was appli
 $t->start_load;
 $t->let_write(300);
 $t->stop_load;
-$t->wait_published;
+$t->quiesce;
 caught_up();
 $primary->stop;
 $t->{node} = $standby;

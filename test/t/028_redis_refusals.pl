@@ -34,7 +34,7 @@ sub peek { return $redis->command('FCALL_RO', 'mlc_peek', 1, 'item:1', $t->ns)->
 
 sub cache
 {
-	$t->wait_published;
+	$t->quiesce;
 	$t->wait_for('a hit', sub { $t->fill_key('item:1'); peek() eq 'hit' });
 	return;
 }
@@ -70,7 +70,7 @@ for my $fault (@faults)
 	$t->sql("ALTER SERVER redis OPTIONS (SET timeout '1500')") if $name eq 'a pause';
 	cache();
 	$t->wait_for('the spare connection', sub { $redis->command('CLIENT', 'LIST') =~ /name=mlcache:spare/ });
-	$t->wait_published;
+	$t->quiesce;
 	$begin->();
 	$t->sql('UPDATE item SET n = n + 1');
 	$t->is_soon(\&peek, 'unarmed', "$name: programs get no hit");

@@ -70,7 +70,7 @@ for my $skip (0, 1)
 
 	# Redis itself refuses the keys of a detached rule.
 	$t->sql('DELETE FROM mlcache.detached');
-	$t->wait_published;
+	$t->quiesce;
 	$hold->quit;
 	like($reader->query_safe('COMMIT') // '', qr/./s, 'the reader has its row');
 	$reader->quit;

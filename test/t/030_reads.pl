@@ -161,7 +161,7 @@ cmp_ok($t->redis->info('stats', 'total_connections_received') - $connections, '<
 	'a silent Redis is not waited for by every read');
 $t->sql("ALTER SERVER redis OPTIONS (SET timeout '${PATIENCE}000')");
 $session->quit;
-$t->wait_published;
+$t->quiesce;
 
 # the session that saw it away comes back to it, and ALTER SERVER counts at once
 $session = $t->node->background_psql('postgres');

@@ -134,7 +134,7 @@ INSERT INTO mixed VALUES (1);
 SELECT mlcache.attach('mixed', 'theirs:{id}', action => 'delete');
 SELECT mlcache.attach('mixed', 'ours:{id}');
 SQL
-$t->wait_published;
+$t->quiesce;
 is($t->sql("SELECT mlcache.warm('mixed')"), 1, 'a rule that only deletes keeps no other from being warmed');
 
 $t->stop;

@@ -24,7 +24,7 @@ sub events
 {
 	my @events;
 
-	$t->wait_published;
+	$t->quiesce;
 	for my $entry (@{ $redis->command('XRANGE', 'mlc:events', $seen, '+') })
 	{
 		my %fields = @{ $entry->[1] };

@@ -16,7 +16,7 @@ CREATE TABLE brief (id int PRIMARY KEY);
 SELECT mlcache.attach('post', key => 'post:{id}', stale => '1 h'),
 	mlcache.attach('brief', key => 'brief:{id}', action => 'replicate', ttl => '1 s');
 SQL
-$t->wait_published;
+$t->quiesce;
 
 # ---------- a ttl runs from the commit ----------
 
@@ -79,10 +79,10 @@ for my $name (sort keys %ends)
 	my $key = 'post:' . ++$id;
 
 	$t->sql("INSERT INTO post VALUES ($id, 0)");
-	$t->wait_published;
+	$t->quiesce;
 	$t->fill_key($key);
 	$t->sql("UPDATE post SET n = 1 WHERE id = $id");
-	$t->wait_published;
+	$t->quiesce;
 	is($redis->command('EXISTS', "mlc:mlc:{$key}"), 1, "$name: there is a stale copy");
 	$ends{$name}->($key);
 	$t->wait_applied;
@@ -95,7 +95,7 @@ sub peek { return $redis->command('FCALL', 'mlc_peek', 1, 'post:0', $t->ns)->[0]
 sub returns { return peek() eq 'hit' || !$t->sql("SELECT mlcache.get('post:0')") }
 
 $t->sql('INSERT INTO post VALUES (0, 0)');
-$t->wait_published;
+$t->quiesce;
 for my $name ('post:0', 'mlc:{post:0}')
 {
 	$t->wait_for('a hit', \&returns);

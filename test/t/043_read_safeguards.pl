@@ -29,7 +29,7 @@ SELECT mlcache.attach('item', key => 'item:{id}'), mlcache.attach('item', key =>
 	mlcache.attach('item', key => 'code:{code}'),
 	mlcache.attach('firm', key => 'firm:{id}', consistency => 'strong');
 SQL
-$t->wait_published;
+$t->quiesce;
 
 # The scene gets a session and a row of its own.
 sub guards
@@ -55,7 +55,7 @@ sub across_a_change
 
 	$session->ask("SELECT $read;") for 1 .. 3;
 	$t->sql("UPDATE item SET n = 1 WHERE id = $id");
-	$t->wait_published;
+	$t->quiesce;
 	return $session->ask("SELECT $read;");
 }
 
@@ -92,7 +92,7 @@ $relay->quit;
 
 # Redis removes an entry whose fill may have seen the change.
 $t->sql("SELECT mlcache.attach('item', key => 'copy:{id}', action => 'replicate')");
-$t->wait_published;
+$t->quiesce;
 $t->wait_for('the replica', sub { $t->redis->command('EXISTS', 'copy:28') });
 $t->redis->command('SETRANGE', 'mlc:{copy:28}', 40, 1);
 $t->sql('UPDATE item SET n = 1 WHERE id = 28');
@@ -105,7 +105,7 @@ guards('get-standby', qr/lease|busy/, $old,
 		my (undef, $setting) = @_;
 
 		$t->set_relay_fault;
-		$t->wait_published;
+		$t->quiesce;
 		my $holder = $t->hold('relay-turn');
 		my @field = ('mlc:state:' . $t->ns, 'applying');
 

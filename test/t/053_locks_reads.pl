@@ -39,7 +39,7 @@ sub hold_relay
 	my @more = @_;
 
 	$t->sql($_) for q{UPDATE wallet SET n = 0; SELECT mlcache.invalidate('all'), mlcache.set('count', '0')}, @more;
-	$t->wait_published;
+	$t->quiesce;
 	$t->sql(join '', map { "SELECT $_;" } values %reads);
 	my $holder = $t->hold('relay-turn');
 
@@ -107,7 +107,7 @@ for my $names ([ 'a', 'a' ], [ 'b', 'b:1' ], [ 'c:1', 'c' ])
 	fcall('mlc_unlock', 0, $t->ns, 'wallet', 'program');
 	$t->is_soon(sub { $reader->ask(q{SELECT mlcache.get('locked');}) }, 'x', 'nobody is refused while no lock is held');
 	$_->quit for $reader, $holder;
-	$t->wait_published;
+	$t->quiesce;
 	fcall('mlc_get', 1, 'wallet:1', 'loader', 500, $t->ns);
 	is($t->sql("SELECT $reads{get} ->> 'n'"), 10, 'no stale copy is served from before a lock');
 }

@@ -92,7 +92,7 @@ for my $skip (1, 0)
 	$t->wait_applied;
 	$t->fill_key("i:$lost");
 	like($t->look_up("i:$lost"), qr/"n":4711/, 'cached by the old primary');
-	$t->wait_published;
+	$t->quiesce;
 	$primary->stop;
 
 	my $end = $standby->safe_psql('postgres', 'SELECT pg_last_wal_replay_lsn()');

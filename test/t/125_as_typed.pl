@@ -18,7 +18,7 @@ CREATE ROLE stranger IN ROLE mlcache_reader;
 SELECT mlcache.attach('account', key => 'account:{login}'), mlcache.attach('account', key => 'team:{teamId}'),
 	mlcache.attach('account', key => 'both:{login}:{teamId}:x');
 SQL
-$t->wait_published;
+$t->quiesce;
 
 sub team { return $session->ask("SELECT mlcache.get('$_[0]')::json ->> 'teamId';") }
 

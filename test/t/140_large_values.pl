@@ -29,7 +29,7 @@ sub new_relay
 {
 	my $pid = $t->running_relay;
 
-	$t->wait_published;
+	$t->quiesce;
 	$t->sql("SELECT pg_terminate_backend($pid)");
 	$t->wait_for('its end', sub { !kill 0, $pid });
 	$t->wait_applied;

@@ -36,7 +36,7 @@ $t->sql("CREATE TABLE $_ (id int PRIMARY KEY, v text); INSERT INTO $_ SELECT gen
 $t->sql("SELECT mlcache.attach('item', key => 'item:{id}'),"
 	  . " mlcache.attach('copy', key => 'copy:{id}', action => 'replicate'),"
 	  . " mlcache.attach('other', key => 'other:{id}', consistency => 'strong')");
-$t->wait_published;
+$t->quiesce;
 $t->sql("SELECT mlcache.warm('$_')") for qw(item copy other);
 
 $t->set_relay_fault('void-step=skip');

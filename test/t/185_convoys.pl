@@ -273,7 +273,7 @@ gate('unlock', 'convoy-before-call');
 is(outcomes(), 'WARNING ERROR ok', 'a refused key costs its own commit, as its rule says');
 $redis->command('ACL', 'SETUSER', 'default', 'allkeys');
 $t->set_relay_fault();
-$t->wait_published;
+$t->quiesce;
 
 gather('convoy-before-call', $clerk, { sql => "BEGIN; %s; PREPARE TRANSACTION 'p'" });
 gate('unlock', 'convoy-before-call');
@@ -290,7 +290,7 @@ marks_become('0 0 0', 'and leaves no mark');
 
 # ---------- a deaf near cache ----------
 
-$t->wait_published;
+$t->quiesce;
 my $near = MlcNear->new($t, 'deaf');
 
 $t->sql("SELECT mlcache.get('s:0')");

@@ -20,7 +20,7 @@ for my $action ('invalidate', 'update')
 
 	$t->sql("CREATE TABLE $table (id int PRIMARY KEY);"
 		  . " SELECT mlcache.attach('$table', key => '$table:{id}', consistency => 'strong', action => '$action')");
-	$t->wait_published;
+	$t->quiesce;
 	$t->fill_key($_) for @loaded, @spared;
 	$t->sql($read);
 	$t->set_relay_fault();
@@ -43,13 +43,13 @@ SQL
 
 	is($t->sql($read), $rows, "$action: the rows are read before the relay has come by");
 	$relay->quit;
-	$t->wait_published;
+	$t->quiesce;
 	like($t->look_up($_), qr/^(lease|\{)/, "$_ is no longer absent") for @loaded;
 	is($t->look_up($_), 'absent', "$_ stays cached") for @spared;
 
 	$t->fill_key("$table:200000");
 	$t->sql("COPY $table FROM PROGRAM 'seq 140000 200000'");
-	$t->wait_published;
+	$t->quiesce;
 	is($t->sql("SELECT mlcache.get('$table:200000')"), '{"id":200000}', 'past the memory no key is missed');
 }
 

@@ -29,7 +29,7 @@ SELECT mlcache.attach('product', key => 'product:{id}', ttl => '1 h', merge => '
 SQL
 $load->merge('product:3', views => 0);
 $load->pause;
-$t->wait_published;
+$t->quiesce;
 
 my $committed = get('product:1');
 
@@ -106,7 +106,7 @@ for my $removal ('DELETE FROM page', 'TRUNCATE page_low', 'TRUNCATE page')
 		$load->merge('page:2', n => 2);
 		$t->sql(q(SELECT mlcache.merge('page:3', '{"n": 3}'))) if $open;
 		$kept = ($open ? '2=2 3=3' : '2=2') . $kept;
-		$t->wait_published;
+		$t->quiesce;
 		is($t->sql("$list generate_series(1, 11) g, mlcache.get_row(NULL::page, g) WHERE id > 0"),
 			$kept, "$name: reads show only later changes");
 		$t->sql("SELECT mlcache.flush('page')");
@@ -126,7 +126,7 @@ $t->sql('DROP TABLE page');
 $load->transfer;
 $t->sql("SELECT mlcache.invalidate_pattern('*'); TRUNCATE product; ALTER TABLE account ADD note text");
 $redis->command('DEL', "mlc:state:$ns");
-$t->wait_published;
+$t->quiesce;
 $load->is_shown('purged');
 $t->sql('ALTER TABLE account RENAME balance TO money');
 $load->flush;

@@ -125,7 +125,7 @@ $load->flush;
 my $between = $t->sql('SELECT pg_current_wal_lsn()');
 $load->transfer;
 $load->flush;
-$t->wait_published;
+$t->quiesce;
 $t->sql("SELECT pg_replication_slot_advance('standby', '$between')");
 $t->wait_for('the batch that the slot has passed to go', sub { batches() < 3 });
 $t->node->stop('immediate');

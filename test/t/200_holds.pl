@@ -27,7 +27,7 @@ SELECT mlcache.attach('b', key => 'count:{n}', consistency => 'strong',
 	loader => 'SELECT to_json(count(*)) FROM b WHERE n = $1');
 SELECT mlcache.attach('e', key => 'e:{id}');
 SQL
-$t->wait_published;
+$t->quiesce;
 
 # The functions that one commit of the writer calls in Redis.
 sub calls_of
@@ -148,7 +148,7 @@ for (
 	is($x->peek('a:1')->[0], 'no', 'without a new copy');
 	$x->ack;
 	unlike($writer->ask($after // ''), qr/ERROR/, 'and goes on');
-	$t->wait_published;
+	$t->quiesce;
 }
 
 $x->leave;
@@ -173,7 +173,7 @@ is($x->told, 'all', 'enable() closes the whole server');
 ok(waits($writer), 'and waits for all holders');
 $x->leave;
 $writer->ask('');
-$t->wait_published;
+$t->quiesce;
 
 $x = MlcNear->new($t, 'x')->hold('count:0');
 $t->redis->command('FLUSHALL');
@@ -190,7 +190,7 @@ CREATE TABLE lax (LIKE e INCLUDING ALL);
 INSERT INTO lax VALUES (1, 0);
 SELECT mlcache.attach('lax', 'lax:{id}', consistency => 'strong', action => 'update', on_unreachable => 'degrade');
 SQL
-$t->wait_published;
+$t->quiesce;
 $x = MlcNear->new($t, 'x')->hold('lax:1');
 $t->sql("SET mlcache.fault_points = 'strong-quarantine=skip,strong-release=skip'; UPDATE lax SET n = 1");
 $t->wait_applied;

@@ -34,7 +34,7 @@ is($t->purges, 1, 'nothing was purged but the new server');
 $t->set_relay_conf("max_slot_wal_keep_size = 10GB\n$window");
 my $confirmed = $t->sql('SELECT pg_current_wal_lsn()');
 $t->sql('SELECT pg_switch_wal()');
-$t->wait_published;
+$t->quiesce;
 is($t->slot("confirmed_flush_lsn <= '$confirmed'"), 't', 'far from the limit the window is kept');
 
 # WAL names files by their tablespace, and the catalogs do not know the old one.

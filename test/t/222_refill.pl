@@ -32,7 +32,7 @@ sub wait_complete
 	my ($key, $where) = @_;
 	my $id = $t->sql_patiently("SELECT id FROM mlcache.rules WHERE key = '$key'");
 
-	$t->wait_published;
+	$t->quiesce;
 	$t->wait_for("the refill of $key",
 		sub { ($where // $redis)->command('HEXISTS', 'mlc:state:' . $t->ns, "complete $id") });
 }
@@ -180,7 +180,7 @@ my $changed = $t->sql('UPDATE m SET mood = mood; SELECT pg_current_wal_insert_ls
 $session = MlcSession->new($t);
 $session->ask('BEGIN; LOCK TABLE m');
 $t->sql("SELECT mlcache.resume('redis')");
-$t->wait_published;
+$t->quiesce;
 $t->wait_for('the slot to pass them', sub { $t->slot("confirmed_flush_lsn > '$changed'") eq 't' });
 is(count('m:*'), 0, 'changed rows wait to be loaded');
 $t->set_conf('mlcache.relay_enabled = off');

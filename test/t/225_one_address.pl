@@ -39,7 +39,7 @@ my $session = MlcSession->new($t);
 sub ask { return $_[0]->command('FCALL', 'mlc_get', 1, 's:1', 'look', 1, $t->ns)->[0] }
 sub has_follower { return $_[0]->command('INFO', 'commandstats') =~ /cmdstat_subscribe:/ }
 sub read_n { return $_[0]->ask("SELECT mlcache.get('s:1')::json->>'n'") }
-sub cache { $t->wait_for('a copy', sub { $t->wait_published; read_n($session); $t->fill_key('s:1') eq 'hit' }) }
+sub cache { $t->wait_for('a copy', sub { $t->quiesce; read_n($session); $t->fill_key('s:1') eq 'hit' }) }
 
 # Moves the address, and returns the old master.
 sub replace_master
@@ -68,7 +68,7 @@ $t->wait_for('its follower', sub { has_follower($t->redis) });
 my $position = $t->log_position;
 $replica->command('REPLICAOF', 'NO', 'ONE');
 my $old = replace_master($replica);
-$t->wait_published;
+$t->quiesce;
 is(ask($old), 'unarmed', 'the old master is disarmed before the new one is armed');
 is($t->purges($position), 0, 'which is caught up without a purge');
 $session->ask('UPDATE s SET n = 1');

@@ -29,7 +29,7 @@ sub stale_copies
 
 	$t->set_relay_fault('relay-before-send=wait', @_);
 	$t->wait_armed('slow');
-	$t->wait_published;
+	$t->quiesce;
 	$redis->command('MSET', map { ("item:$_", 'old') } 1 .. 5000);
 	$holder = $t->hold('relay-before-send');
 	$t->sql('UPDATE item SET n = n + 1');

@@ -158,7 +158,7 @@ sub kill_relay
 	my $position = $t->log_position;
 
 	cache($id);
-	$t->wait_published;
+	$t->quiesce;
 	$t->set_relay_fault("$point=exit", @faults);
 	$t->sql(change());
 	$t->wait_log(qr/fault point "$point" reached/, $position);
@@ -180,14 +180,14 @@ sub fall_back
 	my ($before, $while_away, @faults) = @_;
 
 	$t->set_relay_fault(@faults);
-	$t->wait_published;
+	$t->quiesce;
 	$t->redis->command('SAVE');
 	$t->sql($before);
 	$t->wait_applied;
 	$t->redis->kill9;
 	$t->sql($while_away);
 	$t->redis->start;
-	$t->wait_published;
+	$t->quiesce;
 }
 
 $id++;
@@ -217,7 +217,7 @@ $t->sql('DROP SERVER second');
 cache_bystander();
 cache(1001, 1200);
 $t->sql('UPDATE item SET v = v + 1 WHERE id BETWEEN 1001 AND 1200');
-$t->wait_published;
+$t->quiesce;
 $t->exit_relay('relay-turn');
 $t->wait_applied;
 is($t->sql("SELECT source(1, 'bystander')"), 'L2', 'a new relay does not purge for forgotten removals that Redis has had');
@@ -225,7 +225,7 @@ is($t->sql("SELECT source(1, 'bystander')"), 'L2', 'a new relay does not purge f
 depends_on('readsets-forgotten', 'a new relay finds a Redis that lacks them', sub {
 	cache($id);
 	cache(1201, 1400);
-	$t->wait_published;
+	$t->quiesce;
 	$t->redis->command('SAVE');
 	$t->sql(change() . '; UPDATE item SET v = v + 1 WHERE id BETWEEN 1201 AND 1400');
 	$t->wait_applied;
@@ -234,7 +234,7 @@ depends_on('readsets-forgotten', 'a new relay finds a Redis that lacks them', su
 	$t->redis->kill9;
 	$t->redis->start;
 	$t->set_fault(@_);
-	$t->wait_published;
+	$t->quiesce;
 });
 
 depends_on('readsets-forgotten', 'the log of removals does not reach back to the dump', sub {
@@ -247,7 +247,7 @@ depends_on('readsets-forgotten', 'the log of removals does not reach back to the
 
 # The last story has left stale entries.
 $t->redis->command('FLUSHALL');
-$t->wait_published;
+$t->quiesce;
 $t->sql('SELECT count(cached(g)) FROM generate_series(101, 1000) g');
 ok(come_to_hit(1001, 1200), 'new entries are cached although nobody writes');
 $t->wait_applied;
@@ -314,7 +314,7 @@ for my $skip (0, 1)
 
 	$id++;
 	cache($id);
-	$t->wait_published;
+	$t->quiesce;
 	crash('mlcache.relay_enabled = off');
 	$version = $t->sql(change() . '; SELECT mlcache.last_commit_version()');
 	$t->sql("SELECT count(pg_logical_emit_message(false, '', '')) FROM generate_series(1, 51000)");
@@ -329,7 +329,7 @@ for my $skip (0, 1)
 
 $id++;
 cache($id);
-$t->wait_published;
+$t->quiesce;
 crash("mlcache.fault_points = 'readsets-lost=skip'");
 $t->sql(change());
 is(verdict($id), 'stale', 'it stays without readsets-lost');

@@ -31,7 +31,7 @@ sub price { return "SELECT price FROM product WHERE id = $_[0]" }
 sub raise { return "UPDATE product SET price = price + 10 WHERE id = $_[0]" }
 
 my $db = shop('shop', server => "stream '1000'");
-$db->wait_published;
+$db->quiesce;
 my $app = MlcRecorder->new($db);
 
 # ---------- the protocol ----------
@@ -135,7 +135,7 @@ $t->redis->command('ACL', 'SETUSER', 'app', split ' ', "$reading $recording");
 my $other = shop('other');
 $other->sql("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'mlcache', password 'secret')");
 $t->wait_for('the relay to log in', sub { $t->redis->command('CLIENT', 'LIST') =~ /name=mlcache:relay.* user=mlcache/ });
-$other->wait_published;
+$other->quiesce;
 my $limited = MlcRecorder->new($other, login => { username => 'app', password => 'secret' });
 
 is($limited->read('sum', price(1)), 'filled: 1', 'the ACL lets an application fill');

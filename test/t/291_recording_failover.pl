@@ -54,7 +54,7 @@ is($replica->command('GET', $app->key), 0, 'the replica keeps an old value');
 $old->kill9;
 is(($set->sentinels)[0]->command('SENTINEL', 'FAILOVER', 'mymaster'), 'OK', 'it is promoted');
 $t->{redis} = $set->wait_master_is_not($old);
-$t->wait_published;
+$t->quiesce;
 is($replica->command('GET', $app->key), undef, 'and is sent the removal again');
 $t->is_soon(sub { $app->read('price 2', price(2)) =~ /^(hit|filled)/ ? $1 : '' }, 'hit', 'what has not changed stays');
 is($app->read('price 1', price(1)), 'filled: 1', 'the program fills the new master');

@@ -54,7 +54,7 @@ sub epoch_after
 
 $t->sql("CREATE ROLE clerk; CREATE ROLE staff ROLE clerk;
 	CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $TIMEOUTS)");
-$t->wait_published;
+$t->quiesce;
 is(epoch_after("SELECT mlcache.invalidate_pattern('$_')"), 'ended', "the pattern $_ ends stale values")
   for '*', '#*', '?r:*', '#r:' . $t->ns . ':a*';
 is(epoch_after(q{SELECT mlcache.invalidate_pattern('page:*')}), 'lasts', 'a pattern of other keys does not');

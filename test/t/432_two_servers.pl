@@ -29,7 +29,7 @@ sub is_current
 
 $t->sql(q{CREATE TABLE fence (n int); CREATE TABLE item (id int PRIMARY KEY, n int); INSERT INTO item VALUES (1, 0);
 	SELECT mlcache.attach('item', key => 'item:{id}')});
-$t->wait_published;
+$t->quiesce;
 my $nonce = nonce();
 
 # ---------- another numbered database ----------

@@ -19,13 +19,13 @@ sub outcome
 
 	$t->sql("CREATE TABLE $table (id int PRIMARY KEY, pad text);
 		SELECT mlcache.attach('$table', key => '$table:{id}', $options)");
-	$t->wait_published;
+	$t->quiesce;
 	my $before = $t->sql($purges);
 
 	$t->fill_key("$table:$rows") eq 'ok' or die 'the absence of the last row is not cached';
 	$t->sql("INSERT INTO $table SELECT generate_series(1, $rows), repeat('x', " . ($opt{pad} // 0) . ')');
 	$opt{meanwhile}->() if $opt{meanwhile};
-	$t->wait_published;
+	$t->quiesce;
 	return 'stale' if $t->look_up("$table:$rows") eq 'absent';
 	return $t->sql($purges) > $before ? 'purged' : 'delivered';
 }

@@ -95,7 +95,7 @@ for my $skip ($t->with_and_without('listing-scans'))
 	is(scalar $cluster->copies($key), 0, 'set() into a full index removes the old value');
 	ok($t->count_log(qr/has not stored a value of set\(\) in hash slot ${\ $cluster->slot($key)}\b/, $position), 'and is logged');
 	$master->command('UNLINK', $index);
-	$t->wait_published;
+	$t->quiesce;
 }
 
 # The relay takes no step between batches, as if those left it no time.

@@ -306,7 +306,7 @@ sub is_left_after_absence
 	my $slot = $cluster->slot($key);
 
 	$t->apply("INSERT INTO stock VALUES ($id, 4); DELETE FROM stock WHERE id = $id");
-	$t->wait_published;
+	$t->quiesce;
 	$old[2]->command(qw(ACL SETUSER default -fcall));
 	$t->wait_for('the receiver to be down', sub { state_of($old[2]) eq 'down' });
 	$t->put($key);

@@ -42,7 +42,7 @@ sub behind
 	my ($code) = @_;
 
 	$t->set_relay_fault;
-	$t->wait_published;
+	$t->quiesce;
 	$t->wait_for('a hit', sub { $t->sql("SELECT mlcache.warm('account')"); peek() eq 'hit' });
 	my $gate = $t->hold('relay-turn');
 

@@ -31,7 +31,7 @@ SELECT mlcache.attach('a', 'a:{id}', stale => '1 h'), mlcache.attach('tagged', t
 	mlcache.attach('b', 'b:{id}', loader => 'SELECT greet(id) FROM b WHERE id = $1'),
 	mlcache.attach('copied', 'copied:{id}', action => 'replicate', stale => '1 h');
 SQL
-$t->wait_published;
+$t->quiesce;
 $t->sql("SELECT mlcache.warm('a'), mlcache.warm('b')");
 $t->wait_for('the copy', sub { $redis->command('EXISTS', 'copied:1') });
 
@@ -48,7 +48,7 @@ $t->sql("SELECT mlcache.warm('a')");
 spoil('a:1', 'copied:1');
 $t->sql($t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'violations'"));
 is(has('violations'), 0, 'the advice ends it, beside a rule by tag');
-$t->wait_published;
+$t->quiesce;
 is(scalar(grep { ($_ // '') eq '"wrong"' } @{ $redis->command('MGET', @{ $redis->command('KEYS', '*') }) }),
 	0, 'and keeps no wrong value as a stale copy');
 
@@ -57,7 +57,7 @@ $t->sql("INSERT INTO log SELECT key FROM unnest('{a,b}'::regclass[]) t, mlcache.
 is($t->sql('TABLE log'), "a:1\nb:1", 'the findings of several tables can be logged');
 like($session->ask("BEGIN; SELECT mlcache.audit('b'); DELETE FROM a; SELECT mlcache.audit('a'); ROLLBACK"),
 	qr/not possible in a transaction that has written/, 'a table that the transaction has written is refused');
-$t->wait_published;
+$t->quiesce;
 is($t->sql("BEGIN; SELECT mlcache.audit('a'); INSERT INTO broken VALUES (5); SELECT mlcache.audit('b'); ROLLBACK")
 	  . has('keys not audited'), 0, 'a loader does not see what the transaction has written elsewhere');
 
@@ -83,7 +83,7 @@ is($t->sql("SELECT key, class FROM mlcache.audit('a', repair => true)"), 'a:3|co
 
 $t->sql(q{SELECT mlcache.attach('tagged', 'slow:{id}', loader => 'SELECT slowly(id) FROM tagged WHERE id = $1');
 	INSERT INTO tagged SELECT generate_series(1, 70)});
-$t->wait_published;
+$t->quiesce;
 my $brief = "SET mlcache.lease_timeout = '3 s';";
 
 is($t->sql("$brief SELECT sum(value::int) FROM mlcache.mget(ARRAY(SELECT 'slow:' || generate_series(1, 35)))"),

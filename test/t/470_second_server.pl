@@ -161,7 +161,7 @@ is($t->fill_lease($early, $t->load_row('item:1')), 'refused', 'a lease from befo
 is(leases('away:1'), 'quarantined lease', 'a server that a rule never had takes no fills');
 is(leases('away:total'), 'lease lease', '...except of keys that no row gives');
 $t->redis->command('FUNCTION', 'FLUSH');
-$t->wait_published;
+$t->quiesce;
 is(leases('away:1'), 'quarantined lease', '...also after it has lost its memory');
 apply("SELECT mlcache.detach('item', 'away:{id}')");
 

@@ -43,7 +43,7 @@ SELECT format('INSERT INTO %s VALUES (0, 0), (1, 0)', t) FROM unnest('{whole,doc
 SELECT mlcache.attach(t::regclass, t || ':{id}') FROM unnest('{whole,thin}'::text[]) t;
 SELECT mlcache.attach(t::regclass, t || ':{id}', action => 'update') FROM unnest('{doc,packed,swelling}'::text[]) t;
 SQL
-$t->wait_published;
+$t->quiesce;
 
 sub cap_relay
 {
@@ -116,7 +116,7 @@ sub start_afresh
 	});
 	$t->sql("CHECKPOINT; SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE backend_type = 'mlcache relay'");
 	$t->set_relay_conf('mlcache.redelivery_window = 0', $fault);
-	$t->wait_published;
+	$t->quiesce;
 	return;
 }
 
@@ -165,7 +165,7 @@ $t->node->start;
 $t->wait_log(qr/WAL at \S+ cannot be decoded/, $position);
 is($t->count_log(qr/terminated by signal 9/, $position), 2, 'a commit is given up after it has crashed the server twice');
 $t->clear_fault;
-$t->wait_published;
+$t->quiesce;
 is($t->present('thin:1'), '', '...and a purge stands in for it');
 
 start_afresh('replay-before-poll=kill');
@@ -173,20 +173,20 @@ $position = $t->log_position;
 $t->put('thin:1', 'whole:0');
 $t->node->psql('postgres', 'INSERT INTO thin SELECT g, 0 FROM generate_series(1001, 30000) g');
 $t->wait_log(qr/rows of the transaction at \S+ are given up|cannot be decoded/, $position);
-$t->wait_published;
+$t->quiesce;
 is($t->count_log(qr/terminated by signal 9/, $position), 2, 'so is a large one');
 is($t->present('thin:1', 'whole:0'), 'whole:0', '...and that purges only the rules of its tables');
 
 # The commit has been decoded by then.
 $t->sql("SELECT mlcache.attach_query('twins:{n}', 'SELECT b.id FROM packed a JOIN doc b ON b.n = a.id WHERE a.n = {n}')");
-$t->wait_published;
+$t->quiesce;
 start_afresh('relay-lookup-read=kill');
 $position = $t->log_position;
 $t->node->psql('postgres', 'INSERT INTO doc VALUES (-1, 0)');
 $t->wait_log(qr/cannot be decoded/, $position);
 is($t->count_log(qr/terminated by signal 9/, $position), 2, 'a commit whose lookups kill the relay is given up too');
 $t->clear_fault;
-$t->wait_published;
+$t->quiesce;
 
 $t->stop;
 done_testing();

@@ -24,7 +24,7 @@ CREATE FUNCTION refuse(body text) RETURNS int LANGUAGE plpgsql AS
 SELECT mlcache.attach_query('team:{name}', 'SELECT m.id FROM team t JOIN member m ON m.team::int = t.id WHERE t.name = {name}');
 SELECT mlcache.attach('item', 'item:{id}', loader => 'SELECT body::int FROM note WHERE $1 > 0');
 SQL
-$t->wait_published;
+$t->quiesce;
 $t->sql("SELECT mlcache.get('item:1') FROM generate_series(1, 2000)");
 $t->sql("INSERT INTO member VALUES (1, $secret); UPDATE note SET body = $secret");
 $t->wait_log(qr/a way back of document.*\n.*invalid input syntax.*22P02/);
@@ -39,7 +39,7 @@ for my $name (sort keys %loaders)
 {
 	$t->sql("SELECT mlcache.attach('item', '$name:{id}', action => 'refresh', loader => 'SELECT to_json($loaders{$name}) FROM note WHERE \$1 > 0')");
 }
-$t->wait_published;
+$t->quiesce;
 $t->sql('UPDATE item SET id = id');
 $t->is_soon("SELECT count(*) FROM mlcache.health() WHERE finding = 'value not cached'", 2, 'reloads that fail are findings');
 is(quoting_findings(), 0, 'no finding quotes a row');
@@ -58,7 +58,7 @@ CREATE FUNCTION give_up() RETURNS trigger LANGUAGE plpgsql AS
 CREATE TRIGGER give_up BEFORE UPDATE ON tally FOR EACH ROW EXECUTE FUNCTION give_up();
 SELECT mlcache.attach('tally', 'tally:{id}', merge => '{"n": "sum"}');
 SQL
-$t->wait_published;
+$t->quiesce;
 $t->sql(q{SELECT mlcache.merge('tally:1', '{"n": 1}')});
 $t->is_soon("SELECT count(*) FROM mlcache.health() WHERE finding = 'batch fails'", 1, 'a batch that fails is a finding');
 is(quoting_findings(), 0, '...that quotes no row');

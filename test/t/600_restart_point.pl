@@ -39,15 +39,15 @@ $t->sql("SELECT mlcache.pause('away')");
 $t->wait_state('paused', 'away');
 $older->query_safe('COMMIT');
 $t->sql('CHECKPOINT');
-$t->wait_published;
+$t->quiesce;
 
 # The first server loses a commit, which is decoded again.
 $t->redis->command('SAVE');
 $t->sql('UPDATE item SET n = 1 WHERE id = 2');
-$t->wait_published;
+$t->quiesce;
 $t->redis->kill9;
 $t->redis->start;
-$t->wait_published;
+$t->quiesce;
 is($t->slot("restart_lsn <= '$first_row'"), 't', 'the slot keeps the beginning of the transaction');
 
 $newer->query_safe('COMMIT');

@@ -16,7 +16,7 @@ ALTER TABLE item ALTER body SET STORAGE EXTERNAL;
 INSERT INTO item VALUES (0), (-1);
 SELECT mlcache.attach('item', 'item:{id}')
 SQL
-$t->wait_published;
+$t->quiesce;
 
 my $relay = $t->running_relay;
 my @sessions = map { $t->node->background_psql('postgres') } 1 .. 14;
@@ -40,7 +40,7 @@ sub outcome
 	$sessions[$_]->query_safe("BEGIN; $imports[$_]") for 0 .. $#imports;
 	$sessions[$#imports]->query_safe("SAVEPOINT last; UPDATE item SET body = '' WHERE id = -1");
 	$sessions[$_]->query_safe('COMMIT') for 0 .. $#imports;
-	$t->wait_published;
+	$t->quiesce;
 	return 'the relay has died' if $t->running_relay != $relay;
 	return $t->present('item:-1') ? 'stale' : $t->present('item:0') ? 'delivered' : 'purged';
 }

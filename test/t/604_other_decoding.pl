@@ -21,10 +21,10 @@ SQL
 # The entries that are left after a change of row 1, whose record is too long to be read.
 sub left_by_long_record
 {
-	$t->wait_published;
+	$t->quiesce;
 	$t->put('wide:0', 'wide:1');
 	$t->sql('UPDATE wide SET n = n + 1 WHERE id = 1');
-	$t->wait_published;
+	$t->quiesce;
 	return $t->present('wide:0', 'wide:1');
 }
 
@@ -38,7 +38,7 @@ DO $$ BEGIN FOR i IN 1 .. 17000 LOOP BEGIN INSERT INTO fence VALUES (i); EXCEPTI
 SAVEPOINT a; UPDATE thin SET n = 7; ROLLBACK TO a;
 COMMIT
 SQL
-	$t->wait_published;
+	$t->quiesce;
 	return $t->redis->command('GET', 'thin:1');
 }
 

@@ -118,6 +118,24 @@ send_in_background(MlcDestination *destination, bool behind)
 	mlc_void_run(destination, behind);
 }
 
+/* The position up to which all targets serve, know how far they are, and are owed nothing. */
+static XLogRecPtr
+quiet_position(void)
+{
+	XLogRecPtr	lowest = mlc_intake_position().lsn;
+
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (target->state == MLC_TARGET_PAUSED)
+			continue;
+		if (target->state != MLC_TARGET_ARMED)
+			return InvalidXLogRecPtr;
+		lowest = Min(lowest, target->frontier->known.lsn);
+		lowest = Min(lowest, mlc_frontier_shown(target));
+	}
+	return mlc_repeat_limit(lowest);
+}
+
 void
 mlc_agenda_end_turn(bool behind)
 {
@@ -135,6 +153,8 @@ mlc_agenda_end_turn(bool behind)
 	}
 	mlc_edge_run(mlc_feed_sent().lsn);
 	mlc_confirm_run();
+	if (pg_atomic_read_u32(&mlc_relay->quiescing) != 0)
+		pg_atomic_write_u64(&mlc_relay->quiet_lsn, quiet_position());
 	if (take_tick(&tick_at))
 		mlc_intake_report();
 }

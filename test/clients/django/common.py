@@ -10,7 +10,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import redis
-from mlctest import PATIENCE, TIMEOUTS, until
+from mlctest import PATIENCE, TIMEOUTS, quiesce, until
 
 try:
     import psycopg as driver
@@ -49,8 +49,7 @@ class Session:
     def applied(self, change="SELECT"):
         """Commits a change, and waits until all commits have reached Redis."""
         self(change)
-        assert self(f"SELECT mlcache.wait_applied(mlcache.fill_version(), '{PATIENCE} s')")
-        until(lambda: self("SELECT bool_and(state = 'armed') FROM mlcache.stat_servers"))
+        quiesce(self)
 
 
 def new_database(name, *statements):
@@ -100,23 +99,9 @@ class Case(unittest.TestCase):
         self.assertLess(activity() or began.min.replace(tzinfo=began.tzinfo), began,
                         "PostgreSQL was asked")
 
-    def catch_up(self):
-        """Waits until Redis says that it has all changes, which the relay tells it afterwards.
-
-        Until then a process takes no hit after a rollback or a collision, and a load that has
-        used a hit is not stored.
-        """
-        # fill_version() covers the WAL of a rollback only once that is flushed, and a commit
-        # flushes only if it has written something.
-        self.session("SELECT pg_logical_emit_message(true, 'test', '')")
-        version, state = self.session("SELECT ARRAY[mlcache.fill_version(), 'mlc:state:db' || oid] "
-                                      "FROM pg_database WHERE datname = current_database()")
-        self.session.applied()
-        until(lambda: REDIS.hget(state, "applied") >= version)
-
     def cached(self, read):
         """Returns what read() gives when it asks only Redis, which it must the third time."""
-        self.catch_up()
+        self.session.applied()
         first = read()
         self.assertEqual(read(), first)
         with self.without_postgres():

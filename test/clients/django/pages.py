@@ -54,7 +54,7 @@ class Pages(Case):
     def setUp(self):
         Product.objects.all().delete()
         Product.objects.create(name="shoe")
-        self.catch_up()
+        self.session.applied()
 
     def made(self, url, client=None, method="get", **meta):
         """Returns the page, which the view must have made."""

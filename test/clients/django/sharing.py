@@ -233,7 +233,7 @@ class Sharing(Case):
     def test_a_coroutine_or_view_runs_for_the_tenant_of_its_call(self):
         def outdate():
             self.session("TRUNCATE shop_product CASCADE")
-            self.catch_up()
+            self.session.applied()
 
         def as_function(scene, **options):
             return memoize(vary=scene.find, **options)(scene.read)

@@ -2,6 +2,7 @@
 // What the tests of memoize() and pool() stand on: a database of their own, and applications
 // whose round trips to PostgreSQL are counted. MLC_NODE_PG may name another node-postgres.
 const assert = require('node:assert/strict');
+const { readFileSync } = require('node:fs');
 const nodeTest = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Redis } = require('ioredis');
@@ -47,20 +48,13 @@ async function until(condition) {
   }
 }
 
-/** Until Redis says that it has a version, no load is stored that has used a hit of what has changed. */
-const published = (version) => until(async () => (await redis.fcall('mlc_state', 0, database))[1] >= version);
+/** The barrier of test/lib/quiesce.sql. */
+const quiesce = () => sql(`SELECT mlctest.quiesce('${PATIENCE} ms')`);
 
 /** Commits a change as another program would, and waits until it has reached Redis. */
 async function applied(change) {
   await sql(change);
-  assert((await sql(`SELECT mlcache.wait_applied(mlcache.last_commit_version(), '${PATIENCE} ms') AS ok`))[0].ok);
-  await until(async () => (await sql("SELECT bool_and(state = 'armed') AS ok FROM mlcache.stat_servers"))[0].ok);
-  await published((await sql('SELECT mlcache.last_commit_version() AS version'))[0].version);
-}
-
-/** Waits until Redis knows of all that has happened so far, of which the relay may tell it late. */
-async function caughtUp() {
-  await published((await sql('SELECT mlcache.fill_version() AS present'))[0].present);
+  await quiesce();
 }
 
 /** A promise, with the function that fulfills it. */
@@ -158,6 +152,7 @@ async function main() {
   await sql(`CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS
     (url '${process.env.MLC_REDIS_URL}', namespace '${database}', ${process.env.MLC_TIMEOUTS})`);
   await sql(SCHEMA);
+  await sql(readFileSync(`${process.env.MLC_TOP}/test/lib/quiesce.sql`, 'utf8'));
   await applied("SELECT mlcache.watch(name) FROM unnest('{product,note,a.item,b.item}'::regclass[]) name");
   for (const [name, body] of tests) await nodeTest.test(name, () => run(name, body));
   await sql('DROP EXTENSION mlcache CASCADE');
@@ -170,4 +165,4 @@ function test(name, body) {
   tests.push([`${file}: ${name}`, body]);
 }
 
-module.exports = { PATIENCE, afterTest, application, applied, caughtUp, database, entries, main, pg, redis, signal, sql, test, until };
+module.exports = { PATIENCE, afterTest, application, applied, database, entries, main, pg, quiesce, redis, signal, sql, test, until };

@@ -5,7 +5,7 @@ const assert = require('node:assert/strict');
 const { AsyncLocalStorage } = require('node:async_hooks');
 const { createHash } = require('node:crypto');
 const { once } = require('node:events');
-const { afterTest, application, applied, caughtUp, database, pg, sql, test, until } = require('./rig');
+const { afterTest, application, applied, database, pg, quiesce, sql, test, until } = require('./rig');
 
 const { MLC_LONG, MLC_POOLER, MLC_SEED = '1', PGHOST, PGUSER } = process.env;
 const ROUTES = Object.entries({ directly: PGHOST, 'behind PgBouncer': MLC_POOLER }).filter(([, host]) => host);
@@ -61,7 +61,7 @@ async function withoutDelivery(work) {
   } finally {
     await sql("SELECT mlcache.resume('redis')");
     await until(async () => (await sql("SELECT state = 'armed' AS ok FROM mlcache.stat_servers"))[0].ok);
-    await caughtUp();
+    await quiesce();
   }
 }
 
@@ -81,7 +81,7 @@ for (const [route, host] of ROUTES) {
           progress();
           log.push([step, await ask(step)]);
           const { hits } = app.cache.stats();
-          if (hits === 0) await caughtUp();
+          if (hits === 0) await quiesce();
           for (const text of READS) log.push([step, text, await ask(text), await memoized(client, text)]);
           if (hasOwnView) assert.equal(app.cache.stats().hits, hits, step);
         }
@@ -181,7 +181,7 @@ test('a tenant that a subclass or a replaced method sets', async () => {
   for (const [at, app] of apps.entries()) {
     // After a notification in this process, a new cache takes no hit until Redis has passed its first statement.
     await request.run('a', () => app.name(1));
-    await caughtUp();
+    await quiesce();
     for (const read of [() => app.one(NOTE), app.cache.memoize(() => app.one(NOTE), { name: `note ${at}` })]) {
       for (const tenant of 'aaaaabbbab') assert.equal(await request.run(tenant, read), `of ${tenant}`, `application ${at}`);
     }

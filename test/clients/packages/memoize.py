@@ -28,8 +28,8 @@ import psycopg_pool
 
 import mlcache
 from mlcache._io import run
-from recorded import OPTIONS, URL, WIRE, Case, entries, past_the_floor, published
-from mlctest import PATIENCE, main, until
+from recorded import OPTIONS, URL, WIRE, Case, entries
+from mlctest import PATIENCE, main, quiesce, until
 from rig import REDIS, applied, sql
 
 NAME = "SELECT name FROM item WHERE id = 1"
@@ -176,7 +176,7 @@ class Scenarios:
                 async with self.transaction():
                     await self.ask(statement)
                     await read()
-                past_the_floor()
+                quiesce(sql)
                 await read()
 
     async def test_a_commit_waits_for_redis(self):
@@ -197,7 +197,7 @@ class Scenarios:
 
         for last, inner_hits in (True, False), (True, True), (False, True):
             applied("UPDATE item SET name = 'a'")
-            published(sql("SELECT mlcache.last_commit_version()"))  # or the hit may be older
+            quiesce(sql)  # or the hit may be older
             if inner_hits:
                 await inner()
             with self.outcomes(miss=2 - inner_hits, redis=1 + inner_hits):

@@ -5,8 +5,7 @@ import os
 import unittest
 
 import mlcache
-from mlcache._session import floors, sessions
-from mlctest import PATIENCE, until
+from mlctest import PATIENCE, quiesce, until
 from rig import REDIS, Wire, applied, make_shop, sql
 
 URL = os.environ["MLC_REDIS_URL"]
@@ -40,20 +39,6 @@ def entries():
     return [key for key in REDIS.scan_iter("#r:*") if not key.endswith((":previous", "0" * 32))]
 
 
-def published(version):
-    """Waits until the relay has told Redis that it is this far, which follows wait_applied()."""
-    until(lambda: version <= REDIS.fcall("mlc_state", 0, NAMESPACE)[1])
-
-
-def past_the_floor():
-    """After a collision no hit is taken until the relay has told Redis of its progress."""
-    # A session takes in its floor when it is next used, which would be after this wait.
-    for session in list(sessions.values()):
-        session.known()
-    for floor in list(floors.values()):
-        published(floor)
-
-
 class Case(unittest.IsolatedAsyncioTestCase):
     def setUp(self):
         applied("""DELETE FROM item; DELETE FROM maker; INSERT INTO maker VALUES (1, 'Ada');
@@ -67,7 +52,7 @@ class Case(unittest.IsolatedAsyncioTestCase):
 
     @contextlib.contextmanager
     def outcomes(self, cache=None, **expected):
-        past_the_floor()
+        quiesce(sql)
         cache = cache or self.cache
         before = cache.stats()["reasons"]
         yield

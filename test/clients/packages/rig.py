@@ -12,7 +12,7 @@ import time
 
 import psycopg
 import redis
-from mlctest import PATIENCE, TIMEOUTS, until
+from mlctest import PATIENCE, TIMEOUTS, quiesce, until
 
 HERE = pathlib.Path(__file__).resolve().parent
 REDIS = redis.Redis(unix_socket_path=os.environ["MLC_REDIS_SOCKET"], decode_responses=True)
@@ -27,8 +27,7 @@ def sql(query, *params):
 def applied(change, *params):
     """Commits a change and waits until it has reached Redis."""
     sql(change, *params)
-    assert sql(f"SELECT mlcache.wait_applied(mlcache.last_commit_version(), '{PATIENCE} s')")
-    until(lambda: sql("SELECT bool_and(state = 'armed') FROM mlcache.stat_servers"))
+    quiesce(sql)
 
 
 def configure(setting, value):

@@ -24,8 +24,8 @@ from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.util import await_only, greenlet_spawn
 
 import mlcache.sqlalchemy
-from recorded import OPTIONS, URL, Case, entries, past_the_floor
-from mlctest import PATIENCE, main, until
+from recorded import OPTIONS, URL, Case, entries
+from mlctest import PATIENCE, main, quiesce, until
 from rig import REDIS, applied, sql
 
 POOLER = os.environ.get("MLC_POOLER", "")
@@ -181,7 +181,7 @@ class Psycopg(Engines):
                     self.connection.rollback()
                 self.assertEqual(self.hits(), before, step)
                 if chance.random() < 0.5:
-                    past_the_floor()
+                    quiesce(sql)
                 for read in chance.sample(READS, 4):
                     self.assertEqual(self.ask(read), self.ask(read, mlcache=False),
                                      (SEED, read, done[-20:]))

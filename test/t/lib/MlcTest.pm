@@ -431,20 +431,13 @@ sub wait_applied
 	return $version;
 }
 
-# The same, and Redis itself has been told, and serves: what the relay says of
-# one that has just been killed, it may not know yet.
-sub wait_published
+# The barrier of test/lib/quiesce.sql.  Returns a version that all servers have.
+sub quiesce
 {
 	my ($self) = @_;
-	my $version = $self->wait_applied;
 
-	$self->wait_for("$version published",
-		sub {
-			my $state = $self->{redis}->command('FCALL', 'mlc_state', 0, $self->ns);
-
-			return ($state->[1] // '') ge $version && $state->[4] == 1;
-		});
-	return $version;
+	return $self->sql_patiently(slurp_file("$dir/../../lib/quiesce.sql")
+		  . "SELECT mlcache.fill_version(); SELECT mlctest.quiesce('$PATIENCE s')") =~ s/\nt\z//r;
 }
 
 sub log_position { return -s $_[0]->{node}->logfile }

@@ -1,0 +1,60 @@
+/*-------------------------------------------------------------------------
+ *
+ * sql/quiesce.c
+ *	  The relay's part of the tests' barrier, which test/lib/quiesce.sql defines.
+ *
+ * The extension has no SQL object for it.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "access/xloginsert.h"
+#include "catalog/pg_control.h"
+#include "fmgr.h"
+#include "miscadmin.h"
+#include "shm/delivery.h"
+#include "shm/segment.h"
+
+#define POLL 2000				/* microseconds */
+
+PG_FUNCTION_INFO_V1(mlc_quiesce);
+
+/* A Redis that knows of this position has answered after the call, so it has not just died. */
+static XLogRecPtr
+new_position(void)
+{
+	char		nothing = 0;
+	XLogRecPtr	end;
+
+	XLogBeginInsert();
+	XLogRegisterData(&nothing, 1);
+	end = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	XLogFlush(end);
+	return end;
+}
+
+/* Waits until no work is left for the commits so far.  Returns false if the deadline comes first. */
+Datum
+mlc_quiesce(PG_FUNCTION_ARGS)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	XLogRecPtr	position;
+
+	if (relay == NULL)
+		PG_RETURN_BOOL(true);
+	position = new_position();
+	mlc_delivery_request(relay, position);
+	while (relay->wanted && pg_atomic_read_u64(&relay->quiet_lsn) < position)
+	{
+		if (GetCurrentTimestamp() > PG_GETARG_TIMESTAMPTZ(0))
+			PG_RETURN_BOOL(false);
+		pg_atomic_write_u32(&relay->quiescing, MyProcPid);
+		mlc_segment_wake(relay);
+		pg_usleep(POLL);
+		CHECK_FOR_INTERRUPTS();
+	}
+	pg_atomic_write_u32(&relay->quiescing, 0);
+	PG_RETURN_BOOL(true);
+}
