@@ -19,6 +19,7 @@
 #include "access/xact.h"
 #include "base/catalog.h"
 #include "base/compat.h"
+#include "base/deadline.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "catalog/indexing.h"
@@ -352,7 +353,7 @@ mlc_attach_make_slot(void)
 		return true;
 	relay = mlc_segment_relay(MyDatabaseId, true);
 	mlc_xact_hold_relay(relay);
-	return wait_once(relay, writes ? 0 : MLC_FAULT_SKIP("attach-deadline") ? PG_INT32_MAX : SLOT_TIMEOUT);
+	return wait_once(relay, writes ? 0 : mlc_deadline_timeout("attach-slot", SLOT_TIMEOUT));
 }
 
 void

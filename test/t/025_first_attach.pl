@@ -74,7 +74,7 @@ for my $skip (0, 1)
 	my $name = make("slow$skip");
 	my ($held, $session);
 
-	$t->set_fault('relay-before-slot=wait', $skip ? 'attach-slot=skip' : 'attach-deadline=skip');
+	$t->set_fault('relay-before-slot=wait', $skip ? 'attach-slot=skip' : ());
 	$held = hold($name);
 	if ($skip)
 	{
@@ -113,13 +113,13 @@ $name = make('waits');
 my $writer = $t->node->background_psql($name);
 $writer->query_safe('BEGIN');
 $writer->query_safe('CREATE TABLE x ()');
-is(attach($name, $attach),
+is(attach($name, "SET mlctest.deadlines = 'attach-slot'; $attach"),
 	'rows are replicated from the moment the replication slot exists'
 	  . ' It waits for transactions that have begun before.',
 	'somebody else writes, and does not end');
 
 # Without its deadline, one that did wait would never come back.
-is(attach($name, "SET mlcache.fault_points = 'attach-deadline=skip'; SET statement_timeout = '2 min';"
+is(attach($name, "SET statement_timeout = '2 min';"
 		  . " SELECT mlcache.attach('a', key => 'next:{id}')"), '', 'the next attach does not wait again');
 $writer->query_safe('COMMIT');
 $writer->quit;
@@ -127,8 +127,6 @@ is(is_replicated($name, 'v'), 1, 'it is attached all the same');
 
 # ---------- a transaction that comes to nothing ----------
 
-# however long it takes until there is a relay
-$t->set_fault('attach-deadline=skip');
 $name = make('undone');
 is(attach($name, "BEGIN; $attach; ROLLBACK"), '', 'rolled back');
 is(attach($name, "SELECT mlcache.attach('a', key => 'a:{nothing}')") =~ /ERROR/ ? 1 : 0, 1, 'refused');

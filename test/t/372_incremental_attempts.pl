@@ -52,6 +52,8 @@ sub skipping
 	return "SET mlcache.fault_points = '" . join(',', map { /=/ ? $_ : "$_=skip" } 'delta-account', @switches) . "'";
 }
 
+sub timed { return skipping(@_) . '; SET mlctest.deadlines = delta' }
+
 sub stats { my ($columns) = @_; return other("SELECT $columns FROM mlcache.stat_results WHERE query ~ 'q$statements '") }
 
 ask(<<'SQL');
@@ -72,9 +74,9 @@ my $count = 'SELECT count(*) FROM sale';
 my $touch = 'INSERT INTO sale VALUES (1); DELETE FROM sale WHERE id = 1; INSERT INTO sale VALUES (1)';
 my $query = loaded($count);
 
-is(ask(skipping('delta-untimed', 'delta-stall'), $query), 3000, 'the deadline of an attempt does not cancel the statement');
-like(ask(skipping('delta-untimed', 'delta-stall', 'delta-late-cancel'), $query), qr/due to user request/, 'a cancellation at the same moment does');
-is(ask(skipping('delta-untimed', 'delta-stall', 'delta-late-cancel', 'timelimit-deferred'), $query), 3000, '... but not without timelimit-deferred');
+is(ask(timed('delta-stall'), $query), 3000, 'the deadline of an attempt does not cancel the statement');
+like(ask(timed('delta-stall', 'delta-late-cancel'), $query), qr/due to user request/, 'a cancellation at the same moment does');
+is(ask(timed('delta-stall', 'delta-late-cancel', 'timelimit-deferred'), $query), 3000, '... but not without timelimit-deferred');
 
 $query = loaded($count);
 other("SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('delta-attempt')");
@@ -247,7 +249,7 @@ for my $without ([], ['delta-claim'])
 
 my $first = claimer();
 
-ok(is_right(ask(skipping('results-admission', 'delta-untimed'), $query)), 'a reader runs if that takes longer than a run');
+ok(is_right(ask(timed('results-admission'), $query)), 'a reader runs if that takes longer than a run');
 like(stats('maintained, last_reason'), qr/^0\|.*(another session|too long)/, '... and says why');
 other("SELECT pg_cancel_backend($first->{pid})");
 $first->answer;

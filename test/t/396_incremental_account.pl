@@ -147,7 +147,7 @@ like(repeated('', $count =~ s/sale/churn/r, 'UPDATE churn SET id = id + 10000;',
 	qr/^[1-4]\|.*cost too much/, 'it ends where deltas cost more than runs');
 
 # Here every attempt waits for its deadline.
-like(repeated("SET mlcache.fault_points = 'delta-stall=skip,delta-untimed=skip';", $count, $sell, 4, 'maintained, main_reason || last_reason'),
+like(repeated("SET mlcache.fault_points = 'delta-stall=skip'; SET mlctest.deadlines = delta;", $count, $sell, 4, 'maintained, main_reason || last_reason'),
 	qr/^0\|.*too long/, 'a load that takes too long gives way to the statement');
 
 # An update whose old row is not logged spoils the sum.

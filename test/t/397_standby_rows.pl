@@ -88,7 +88,7 @@ for my $without ('', ',standby-failed-read=skip')
 sub survives
 {
 	my ($query, $write, @switches) = @_;
-	my $faults = join ',', map { "$_=skip" } qw(results-admission results-worker recheck-slow standby-untimed), @switches;
+	my $faults = join ',', map { "$_=skip" } qw(results-admission results-worker recheck-slow), @switches;
 	my $reader = MlcScenes::session($standby, 'mlcache.fault_points' => $faults, 'mlcache.result_incremental' => 'off');
 	my $hits = 'SELECT hits FROM mlcache.stat_result_totals';
 

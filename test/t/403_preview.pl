@@ -90,13 +90,14 @@ like($t->messages('ALTER TABLE users ALTER id TYPE text'), qr/WARNING: .*now tak
 
 $t->sql('CREATE DOMAIN slow AS int CHECK (pg_sleep(20) IS NOT NULL); CREATE TABLE tardy (id slow)');
 $t->put('tardy:1');
-is($t->sql("SELECT * FROM mlcache.preview('tardy', 'tardy:{id}', timeout => '100 ms')"),
+is($t->sql("SET mlctest.deadlines = 'sample-lookup'; SELECT * FROM mlcache.preview('tardy', 'tardy:{id}', timeout => '100 ms')"),
 	'redis|1||f|{}|{}|{}|{}', 'the timeout ends the lookup of rows');
 like($t->messages("SET statement_timeout = 200; SELECT mlcache.preview('tardy', 'tardy:{id}', timeout => '1 h')"),
 	qr/statement timeout/, '...and any other cancellation is an error');
 
 $t->enlarge;
-like(preview("'nothing:{id}', timeout => '1 ms'"), qr/^redis\|0\|0\|f\|/, 'a large Redis is sampled');
+like($t->sql("SET mlctest.deadlines = 'sample-scan'; SELECT * FROM mlcache.preview('users', 'nothing:{id}', timeout => '1 ms')"),
+	qr/^redis\|0\|0\|f\|/, 'a large Redis is sampled');
 
 $t->stop;
 

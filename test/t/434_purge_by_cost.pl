@@ -33,7 +33,7 @@ sub outcome
 my $plain = "capture => 'wal'";
 
 $t->sql(q{CREATE TABLE fence (n int); SELECT mlcache.attach('fence', tag => 'fence')});
-$t->set_relay_fault('large-overtime=skip');
+$t->wait_armed;
 is(outcome(52_000, $plain), 'purged', 'an empty Redis is quickly scanned');
 is(outcome(52_000, "action => 'replicate'"), 'delivered', 'but replicated rows would all be loaded again');
 is(outcome(52_000, $_), 'delivered', "beside many keys: $_") for $plain, "capture => 'trigger'";
@@ -42,13 +42,13 @@ is(outcome(252_000, $plain), 'purged', 'up to what would hold later commits up')
 is(outcome(62_000, "action => 'update'"), 'purged', 'which values do sooner');
 is(outcome(80_000, $plain, pad => 1900), 'purged', 'and so do wide rows') if MlcTest::LONG;
 
-$t->set_relay_conf("mlcache.purge_threshold = 50000\n", 'large-overtime=skip');
+$t->set_relay_conf("mlcache.purge_threshold = 50000\n");
 is(outcome(52_000, $_), 'purged', "a threshold that is set holds, even at the default's value: $_")
   for $plain, "capture => 'trigger'";
-$t->set_relay_fault('large-overtime=skip');
+$t->set_relay_fault;
 is(outcome(52_000, $plain), 'delivered', 'until it is reset');
 
-$t->set_relay_fault('large-past-threshold=wait');
+$t->set_relay_conf("mlctest.deadlines = 'large-overtime'", 'large-past-threshold=wait');
 my $holder = $t->hold('large-past-threshold');
 
 sub delay_relay

@@ -105,7 +105,6 @@ for my $call (q{attach('doomed', 'd:{id}')}, q{attach('doomed', tag => 'd')}, q{
 
 # ---------- Redis is sampled while writers go on ----------
 
-$t->untime_samples;
 $t->sql(<<'SQL');
 CREATE FUNCTION gated(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
 BEGIN
@@ -143,7 +142,7 @@ for my $call (
 }
 
 # This session's lookups keep their time limit.
-$admin->run(q{SET mlcache.fault_points = 'sample-scan-clock=skip'});
+$admin->run(q{RESET mlcache.fault_points; SET mlctest.deadlines = 'sample-lookup'});
 
 my $slow = q{SELECT mlcache.attach_query('slow:{id}', 'SELECT gated(id) FROM product WHERE id = {id}', 'delete', servers => '{redis}')};
 my $held = q{SELECT reason ~ 'cut short' FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule WHERE key = 'slow:{id}'};
@@ -188,10 +187,11 @@ $t->is_soon($held =~ s/slow:\{id\}/thin:{name}/r, '', '...and the full one passe
 $t->redis->command('DEL', map { "filler:$_" } 1 .. 5000);
 
 # An altered rule cannot be held, so its refusal needs the full sample.
+$admin->run('RESET mlctest.deadlines');
 $t->sql(q{SELECT mlcache.attach('word', 'login:{name}', servers => '{redis}')});
 $t->wait_applied;
 $t->redis->command('MSET', map { ("login:$_", 1) } 'a' .. 'e');
-like($admin->error_of(q{BEGIN; LOCK product; SET LOCAL mlcache.fault_points = 'takeover-haste=error,sample-lookup-clock=skip';}
+like($admin->error_of(q{BEGIN; LOCK product; SET LOCAL mlcache.fault_points = 'takeover-haste=error';}
 		  . q{ SELECT mlcache.alter_rule('word', 'login:{name}', action => 'delete')}),
 	qr/most keys/, 'a rule that is altered under a lock gets the full sample');
 $admin->run('ROLLBACK');

@@ -43,7 +43,6 @@ ROWS
 }
 
 $t = MlcKeys->new('coverage', conf => "mlcache.delete_delays = ''", redis => [ '--enable-debug-command', 'yes' ]);
-$t->untime_samples;
 fill_shop('rows cover their keys and a cached "not found", but no login or lock');
 is(coverage('example, keys', "family = 'shop:user:*' AND status = 'matched'"), 'shop:user:x9f8e|1', 'an example has the answer of its row');
 
@@ -85,7 +84,7 @@ $t->sql('CREATE DOMAIN slow AS int; CREATE TABLE tardy (id slow)');
 $t->apply("SELECT mlcache.attach('tardy', 'tardy:{id}', action => 'delete'); ALTER DOMAIN slow ADD CHECK (pg_sleep(600) IS NOT NULL)");
 $t->put('tardy:1');
 is($t->sql(<<'SQL'), '0|f', 'the timeout ends a lookup, and the rule is not blamed');
-SET mlcache.fault_points = 'sample-scan-clock=skip';
+SET mlctest.deadlines = 'sample-lookup';
 SELECT count(*) FILTER (WHERE template ~ 'tardy' AND keys = 0), bool_or(complete) FROM mlcache.coverage(timeout => '300 ms')
 SQL
 $t->apply("SELECT mlcache.detach('tardy')");

@@ -16,7 +16,6 @@ sub says { return like($t->messages("BEGIN; $_[0]; ROLLBACK"), $_[1], $_[2] // $
 sub findings { return $t->sql("SELECT string_agg(finding || ': ' || subject, ', ' ORDER BY subject) FROM mlcache.health() WHERE finding ~ '^rule'") }
 sub fill { return $t->put(map { "shop:product/$_" } 1 .. 5) }
 
-$t->untime_samples;
 $t->sql(<<'SQL');
 CREATE TABLE product (id int PRIMARY KEY, category_id int, name text, code uuid, sold boolean);
 INSERT INTO product SELECT g, g, 'n' || g FROM generate_series(1, 5) g;

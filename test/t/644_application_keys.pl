@@ -15,7 +15,6 @@ sub warnings_of
 	return $t->messages("SET client_min_messages = warning; BEGIN; SELECT mlcache.$call; ROLLBACK");
 }
 
-$t->untime_samples;
 $t->apply(<<'SQL');
 CREATE TABLE city (id int PRIMARY KEY, name text, code uuid DEFAULT gen_random_uuid(), founded date);
 CREATE TABLE street (id int, name text);

@@ -12,7 +12,7 @@
 
 #include "audit/keys/keyspace.h"
 #include "base/clock.h"
-#include "base/fault.h"
+#include "base/deadline.h"
 #include "base/list.h"
 #include "ddl/ready.h"
 #include "foreign/foreign.h"
@@ -29,7 +29,7 @@ mlc_keyspace_open(Oid serverid, int patience)
 	MlcServer  *server = mlc_server_load(serverid);
 	List	   *keyspaces = NIL;
 
-	if (patience > 0 && !MLC_FAULT_SKIP("sample-scan-clock"))
+	if (patience > 0 && mlc_deadline_applies("sample-scan"))
 	{
 		server->options.connect_timeout = Min(server->options.connect_timeout, patience);
 		server->options.timeout = Min(server->options.timeout, patience);
@@ -83,7 +83,7 @@ mlc_keyspace_scan(const MlcKeyspace *keyspace, const char *glob, int timeout, Ml
 				(*keyspace->binary_names)++;
 		}
 		MemoryContextSwitchTo(walk.context);
-		go_on &= mlc_clock_ms() < deadline || MLC_FAULT_SKIP("sample-scan-clock");
+		go_on &= timeout > 0 && !mlc_deadline_passed("sample-scan", deadline);
 	}
 	return walk.cursor.done;
 }

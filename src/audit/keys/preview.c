@@ -12,7 +12,7 @@
 #include "audit/rows.h"
 #include "base/catalog.h"
 #include "base/dry_run.h"
-#include "base/fault.h"
+#include "base/deadline.h"
 #include "base/list.h"
 #include "base/strings.h"
 #include "base/subxact.h"
@@ -272,8 +272,7 @@ look_in_time(void *arg)
 		preview->rule = mlc_document_rehearse(preview->declaration);
 	if (mlc_access_hides_rows(preview->rule, mlc_catalog_owner(preview->rule->relid)))
 		return;
-	if (MLC_FAULT_SKIP("sample-lookup-clock"))
-		preview->lookup_timeout = PG_INT32_MAX;
+	preview->lookup_timeout = mlc_deadline_timeout("sample-lookup", preview->lookup_timeout);
 	if (!mlc_timelimit_run(look_for_rows, preview, preview->lookup_timeout))
 		preview->complete = false;
 }

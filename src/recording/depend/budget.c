@@ -22,6 +22,7 @@
 #include "postgres.h"
 
 #include "base/clock.h"
+#include "base/deadline.h"
 #include "base/fault.h"
 #include "miscadmin.h"
 #include "recording/depend/budget.h"
@@ -128,16 +129,6 @@ mlc_budget_start_cpu_ns(const MlcRecording *recording)
 	return recording->budget->cpu_before_ns;
 }
 
-bool
-mlc_budget_is_untimed_test(void)
-{
-#ifdef MLC_TEST_BUILD
-	if (GetConfigOption("mlctest.untimed_loads", true, false) != NULL)
-		return true;
-#endif
-	return MLC_FAULT_SKIP("results-admission");
-}
-
 /* How much overhead the budget allows by now.  "spent_ns" is the overhead so far. */
 static int64
 allowance_ns(const MlcBudget *budget, int64 spent_ns)
@@ -146,7 +137,7 @@ allowance_ns(const MlcBudget *budget, int64 spent_ns)
 
 	if (MLC_FAULT_SKIP("budget-time"))
 		return 0;
-	if (mlc_budget_is_untimed_test())
+	if (!mlc_deadline_applies("load-budget") || MLC_FAULT_SKIP("results-admission"))
 		return PG_INT64_MAX;
 
 	/* Much of our work comes before the statement has done any of its own. */

@@ -43,9 +43,6 @@ extern bool mlc_budget_enter(void);
 /* For MLC_BUDGETED: charges and ends the step for which mlc_budget_enter() returned true. */
 extern void mlc_budget_leave(void);
 
-/* Tests must not depend on the speed of the machine, so their servers limit no load by time. */
-extern bool mlc_budget_is_untimed_test(void);
-
 /* Forgets the running step, if any, after an error. */
 extern void mlc_budget_abort(void);
 

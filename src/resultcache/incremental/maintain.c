@@ -16,6 +16,7 @@
 #include "access/xact.h"
 #include "base/clock.h"
 #include "base/compat.h"
+#include "base/deadline.h"
 #include "base/fault.h"
 #include "base/parallel.h"
 #include "base/timelimit.h"
@@ -81,7 +82,7 @@ deadline_for(const MlcMaintenance *work, int runs)
 	TimestampTz now = GetCurrentTimestamp();
 	int64		left_ms = mlc_timelimit_spare_ms(TIMEOUT_RESERVE) - run_ms;
 
-	if (mlc_budget_is_untimed_test() && !MLC_FAULT_SKIP("delta-untimed"))
+	if (!mlc_deadline_applies("delta"))
 		allowed_ms = (int64) SECS_PER_HOUR * 1000;
 	return TimestampTzPlusMilliseconds(now, Min(allowed_ms, left_ms));
 }

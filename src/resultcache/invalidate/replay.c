@@ -31,6 +31,7 @@
 #include "base/area.h"
 #include "base/clock.h"
 #include "base/compat.h"
+#include "base/deadline.h"
 #include "base/fault.h"
 #include "base/process.h"
 #include "miscadmin.h"
@@ -480,7 +481,7 @@ beats_run(uint64 gap, int64 began_ns, int64 saving_ns)
 
 	if (MLC_FAULT_SKIP("standby-read-ahead"))
 		return false;
-	if (MLC_FAULT_SKIP("standby-untimed"))
+	if (!mlc_deadline_applies("standby-catch-up"))
 		spent_ns = 0;
 	return spent_ns + (int64) gap * BYTE_NS < saving_ns;
 }

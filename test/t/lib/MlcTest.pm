@@ -471,9 +471,6 @@ sub set_fault
 
 sub clear_fault { $_[0]->write_fault('') }
 
-# Samples of Redis' keys, and the lookups of their rows, take as long as they need.
-sub untime_samples { return $_[0]->set_fault('sample-scan-clock=skip', 'sample-lookup-clock=skip') }
-
 # The same, and the relay has read it: it stops at a point that is named along
 # with them, and was not the time before.
 sub set_relay_fault
