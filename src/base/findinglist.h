@@ -279,5 +279,11 @@ MLC_FINDING(LINK_TO_SITE_DOWN, "link to a site is down", SITES, WARNING, ALERT, 
 			"copy.")
 MLC_FINDING(TABLE_NO_LONGER_SHARED, "table no longer shared", SITES, WARNING, ALERT, 600,
 			"Another site sends changes of a table that this one does not share any more.")
+MLC_FINDING(STANDBY_IGNORED, "standby not waited for", RULES, WARNING, ALERT, 60,
+			"Within the last minute, a standby has fallen [too far behind](guarantees.md#the-action-delete) "
+			"for the action `delete`.")
+MLC_FINDING(DELETED_EARLY, "deleted early", RULES, WARNING, ALERT, 60,
+			"Deletions had [no room to wait](guarantees.md#the-action-delete) for a standby or an older "
+			"transaction.")
 
 #undef MLC_FINDING

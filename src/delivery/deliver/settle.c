@@ -41,7 +41,8 @@ typedef struct SeenTransaction
 static uint64 looks = 0;
 static int64 looked_at = 0;
 static XLogRecPtr replayed;
-static uint64 oldest_look;		/* no earlier one saw a transaction that still counts */
+static uint64 oldest_look;		/* no earlier one saw a transaction that still
+								 * counts */
 
 static uint64
 look_at_transactions(void)

@@ -39,7 +39,8 @@ typedef struct Standby
 	pid_t		sender;			/* 0: it is disconnected */
 	int64		seen_at;
 	XLogRecPtr	replayed;
-	XLogRecPtr	goal;			/* its lag is the time that it takes to get here */
+	XLogRecPtr	goal;			/* its lag is the time that it takes to get
+								 * here */
 	int64		goal_at;
 	bool		is_ignored;		/* its lag is beyond the limit */
 } Standby;
@@ -214,7 +215,10 @@ mlc_standbys_replayed(XLogRecPtr decoded)
 		replayed = sender->apply;
 		SpinLockRelease(&sender->mutex);
 
-		/* A backup or pg_receivewal replays nothing, and a logical sender has a database. */
+		/*
+		 * A backup or pg_receivewal replays nothing, and a logical sender has
+		 * a database.
+		 */
 		proc = BackendPidGetProc(pid);
 		if (proc == NULL || replayed == InvalidXLogRecPtr || OidIsValid(proc->databaseId))
 			continue;
