@@ -13,6 +13,7 @@ from world import PASSWORD, WORK, Network, Primary, Sidecar, cache, execute, fil
 RULES = re.search(r"```text\n(# table.*?)```", pathlib.Path("sidecar.md").read_text("utf-8"), re.S)[
     1
 ]
+NO_DEADLINES = "--mlctest.deadlines=none"
 
 
 def setUpModule():
@@ -177,7 +178,7 @@ class Start(unittest.TestCase):
         other.start("--wal_level=replica")
         other.sql("ALTER ROLE cache NOLOGIN", user="postgres")
         fill("n:1", "n:lock", "shop/7")
-        sidecar = self.start(other, "n n:{id} confirmed\nn shop/{shop}")
+        sidecar = self.start(other, "n n:{id} confirmed\nn shop/{shop}", NO_DEADLINES)
         self.assert_is_told(sidecar, "line 1, line 2: .*not permitted to log in")
         other.sql("ALTER ROLE cache LOGIN", user="postgres")
         self.assert_is_told(sidecar, "line 2: the primary has no table public.n")
@@ -188,16 +189,11 @@ class Start(unittest.TestCase):
         self.assert_is_told(sidecar, 'line 2: column "shop"')
         other.sql("ALTER TABLE n ADD shop int DEFAULT 7")
         self.assert_is_told(sidecar, "line 2: table not followed.*USING INDEX")
-
-        def keeps_its_reader():
-            """A reader starts anew if the last WAL sender is slow to give up its place."""
-            reader = sidecar.reader()
-            other.sql("ALTER TABLE n REPLICA IDENTITY NOTHING")
-            self.assert_is_told(sidecar, "no replica identity")
-            other.sql("ALTER TABLE n REPLICA IDENTITY FULL")
-            return sidecar.healthy().reader() == reader
-
-        until(keeps_its_reader, "two changes of the stream's tables")
+        reader = sidecar.reader()
+        other.sql("ALTER TABLE n REPLICA IDENTITY NOTHING")
+        self.assert_is_told(sidecar, "no replica identity")
+        other.sql("ALTER TABLE n REPLICA IDENTITY FULL")
+        self.assertEqual(sidecar.healthy().reader(), reader)
         until(lambda: not cache.exists("n:1", "shop/7"), "the purges")
         self.assertTrue(cache.delete("n:lock"))
 
@@ -279,10 +275,8 @@ class Start(unittest.TestCase):
         network = Network(primary)
         fill("p:1")
         cache.move("p:1", 3)
-        sidecar = self.start(network, 'product "p:{id}"').healthy()
-        # attach does not wait for a slow Redis.  The log then has it as a finding.
-        warning = "(?s)matches (nothing: |')p:{id}.*the Redis database 3"
-        until(lambda: re.search(warning, sidecar.log.read_text()), "the warning")
+        sidecar = self.start(network, 'product "p:{id}"', NO_DEADLINES).healthy()
+        self.assertRegex(sidecar.log.read_text(), "(?s)matches 'p:{id}'.*the Redis database 3")
         for pause in (1, 2, 4) if LONG else (1, 2):
             sidecar.healthy()
             primary.sql("ALTER ROLE cache NOREPLICATION", user="postgres")

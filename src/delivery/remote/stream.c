@@ -13,6 +13,7 @@
 #include <libpq-fe.h>
 
 #include "base/compat.h"
+#include "base/deadline.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/process.h"
@@ -171,8 +172,9 @@ connect_again(const char *conninfo)
 {
 	MlcLogin   *conn = NULL;
 	char	   *refusal;
+	int			tries = mlc_deadline_applies("sender-handover") ? HANDOVER_TRIES : PG_INT32_MAX;
 
-	for (int i = HANDOVER_TRIES; (conn = mlc_login_connect(conninfo, true, i > 0 ? &refusal : NULL)) == NULL; i--)
+	for (int i = tries; (conn = mlc_login_connect(conninfo, true, i > 0 ? &refusal : NULL)) == NULL; i--)
 		mlc_process_nap(HANDOVER_PAUSE);
 	return conn;
 }
