@@ -251,6 +251,7 @@ my $first = claimer();
 
 ok(is_right(ask(timed('results-admission'), $query)), 'a reader runs if that takes longer than a run');
 like(stats('maintained, last_reason'), qr/^0\|.*(another session|too long)/, '... and says why');
+ask('RESET mlctest.deadlines');
 other("SELECT pg_cancel_backend($first->{pid})");
 $first->answer;
 other('SELECT pg_advisory_unlock_all()');

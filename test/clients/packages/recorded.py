@@ -5,7 +5,7 @@ import os
 import unittest
 
 import mlcache
-from mlctest import PATIENCE, quiesce, until
+from mlctest import PATIENCE, quiesce
 from rig import REDIS, Wire, applied, make_shop, sql
 
 URL = os.environ["MLC_REDIS_URL"]
