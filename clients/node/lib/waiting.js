@@ -6,6 +6,7 @@ const { clearInterval, setInterval } = require('node:timers');
 const { DEFAULTS } = require('./options');
 
 const GIVEN_BACK = 1; // ms that are left of a lease that is given back
+const NEARLY_OVER = 1000; // ms that are left of a lease that may end before the next look
 const RENEW_EVERY = 1000; // ms
 
 /** May a load still fill when a lease of this length is overdue? @param {number} lease */
@@ -43,7 +44,9 @@ class Waiting {
 
   /** Takes the ms of the answer 'busy', and sets the next pause. @param {number} left */
   goesOn(left) {
-    if (Number(left) > this.#left) return false; // The load has stored nothing, and another has begun.
+    // A server of 1.7 gives a longer lease to the reader that joins an overdue load.
+    const isJoined = this.#left < NEARLY_OVER && left > DEFAULTS.lease;
+    if (Number(left) > this.#left && !isJoined) return false; // The load has stored nothing, and another has begun.
     if (left > GIVEN_BACK) this.#left = left;
     this.pause = Math.min(this.pause * 2 || 1, 50);
     return performance.now() < this.giveUp;

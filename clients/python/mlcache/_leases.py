@@ -9,6 +9,7 @@ from ._options import Options, ms
 from ._postgres import Server
 
 GIVEN_BACK = 1          # ms that are left of a lease that is given back
+NEARLY_OVER = 1000      # ms that are left of a lease that may end before the next look
 RENEW_EVERY = 1.0       # seconds
 
 
@@ -48,8 +49,10 @@ class Waiting:
 
     def goes_on(self, left: int) -> bool:
         """Takes the ms of the answer "busy", and sets the next pause."""
-        if left > self.left:        # the load has stored nothing, and another has begun
-            return False
+        # A server of 1.7 gives a longer lease to the reader that joins an overdue load.
+        is_joined = self.left < NEARLY_OVER and left > ms(Options.lease)
+        if left > self.left and not is_joined:
+            return False        # the load has stored nothing, and another has begun
         if left > GIVEN_BACK:
             self.left = left
         self.pause = min(self.pause * 2 or 0.001, 0.05)

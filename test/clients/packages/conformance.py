@@ -376,6 +376,22 @@ class Reads(Scenario):
         REDIS.fcall("mlc_get", 1, self.free, "other", 1_200_000)
         self.assertEqual(self.cache.answer(), "mine")
 
+    def test_a_reader_waits_on_when_a_longer_lease_follows_an_overdue_one(self):
+        """These are the answers of a server of 1.7 during a slow load."""
+        self.open()
+        REDIS.fcall("mlc_get", 1, self.free, "first-lasting", 2)
+        ask = "mlc_get", 1, self.free, "second-lasting", 300_000
+        until(lambda: REDIS.fcall(*ask)[0] == "lease")
+        WIRE.commands.clear()
+        with ThreadPoolExecutor(1) as worker:
+            read = worker.submit(self.cache.by_query, self.free, "SELECT 'mine'")
+            until(lambda: WIRE.count(b"mlc_get") > 1)
+            REDIS.fcall("mlc_give_back", 1, self.free, "first-lasting")
+            WIRE.commands.clear()
+            until(lambda: WIRE.count(b"mlc_get") > 2 or read.done())
+            REDIS.fcall("mlc_give_back", 1, self.free, "second-lasting")
+        self.assertEqual([read.result(), REDIS.get(self.free)], ["mine"] * 2)
+
     def test_a_reader_that_joins_an_overdue_load_renews_its_lease(self):
         self.open(lease=None)
         REDIS.fcall("mlc_get", 1, self.free, "dead-lasting", 2)
