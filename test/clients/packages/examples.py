@@ -134,13 +134,16 @@ class Examples(unittest.TestCase):
     def test_the_mirror(self):
         def is_true():
             rows = sql("SELECT json_object_agg('mirror:item:' || id, "
-                       "json_build_object('id', id::text, 'name', name)) FROM item")
+                       "json_build_object('id', id::text, 'name', name, "
+                       "'added', '1970-01-01T00:00:00+00:00')) FROM item")
             return {name: REDIS.hgetall(name) for name in REDIS.keys("mirror:*")} == (rows or {})
 
-        sql("CREATE TABLE item (id int PRIMARY KEY, name text); INSERT INTO item VALUES (1, 'a')")
+        sql("CREATE TABLE item (id int PRIMARY KEY, name text, added timestamptz DEFAULT 'epoch');"
+            "INSERT INTO item VALUES (1, 'a')")
         applied("SELECT mlcache.attach('item', 'item:{id}', action => 'update')")
         program = code("Keep a mirror", "docs/events.md").replace("product", "item")
-        self.addCleanup(self.enterContext(subprocess.Popen([sys.executable, "-c", program])).kill)
+        command = ["env", "PGTZ=Europe/Berlin", sys.executable, "-c", program]
+        self.addCleanup(self.enterContext(subprocess.Popen(command)).kill)
         for change in ("SELECT", "INSERT INTO item VALUES (2, repeat('long', 99999))",
                        "UPDATE item SET id = -id", "DELETE FROM item WHERE id = -1",
                        "TRUNCATE item", "INSERT INTO item VALUES (3, 'c')"):
