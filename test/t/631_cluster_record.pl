@@ -102,6 +102,29 @@ for my $skip ($t->with_and_without('record-doubt'))
 }
 $t->set_relay_fault;
 
+# A master has lost removals of each kind, and its keys leave before the relay is back.
+for my $move ('move_keys', MlcTest::LONG ? 'move_slot' : ())
+{
+	my ($key, $slot) = cached_item();
+	my ($master, $other) = masters();
+	my @free = map { "$_\{$key}" } qw(deleted matched tagged);
+
+	$t->apply(join ';', map { "SELECT mlcache.set('$_', 'old', tags => ARRAY[left('$_', 6)])" } @free);
+	$t->quiesce;
+	$master->command('SAVE');
+	$t->apply("TRUNCATE item;
+		SELECT mlcache.delete('$free[0]'), mlcache.invalidate_pattern('matched*'), mlcache.invalidate_tag('tagged')");
+	$t->without_relay(sub {
+		$cluster->restart($master);
+		is($t->present($key, @free), join(',', $key, @free), 'a snapshot brings removed keys back');
+		$cluster->$move($slot, $other);
+	});
+	$t->wait_for('the finding', \&finding) if $move eq 'move_keys';
+	$cluster->move_slot($slot, $other);
+	$t->wait_recorded;
+	is($t->present($key, @free), '', "they are removed again after $move");
+}
+
 # The receiver of a hash slot is replaced.  Its replica has the keys, but no command reaches them.
 sub lose_receiver
 {
@@ -123,11 +146,10 @@ sub lose_receiver
 	$cluster->settle;
 	$t->wait_recorded;
 	is(shown($key) . finding(), 1, "$rights: the purge comes after the fix");
-	return if $rights eq 'old rights';
 	$cluster->command('UNLINK', $key, "mlc:{$key}");
 	$cluster->move_slot($slot, (masters())[1]);
 	$t->wait_recorded;
-	is(shown($key), 1, 'no old entry appears when the move is made again');
+	is(shown($key), 1, "$rights: no old entry appears when the move is made again");
 	return;
 }
 
@@ -174,10 +196,37 @@ lose_receiver('all rights');
 
 my $outsider = $cluster->add_node;
 
-$_->command(qw(ACL SETUSER old on >secret ~* &* +@all -cluster +cluster|slots)) for $cluster->running;
+# A move to the master without hash slots is given up, and its keys are brought back.
+sub take_back
+{
+	my ($slot) = @_;
+	my $owner = $cluster->owner($slot);
+
+	$owner->command('CLUSTER', 'SETSLOT', $slot, 'STABLE');
+	$outsider->command('MIGRATE', '127.0.0.1', $owner->{port}, '', 0, 60_000, 'KEYS',
+		@{ $outsider->command('CLUSTER', 'GETKEYSINSLOT', $slot, 100) });
+	return $outsider->command('CLUSTER', 'SETSLOT', $slot, 'STABLE');
+}
+
+# As in the manual of 1.7.
+$_->command(qw(ACL SETUSER old on >secret ~mlc:* ~item:* ~page:* +ping +select +fcall +fcall_ro +function|load +get +set
+	+mget +mset +exists +unlink +hget +hset +hdel +hgetall +hmget +persist +pexpire +pttl +zadd +zrem +zscore +zscan
+	+zrangebyscore +zrandmember +scan +dbsize +type +xadd +time +info +multi +exec +role +config|get +asking +cluster|slots
+	+zcard), '~#*') for $cluster->running;
 $t->without_relay("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'old', password 'secret')");
 is(survivors(sub { $cluster->move_slot((cached_item())[1], (masters())[1]) }), 2, 'old rights: a move purges nothing');
+{
+	my ($key, $slot) = cached_item();
+
+	$cluster->move_keys($slot, $outsider);
+	change($key);
+	$t->quiesce;
+	$t->behind_relay(sub { take_back($slot) });
+	$t->wait_recorded;
+	is(shown($key), 1, 'old rights: keys that return from an unknown master are purged');
+}
 is(survivors(sub { $cluster->hand_over((masters())[0]) }), 0, 'old rights: any loss purges all');
+ok($t->count_log(qr/DETAIL: .*refuses CLUSTER NODES/, 0), 'old rights: and the log says why');
 lose_receiver('old rights');
 {
 	my ($key, $slot) = cached_item();
@@ -186,8 +235,13 @@ lose_receiver('old rights');
 	$cluster->hand_over((masters())[0])->command('CLUSTER', 'SETSLOT', $slot, 'STABLE');
 	$t->wait_recorded;
 	change($key);
-	$cluster->settle;
-	$t->is_soon(sub { shown($key) }, 1, 'old rights: keys that return from an unknown master are purged');
+	$t->quiesce;
+	$t->behind_relay(sub {
+		$cluster->settle;
+		$cluster->move_slot($slot, $_) for reverse masters();
+	});
+	$t->wait_recorded;
+	is(shown($key), 1, 'old rights: after a loss, so are keys that return amid other moves');
 }
 
 $t->stop;

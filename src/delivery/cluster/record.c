@@ -47,6 +47,7 @@
 #define LONG_PAUSE 30000
 
 static const char *const in_doubt = "A master may have lost changes while keys moved, or beside another master.";
+static const char *const unchecked = "Keys may have missed changes, and a master refuses CLUSTER NODES or COUNTKEYSINSLOT.";
 
 /* The text is the number, and a line for each node.  One that is damaged counts as erased. */
 static void
@@ -190,13 +191,27 @@ mlc_record_join(MlcMaster *master, MlcPurgeKind purged)
 
 /* ---- judging a survey ---- */
 
+/* May another node of the record have sent the keys that this one has received? */
+static bool
+has_known_giver(const MlcGroup *group, const MlcNodeStatus *receiver)
+{
+	foreach_ptr(MlcNodeStatus, was, group->record.nodes)
+	{
+		MlcNodeStatus *is = mlc_node_find(group->survey.nodes, was->process);
+
+		if (is == receiver)
+			continue;
+		if (is == NULL ? was->is_target :
+			was->open_slot != MLC_NO_SLOT || is->open_slot != MLC_NO_SLOT || is->departures != was->departures)
+			return true;
+	}
+	return !group->survey.is_whole;
+}
+
 /* May keys have come out of hiding, or from a node that is no target?  They have missed their changes. */
 static bool
 have_strays_returned(const MlcGroup *group)
 {
-	bool		have_arrived = false;
-	bool		is_migration = !group->survey.is_whole;
-
 	foreach_ptr(MlcNodeStatus, is, group->survey.nodes)
 	{
 		MlcNodeStatus *was = mlc_node_find(group->record.nodes, is->process);
@@ -205,10 +220,14 @@ have_strays_returned(const MlcGroup *group)
 			continue;
 		if (was->is_target ? was->foreign_keys > 0 && !mlc_node_is_unchanged(was, is) : is->departures > was->departures)
 			return true;
-		have_arrived |= is->is_target && is->arrivals > was->arrivals && is->moves == was->moves;
-		is_migration |= was->open_slot != MLC_NO_SLOT || is->departures != was->departures;
+
+		/* A whole migration may fall between the answers of two masters. */
+		if (is->moves != was->moves && !group->survey.is_restricted)
+			continue;
+		if (is->is_target && is->arrivals > was->arrivals && !has_known_giver(group, is))
+			return true;
 	}
-	return have_arrived && !is_migration;
+	return false;
 }
 
 /* A survey may lack a master that has given its last hash slot away, or has just got its first. */
@@ -300,7 +319,7 @@ purge_all(MlcGroup *group)
 			continue;
 		if (group->record.number == FIRST_PURGE)
 			mlc_joining_begin(&master->target);
-		master->purge_reason = in_doubt;
+		master->purge_reason = group->survey.is_restricted ? unchecked : in_doubt;
 		mlc_target_put_off(&master->target, 0, NULL);
 	}
 	return is_done;

@@ -8,7 +8,8 @@
  *
  * A restricted master refuses CLUSTER NODES or COUNTKEYSINSLOT.  It is asked for a key that does
  * not exist instead.  It refuses that in a hash slot which it is giving away, and after ASKING takes
- * it in one which it is receiving.  That shows neither stray keys nor masters without hash slots.
+ * it in one which it is receiving.  That shows neither stray keys nor masters without hash slots,
+ * so after a loss it counts as having stray keys, which any move may bring back.
  *
  *-------------------------------------------------------------------------
  */
@@ -141,7 +142,9 @@ ask_master(MlcMaster *master)
 		else
 			mlc_pipeline_ask(target, mlc_node_count_call(hash_slot), read_foreign_slot, arg);
 	}
-	if (master->seeks_strays && !master->is_restricted)
+	if (master->seeks_strays && master->is_restricted)
+		master->status.foreign_keys = 1;
+	else if (master->seeks_strays)
 	{
 		foreach_ptr(MlcCall, call, mlc_node_totals_calls(master->group->map, master->node))
 			mlc_pipeline_ask(target, call, read_totals, NULL);
