@@ -1,8 +1,33 @@
 -- Attaching, detaching and disabling rules.
 
+CREATE FUNCTION mlcache.shows_all_support(internal) RETURNS internal
+AS 'MODULE_PATHNAME', 'mlc_sql_shows_all_support'
+LANGUAGE C STRICT;
+COMMENT ON FUNCTION mlcache.shows_all_support(internal)
+IS 'internal: fills in the reader and the columns of shows_all()';
+
+-- Reader 0 is the current user, and column 0 the whole row.
+CREATE FUNCTION mlcache.shows_all(view name, reader oid DEFAULT NULL, columns int[] DEFAULT '{0}')
+RETURNS boolean
+LANGUAGE sql STABLE PARALLEL SAFE SUPPORT mlcache.shows_all_support
+SET search_path = pg_catalog, pg_temp
+AS $$
+SELECT has_table_privilege(who, c.oid, 'SELECT') OR (
+	SELECT bool_or(granted) AND bool_and(granted OR NOT columns && ARRAY[0, attnum])
+	FROM pg_attribute,
+		LATERAL (SELECT count(*) > 0 FROM aclexplode(attacl)
+				 WHERE privilege_type = 'SELECT' AND pg_has_role(who, nullif(grantee, 0), 'USAGE')) g (granted)
+	WHERE attrelid = c.oid)
+FROM pg_class c, coalesce(pg_get_userbyid(nullif(reader, 0)), current_user) who
+WHERE relname = view AND relnamespace = 'mlcache'::regnamespace
+$$;
+COMMENT ON FUNCTION mlcache.shows_all(name, oid, int[])
+IS 'internal: could the role read these columns of a view of rules without the grant of columns to PUBLIC?';
+GRANT EXECUTE ON FUNCTION mlcache.shows_all(name, oid, int[]) TO PUBLIC;
+
 -- The rules that only report changes to a document are not shown as rules.
--- SELECT on the whole view shows all rules.  PUBLIC has it only on the columns, which shows
--- a role its own.  The views of documents and merge rules do the same.
+-- PUBLIC has SELECT on the columns, which shows a role its own rules.  Any other grant
+-- shows all.  The views of documents and merge rules do the same.
 CREATE VIEW mlcache.rules WITH (security_barrier) AS
 SELECT id, relation, key, action, consistency, capture,
 	   ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl,
@@ -12,7 +37,7 @@ SELECT id, relation, key, action, consistency, capture,
 FROM mlcache.rule
 WHERE id OPERATOR(pg_catalog.>) 0
 	AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document)
-	AND ((SELECT pg_catalog.has_table_privilege('mlcache.rules', 'SELECT'))
+	AND ((SELECT mlcache.shows_all('rules'))
 		OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
 			WHERE oid OPERATOR(pg_catalog.=) relation::oid));
 COMMENT ON VIEW mlcache.rules

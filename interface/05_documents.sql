@@ -56,7 +56,7 @@ CREATE VIEW mlcache.documents WITH (security_barrier) AS
 SELECT r.key, d.query, d.shape, r.action, r.consistency,
 	   r.ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl, d.reads, r.relation AS view, d.rule
 FROM mlcache.document d JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) d.rule
-WHERE (SELECT pg_catalog.has_table_privilege('mlcache.documents', 'SELECT'))
+WHERE (SELECT mlcache.shows_all('documents'))
 	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
 		WHERE oid OPERATOR(pg_catalog.=) r.relation::oid);
 COMMENT ON VIEW mlcache.documents
@@ -83,7 +83,7 @@ FROM mlcache.document d
 	JOIN mlcache.rule h ON h.id OPERATOR(pg_catalog.=) d.rule
 	CROSS JOIN ROWS FROM (pg_catalog.unnest(d.source_rules), pg_catalog.unnest(d.sources)) s (rule)
 	JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) s.rule
-WHERE (SELECT pg_catalog.has_table_privilege('mlcache.document_sources', 'SELECT'))
+WHERE (SELECT mlcache.shows_all('document_sources'))
 	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
 		WHERE oid OPERATOR(pg_catalog.=) h.relation::oid);
 COMMENT ON VIEW mlcache.document_sources

@@ -213,7 +213,7 @@ CREATE VIEW mlcache.merge_rules WITH (security_barrier) AS
 SELECT r.relation, r.key, c.name AS column_name, c.how AS merge, c.rule, u.rule IS NOT NULL AS update_only
 FROM mlcache.merge_column c JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) c.rule
 	LEFT JOIN mlcache.merge_update_only u ON u.rule OPERATOR(pg_catalog.=) c.rule
-WHERE (SELECT pg_catalog.has_table_privilege('mlcache.merge_rules', 'SELECT'))
+WHERE (SELECT mlcache.shows_all('merge_rules'))
 	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
 		WHERE oid OPERATOR(pg_catalog.=) r.relation::oid);
 COMMENT ON VIEW mlcache.merge_rules

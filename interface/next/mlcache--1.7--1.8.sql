@@ -55,6 +55,31 @@ IS 'calls lock() and then get(). The name of the lock defaults to the key';
 REVOKE ALL ON FUNCTION mlcache.get_locked(text, text, interval, interval, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.get_locked(text, text, interval, interval, boolean) TO mlcache_admin, mlcache_locker;
 
+CREATE FUNCTION mlcache.shows_all_support(internal) RETURNS internal
+AS 'MODULE_PATHNAME', 'mlc_sql_shows_all_support'
+LANGUAGE C STRICT;
+COMMENT ON FUNCTION mlcache.shows_all_support(internal)
+IS 'internal: fills in the reader and the columns of shows_all()';
+
+-- Reader 0 is the current user, and column 0 the whole row.
+CREATE FUNCTION mlcache.shows_all(view name, reader oid DEFAULT NULL, columns int[] DEFAULT '{0}')
+RETURNS boolean
+LANGUAGE sql STABLE PARALLEL SAFE SUPPORT mlcache.shows_all_support
+SET search_path = pg_catalog, pg_temp
+AS $$
+SELECT has_table_privilege(who, c.oid, 'SELECT') OR (
+	SELECT bool_or(granted) AND bool_and(granted OR NOT columns && ARRAY[0, attnum])
+	FROM pg_attribute,
+		LATERAL (SELECT count(*) > 0 FROM aclexplode(attacl)
+				 WHERE privilege_type = 'SELECT' AND pg_has_role(who, nullif(grantee, 0), 'USAGE')) g (granted)
+	WHERE attrelid = c.oid)
+FROM pg_class c, coalesce(pg_get_userbyid(nullif(reader, 0)), current_user) who
+WHERE relname = view AND relnamespace = 'mlcache'::regnamespace
+$$;
+COMMENT ON FUNCTION mlcache.shows_all(name, oid, int[])
+IS 'internal: could the role read these columns of a view of rules without the grant of columns to PUBLIC?';
+GRANT EXECUTE ON FUNCTION mlcache.shows_all(name, oid, int[]) TO PUBLIC;
+
 CREATE OR REPLACE VIEW mlcache.rules WITH (security_barrier) AS
 SELECT id, relation, key, action, consistency, capture,
 	   ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl,
@@ -64,7 +89,7 @@ SELECT id, relation, key, action, consistency, capture,
 FROM mlcache.rule
 WHERE id OPERATOR(pg_catalog.>) 0
 	AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document)
-	AND ((SELECT pg_catalog.has_table_privilege('mlcache.rules', 'SELECT'))
+	AND ((SELECT mlcache.shows_all('rules'))
 		OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
 			WHERE oid OPERATOR(pg_catalog.=) relation::oid));
 GRANT SELECT (id, relation, key, action, consistency, capture, ttl, negative_ttl, columns, loader, filter,
@@ -75,7 +100,7 @@ CREATE OR REPLACE VIEW mlcache.documents WITH (security_barrier) AS
 SELECT r.key, d.query, d.shape, r.action, r.consistency,
 	   r.ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl, d.reads, r.relation AS view, d.rule
 FROM mlcache.document d JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) d.rule
-WHERE (SELECT pg_catalog.has_table_privilege('mlcache.documents', 'SELECT'))
+WHERE (SELECT mlcache.shows_all('documents'))
 	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
 		WHERE oid OPERATOR(pg_catalog.=) r.relation::oid);
 GRANT SELECT (key, query, shape, action, consistency, ttl, reads, view, rule)
@@ -99,7 +124,7 @@ FROM mlcache.document d
 	JOIN mlcache.rule h ON h.id OPERATOR(pg_catalog.=) d.rule
 	CROSS JOIN ROWS FROM (pg_catalog.unnest(d.source_rules), pg_catalog.unnest(d.sources)) s (rule)
 	JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) s.rule
-WHERE (SELECT pg_catalog.has_table_privilege('mlcache.document_sources', 'SELECT'))
+WHERE (SELECT mlcache.shows_all('document_sources'))
 	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
 		WHERE oid OPERATOR(pg_catalog.=) h.relation::oid);
 GRANT SELECT (key, relation, reach, detail, depth, capture, columns, filter, missing_index, rule)
@@ -109,7 +134,7 @@ CREATE OR REPLACE VIEW mlcache.merge_rules WITH (security_barrier) AS
 SELECT r.relation, r.key, c.name AS column_name, c.how AS merge, c.rule, u.rule IS NOT NULL AS update_only
 FROM mlcache.merge_column c JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) c.rule
 	LEFT JOIN mlcache.merge_update_only u ON u.rule OPERATOR(pg_catalog.=) c.rule
-WHERE (SELECT pg_catalog.has_table_privilege('mlcache.merge_rules', 'SELECT'))
+WHERE (SELECT mlcache.shows_all('merge_rules'))
 	OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
 		WHERE oid OPERATOR(pg_catalog.=) r.relation::oid);
 GRANT SELECT (relation, key, column_name, merge, rule, update_only)

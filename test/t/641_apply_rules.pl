@@ -70,6 +70,22 @@ my $counts = 'SELECT ' . join ', ', map { "(SELECT count(v.*) FROM mlcache.$_ v)
 is($t->sql("SET ROLE $_->[0]; $counts"), $_->[1], "the rules that $_->[0] sees")
   for [ 'app', '6|1|1|2' ], [ 'nobody', '0|0|0|0' ], [ 'pg_monitor', '8|2|2|3' ];
 is($t->sql("BEGIN; GRANT SELECT ON mlcache.documents TO nobody; SET ROLE nobody; $counts"), '0|2|0|0', 'a grant of a view shows all');
+is($t->sql("BEGIN; GRANT SELECT (key) ON mlcache.rules TO nobody; SET ROLE nobody; SELECT count($_->[0]) FROM mlcache.rules r"),
+	$_->[1], "a grant of one column, and a count of $_->[0]")
+  for [ 'key', 7 ], [ '*', 8 ], [ 'id', 0 ], [ 'r.*', 0 ];
+
+my $views = <<"SQL";
+BEGIN; CREATE ROLE ops IN ROLE pg_monitor;
+CREATE VIEW counts (a, b, c, d) AS $counts; ALTER VIEW counts OWNER TO ops;
+CREATE VIEW ids AS SELECT id FROM mlcache.rules; GRANT SELECT ON counts, ids TO nobody;
+SET ROLE nobody; PREPARE counts AS TABLE counts;
+SQL
+is($t->sql("$views EXECUTE counts; RESET ROLE; $_; SET ROLE nobody; EXECUTE counts"), "8|2|2|3\n0|0|0|0",
+	"a user's view reads as its owner, until $_")
+  for 'REVOKE pg_monitor FROM ops', 'ALTER VIEW counts OWNER TO nobody', 'ALTER VIEW counts SET (security_invoker)';
+is($t->sql("$views SELECT count(*) FROM $_->[0]"), $_->[1], "...and lends that to no other part of a query: $_->[0]")
+  for [ 'ids', 8 ], [ 'ids, mlcache.rules', 0 ], [ 'ids WHERE id IN (SELECT id FROM mlcache.rules)', 0 ],
+  [ '(TABLE ids UNION ALL TABLE ids) u', 16 ], [ '(SELECT id, 1 n FROM ids UNION ALL SELECT id, 2 FROM mlcache.rules) u WHERE n = 2', 0 ];
 is($t->messages("SET ROLE nobody; SELECT FROM mlcache.$_ WHERE key::int = 1"), '', "no condition sees a hidden row of $_")
   for qw(rules documents document_sources merge_rules);
 for ([ 'health()', 'pg_monitor' ], [ 'check_setup()', 'pg_monitor' ], [ 'report()', 'pg_monitor' ], [ 'stat_rules', 'pg_monitor' ],
