@@ -14,6 +14,7 @@ my $t = MlcKeys->new('deploy_tools');
 my $guide = slurp_file("$FindBin::RealBin/../../docs/run/deploy.md");
 my $dir = PostgreSQL::Test::Utils::tempdir_short();
 my $table = 'CREATE TABLE product (id int PRIMARY KEY, price int)';
+my @django = ($ENV{MLC_PYTHON} // '/usr/bin/python3', qw(-m django migrate --settings settings));
 my ($rules) = $guide =~ /rules.json <<'END'\n(.*?)^END/ms;
 
 sub save
@@ -77,7 +78,7 @@ $rules =~ s/priced:/pric\xc3\xa9d's%s?:/;
 for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f deploy.sql) ],
 	[ Rails => qw(rake db:migrate) ],
 	[ 'Rails with db:prepare' => qw(rake db:prepare) ],
-	[ Django => $ENV{MLC_PYTHON} // '/usr/bin/python3', qw(-m django migrate --settings settings) ])
+	[ Django => @django ])
 {
 	my ($tool, @command) = @$_;
 	my $first = run_tool(\@command, $rules);
@@ -87,6 +88,14 @@ for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f de
 	like(run_tool(\@command, $rules =~ s/5 min/soon/r), qr/entry 1.*field "ttl"/, '...and fails on a bad file');
 	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); DROP TABLE IF EXISTS product, schema_migrations");
 }
+
+is(run_tool($_, $rules), '', "no rules without all migrations: @$_") for [qw(rake db:migrate VERSION=0)], [ @django, qw(shop zero --fake) ];
+
+run_tool([ qw(psql -X -c), $table, qw(-f deploy.sql) ], $rules);
+my ($dump) = $guide =~ /^(pg_dump .*) shop/m;
+my ($schema) = run_command([ 'sh', '-c', qq{$dump "\$0"}, $t->node->connstr('postgres') ]);
+like($schema, qr/CREATE TABLE public.product/, 'the dump for CI has the table');
+unlike($schema, qr/CREATE VIEW/, '...and no view that would hinder its migrations');
 
 $t->stop;
 done_testing();
