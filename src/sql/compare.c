@@ -85,7 +85,9 @@ check_server(const MlcRule *rule, const ForeignServer *server)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied to compare the values on server \"%s\"", server->servername),
 				 errdetail("You must own the table, see all its rows, and own the server or have the role mlcache_admin."),
-				 errhint("Pass the values as the argument \"copies\".")));
+				 mlc_keyspace_shows_names(server->serverid) ? errhint("Pass the values as the argument \"copies\".") :
+				 errhint("GRANT mlcache_admin TO %s; -- or pass the values as the argument \"copies\"",
+						 quote_identifier(GetUserNameFromId(GetUserId(), false)))));
 }
 
 static void
