@@ -246,6 +246,28 @@ complete_fields(MlcFileEntry *entry)
 		entry->canonical[MLC_ENTRY_NEGATIVE_TTL] = entry->canonical[MLC_ENTRY_TTL];
 }
 
+/* The key without the names of its columns.  A tag or an invalid key is shared with no other rule. */
+static const char *
+pattern_of(const MlcFileEntry *entry)
+{
+	const char *key = entry->values[MLC_ENTRY_KEY];
+	MlcKeyError error;
+	MlcTemplate *template = key ? mlc_key_parse_any(key, &error) : NULL;
+	StringInfo	pattern;
+
+	if (template == NULL)
+		return entry->identity;
+	pattern = makeStringInfo();
+	for (int i = 0; i < template->nparts; i++)
+	{
+		const MlcKeyPart *part = &template->parts[i];
+		int			len = part->is_column ? 0 : part->len;
+
+		appendStringInfo(pattern, "%d:%.*s", len, len, part->text);
+	}
+	return pattern->data;
+}
+
 static void
 read_entry(void *arg)
 {
@@ -276,6 +298,7 @@ read_entry(void *arg)
 	require((key == NULL) != (tag == NULL), "either \"key\" or \"tag\" is expected");
 	complete_fields(entry);
 	entry->identity = psprintf("%u %s %s", entry->relid, key ? "key" : "tag", key ? key : tag);
+	entry->pattern = pattern_of(entry);
 }
 
 MlcFileEntry *

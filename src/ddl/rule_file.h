@@ -42,6 +42,7 @@ typedef struct MlcFileEntry
 	int			number;			/* from 1; 0 for a stored rule */
 	Oid			relid;			/* the table, or the view of a stored query */
 	const char *identity;		/* the same for two entries of one rule */
+	const char *pattern;		/* the same for rules that share their keys */
 	const char *field;			/* the one being read or checked, or NULL */
 
 	/* As the argument's type reads it, or its default, which may be NULL. */

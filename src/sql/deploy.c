@@ -46,7 +46,8 @@ typedef struct DeployStep
 {
 	DeployChange change;
 	MlcFileEntry *entry;		/* of the file, or else the stored rule */
-	Oid			stored_relid;	/* the table or view of the rule to alter */
+	MlcFileEntry *stored;		/* the rule that the entry stands for, or NULL */
+	int			age;			/* of that rule: 1 for the newest, 0 for none */
 	Bitmapset  *differing;		/* its fields */
 } DeployStep;
 
@@ -143,7 +144,7 @@ find_step(List *sorted, const char *identity)
 }
 
 static void
-compare_with_stored(DeployStep *step, const MlcFileEntry *stored)
+compare_with_stored(DeployStep *step, MlcFileEntry *stored, int age)
 {
 	for (int field = 0; field < MLC_ENTRY_FIELDS; field++)
 	{
@@ -156,7 +157,8 @@ compare_with_stored(DeployStep *step, const MlcFileEntry *stored)
 				 errmsg("entry %d, field \"merge\": merge rules cannot be altered", step->entry->number),
 				 errhint("Detach the rule first.")));
 	step->change = step->differing ? DEPLOY_ALTER : DEPLOY_KEEP;
-	step->stored_relid = stored->relid;
+	step->stored = stored;
+	step->age = age;
 }
 
 /* The oldest rule of a key loads it.  After a swap of tables, reads would come from the old one. */
@@ -170,15 +172,69 @@ check_not_shadowed(const MlcFileEntry *entry, List *extras)
 		return;
 	foreach_ptr(DeployStep, extra, extras)
 	{
-		const char *other = extra->entry->values[MLC_ENTRY_KEY];
-
-		if (other && strcmp(key, other) == 0)
+		if (strcmp(entry->pattern, extra->entry->pattern) == 0)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("entry %d, field \"key\": a rule that is not in the file would load '%s' from \"%s\"",
 							entry->number, key, get_rel_name(extra->entry->relid)),
 					 errhint("Add that rule to the file, or pass prune => true.")));
 	}
+}
+
+static bool
+changes_whether(const DeployStep *step, MlcEntryField field, const char *value)
+{
+	return (strcmp(step->entry->values[field], value) == 0) != (strcmp(step->stored->values[field], value) == 0);
+}
+
+/*
+ * Must this stored rule be attached anew, for the sake of the first entry with its keys?  It must
+ * if it would load them in that one's place, or changes an option on which both must agree.  Merely
+ * sorting a file does not take the keys from a loader.
+ */
+static bool
+is_in_the_way(const DeployStep *step, const DeployStep *first)
+{
+	const char *const *values = first->entry->values;
+	bool		is_to_load = first->stored == NULL || values[MLC_ENTRY_LOADER] || values[MLC_ENTRY_QUERY];
+
+	if (is_to_load && step->age > first->age && !mlc_template_is_verbatim(values[MLC_ENTRY_ACTION]))
+		return true;
+	return changes_whether(step, MLC_ENTRY_ACTION, "delete") || changes_whether(step, MLC_ENTRY_CONSISTENCY, "strong") ||
+		changes_whether(step, MLC_ENTRY_ON_UNREACHABLE, "degrade");
+}
+
+static int
+compare_patterns(const ListCell *a, const ListCell *b)
+{
+	const MlcFileEntry *left = ((DeployStep *) lfirst(a))->entry;
+	const MlcFileEntry *right = ((DeployStep *) lfirst(b))->entry;
+	int			order = strcmp(left->pattern, right->pattern);
+
+	return order != 0 ? order : left->number - right->number;
+}
+
+/* Has those rules attached anew, and returns the steps that detach them.  Rules that merge stay. */
+static List *
+renew_sharers(List *listed)
+{
+	List	   *sorted = list_copy(listed);
+	List	   *detaching = NIL;
+	const DeployStep *first = NULL;
+
+	list_sort(sorted, compare_patterns);
+	foreach_ptr(DeployStep, step, sorted)
+	{
+		if (first == NULL || strcmp(first->entry->pattern, step->entry->pattern) != 0)
+			first = step;
+		else if (step->stored && step->stored->values[MLC_ENTRY_MERGE] == NULL && is_in_the_way(step, first))
+		{
+			step->change = DEPLOY_ATTACH;
+			step->differing = NULL;
+			detaching = lappend(detaching, new_step(DEPLOY_DETACH, step->stored));
+		}
+	}
+	return detaching;
 }
 
 /* Rules that the file lacks come first, since detaching frees their templates. */
@@ -188,6 +244,7 @@ make_plan(Deploy *deploy)
 	List	   *listed = NIL;
 	List	   *unlisted = NIL;
 	List	   *sorted;
+	int			age = 0;
 
 	for (int i = 0; i < (int) JB_ROOT_COUNT(deploy->file); i++)
 	{
@@ -201,7 +258,7 @@ make_plan(Deploy *deploy)
 		DeployStep *step = find_step(sorted, stored->identity);
 
 		if (step)
-			compare_with_stored(step, stored);
+			compare_with_stored(step, stored, ++age);
 		else
 			unlisted = lappend(unlisted, new_step(deploy->prune ? DEPLOY_DETACH : DEPLOY_EXTRA, stored));
 	}
@@ -210,7 +267,7 @@ make_plan(Deploy *deploy)
 		if (step->change == DEPLOY_ATTACH && !deploy->prune)
 			check_not_shadowed(step->entry, unlisted);
 	}
-	deploy->steps = list_concat(unlisted, listed);
+	deploy->steps = list_concat(list_concat(unlisted, renew_sharers(listed)), listed);
 }
 
 /* ---- its steps ---- */
@@ -260,7 +317,7 @@ alter(const DeployStep *step, bool is_query)
 
 	if (bms_is_member(MLC_ENTRY_SERVERS, step->differing))
 		call("set_servers", psprintf("%s, %s, '%u'", quote_literal_cstr(name),
-									 servers ? quote_literal_cstr(servers) : "NULL", step->stored_relid));
+									 servers ? quote_literal_cstr(servers) : "NULL", step->stored->relid));
 	if (!bms_equal(step->differing, bms_make_singleton(MLC_ENTRY_SERVERS)))
 		call(is_query ? "alter_query" : "alter_rule",
 			 psprintf("%s, reset => '{ttl,negative_ttl,stale,capture,%s}'", arguments_of(step),
@@ -318,6 +375,21 @@ apply_in_turn(Deploy *deploy, Oid function)
 
 /* ---- the result ---- */
 
+/* An entry that loses its action by mistake gets the default. */
+static void
+warn_of_lost_actions(List *steps)
+{
+	foreach_ptr(DeployStep, step, steps)
+	{
+		const MlcFileEntry *entry = step->entry;
+
+		if (step->stored && changes_whether(step, MLC_ENTRY_ACTION, "delete") && strcmp(entry->values[MLC_ENTRY_ACTION], "invalidate") == 0)
+			ereport(WARNING,
+					(errmsg("entry %d changes the action of '%s' from delete to invalidate", entry->number, entry->values[MLC_ENTRY_KEY]),
+					 errhint("If your application stores these keys, they can stay stale without \"action\": \"delete\".")));
+	}
+}
+
 static char *
 options_of(const DeployStep *step)
 {
@@ -363,6 +435,7 @@ mlc_sql_apply_rules(PG_FUNCTION_ARGS)
 		make_plan(&deploy);
 	else
 		apply_in_turn(&deploy, fcinfo->flinfo->fn_oid);
+	warn_of_lost_actions(deploy.steps);
 	return_steps(fcinfo, deploy.steps);
 	return (Datum) 0;
 }

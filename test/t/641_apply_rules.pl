@@ -96,6 +96,7 @@ for ([ 'health()', 'pg_monitor' ], [ 'check_setup()', 'pg_monitor' ], [ 'report(
 	like($t->messages($query), qr/HINT:  GRANT $_->[1] TO app;/, "a refusal of $_->[0] names the grant");
 	is($t->messages("BEGIN; GRANT $_->[1] TO app; $query"), '', '...which is enough');
 }
+like($t->messages("SET ROLE app; SELECT mlcache.compare('a', 'c:{id}')"), qr/HINT:  GRANT mlcache_admin TO app;/, 'so does one of compare()');
 
 # ---------- errors ----------
 
@@ -125,6 +126,26 @@ is($app->run(deploy([ { relation => 'a', key => 'a:{id}', action => 'update' }, 
 is($app->run(deploy([], 'prune')) . exported(), join(' ', ('detach') x 6) . '[]', 'prune detaches');
 $app->run(deploy(decode_json($export)));
 is(exported(), $export, 'the export brings all back');
+
+# ---------- a shared key ----------
+
+my @sharers = ({ relation => 'a', key => 's:{id}' }, { relation => 'parted', key => 's:{n}' });
+my @loaders = map { +{ %{ $sharers[$_] }, loader => "SELECT \$1 + $_" } } 0, 1;
+
+$app->run(deploy([ $sharers[1] ], 'prune'));
+like($app->error_of(deploy([ $loaders[0] ])), qr/not in the file would load/, 'an extra rule with another column is in the way');
+for my $first (0, 1)
+{
+	$app->run(deploy([ $loaders[$first], $sharers[ 1 - $first ] ]));
+	$t->apply("SELECT mlcache.invalidate('fence')");
+	is($t->sql("SELECT mlcache.get('s:1')"), 1 + $first, 'the first entry loads, although the other is older');
+}
+is($app->run(deploy($_)), 'keep keep', 'they stay, in any order') for [ $loaders[1], $sharers[0] ], [ $sharers[0], $loaders[1] ];
+for my $options ([ consistency => 'strong' ], [ consistency => 'strong', on_unreachable => 'degrade' ], [ action => 'delete' ])
+{
+	like($app->run(deploy([ map { +{ %$_, @$options } } @sharers ])), qr/^detach alter\S+ attach$/, "both get @$options");
+}
+like($t->messages(deploy(\@sharers)), qr/WARNING:  entry 1 .* from delete to invalidate/, 'a warning if the action is lost');
 
 # ---------- waiting ----------
 
