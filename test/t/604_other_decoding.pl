@@ -15,6 +15,9 @@ ALTER TABLE wide ALTER body SET STORAGE EXTERNAL, REPLICA IDENTITY FULL;
 INSERT INTO wide VALUES (0, 0, ''), (1, 0, repeat('x', 5000000));
 CREATE TABLE thin (id int PRIMARY KEY, n int);
 INSERT INTO thin VALUES (1, 0);
+CREATE TABLE packed (id int PRIMARY KEY, body text);
+INSERT INTO packed VALUES (1, '');
+SELECT mlcache.attach('packed', 'packed:{id}');
 SELECT mlcache.attach('wide', 'wide:{id}'), mlcache.attach('thin', 'thin:{id}', action => 'update')
 SQL
 
@@ -41,6 +44,40 @@ SQL
 	$t->quiesce;
 	return $t->redis->command('GET', 'thin:1');
 }
+
+# The entries that are left after row 1 gets a value whose chunks are discarded.
+sub left_by_long_value
+{
+	$t->put('packed:0', 'packed:1');
+	$t->apply(q{UPDATE packed SET body = repeat('x', 5000000)});
+	return $t->present('packed:0', 'packed:1');
+}
+
+# What is left of a key from before its rule, which is attached after too many other changes of rules.
+sub left_by_late_attach
+{
+	my ($name) = @_;
+
+	$t->put("$name:1");
+	$t->sql(<<"SQL");
+BEGIN;
+DO \$\$ BEGIN FOR i IN 1 .. 1020 LOOP UPDATE mlcache.rule SET id = id WHERE key = 'packed:{id}'; END LOOP; END \$\$;
+SELECT mlcache.attach('thin', '$name:{id}');
+COMMIT
+SQL
+	$t->quiesce;
+	return $t->present("$name:1");
+}
+
+is(left_by_long_value(), 'packed:0', 'a long value removes its key');
+$t->set_relay_fault('reorder-discard=skip');
+is(left_by_long_value(), '', '...and purges its rule if the replay keeps its chunks');
+
+$t->set_relay_conf('mlcache.purge_threshold = 10', 'sieve-new-cid=skip', 'sieve-guard=skip');
+is(left_by_late_attach('early'), 'early:1', 'without NEW_CID and the guard, the purge of a new rule is lost');
+$t->set_relay_conf('mlcache.purge_threshold = 10', 'sieve-new-cid=skip');
+is(left_by_late_attach('late'), '', 'the guard has all rules purged');
+$t->set_relay_fault;
 
 is(left_by_long_record(), '', 'a long record purges its rule');
 

@@ -14,6 +14,7 @@
 #include "access/detoast.h"
 #include "access/heapam_xlog.h"
 #include "access/htup_details.h"
+#include "base/fault.h"
 #include "delivery/decode/reorder.h"
 
 ReorderBufferTXN *
@@ -60,6 +61,8 @@ mlc_reorder_discard_chunks(LogicalDecodingContext *ctx, TransactionId xid)
 {
 	XLogRecPtr	before = ctx->reader->ReadRecPtr - 1;
 
+	if (MLC_FAULT_SKIP("reorder-discard"))
+		return;
 	ReorderBufferQueueChange(ctx->reorder, xid, before, make_change(ctx, REORDER_BUFFER_CHANGE_INTERNAL_SPEC_INSERT), false);
 	ReorderBufferQueueChange(ctx->reorder, xid, before, make_change(ctx, REORDER_BUFFER_CHANGE_INTERNAL_SPEC_ABORT), false);
 }
@@ -75,6 +78,12 @@ bool
 mlc_reorder_has_all_chunks(const ReorderBufferChange *change)
 {
 	return change->origin_id == MLC_MARK_ORIGIN;
+}
+
+bool
+mlc_reorder_has_stray_chunks(const ReorderBufferTXN *txn, const ReorderBufferChange *change)
+{
+	return txn->toast_hash != NULL && change->data.tp.newtuple != NULL && !mlc_reorder_has_all_chunks(change);
 }
 
 /* It is the first column. */

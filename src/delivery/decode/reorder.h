@@ -42,6 +42,9 @@ extern void mlc_reorder_discard_chunks(LogicalDecodingContext *ctx, TransactionI
 extern void mlc_reorder_note_all_chunks(XLogReaderState *record);
 extern bool mlc_reorder_has_all_chunks(const ReorderBufferChange *change);
 
+/* Has the replay kept chunks that it should have forgotten?  Then the row's values may be cut short. */
+extern bool mlc_reorder_has_stray_chunks(const ReorderBufferTXN *txn, const ReorderBufferChange *change);
+
 /* The id of the value that the record's TOAST chunk belongs to. */
 extern Oid	mlc_reorder_chunk_value(XLogReaderState *record);
 
