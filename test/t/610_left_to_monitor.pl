@@ -102,6 +102,29 @@ like($t->messages('SET client_min_messages = warning; ' . view('id, title FROM b
 is(survivors(view('id, subtitle FROM book, draft')), '', '...and a third one deletes the keys');
 $job->run('ROLLBACK');
 
+# The monitor takes a sample in each tick, and makes at most one pass in it.
+my $copies = q{FROM generate_series(1, 6) n, format('copy%s:{id}', n) key};
+
+begin_with('id, title FROM book');
+$t->apply("SELECT mlcache.attach_query(key, 'SELECT words FROM blurb WHERE id = {id}') $copies");
+$job->run('BEGIN; LOCK book IN ROW EXCLUSIVE MODE');
+$t->apply(view('editor, title FROM book'));
+is($other->error_of(<<'SQL'), '', 'the monitor queues behind a writer once for all documents of its table');
+DO $$ DECLARE
+	waits timestamptz[] = '{}';
+BEGIN
+	WHILE cardinality(waits) < 2 LOOP
+		waits = ARRAY(SELECT unnest(waits) UNION
+			SELECT waitstart FROM pg_locks WHERE relation = 'book'::regclass AND waitstart IS NOT NULL ORDER BY 1);
+		PERFORM pg_sleep(0.01);
+	END LOOP;
+	ASSERT EXISTS (SELECT FROM mlcache.stat_history WHERE at BETWEEN waits[1] AND waits[2]);
+END $$
+SQL
+$job->run('ROLLBACK');
+$t->is_soon($waiting, 0, '...and finishes them all afterwards');
+$t->apply("SELECT mlcache.detach_query(key) $copies");
+
 # ---------- a lock keeps the query from being analyzed ----------
 
 my $review = q{UPDATE review SET verdict = verdict || '!'};
