@@ -26,7 +26,7 @@ SELECT mlcache.attach('r', key => 'r:{id}', action => 'replicate');
 RESET client_min_messages;
 SELECT armed();
 INSERT INTO r SELECT g, g FROM generate_series(1, 5) g;
-SELECT settle();
+SELECT quiesce();
 SELECT count(mlcache.get('p:' || id)), count(mlcache.get('name:' || id)),
 	count(mlcache.get('doc:p' || id)) FROM p;
 SELECT count(mlcache.get('u:{' || a || '}:' || b)) FROM u;
@@ -71,12 +71,12 @@ SELECT * FROM found('p') WHERE key = 'p:20';
 BEGIN;
 SELECT count(*) FROM mlcache.audit('p', repair => true);
 ROLLBACK;
-SELECT settle();
+SELECT quiesce();
 SELECT count(*) FROM mlcache.audit('p');
 SELECT count(*) FROM mlcache.audit('p', repair => true);
 SELECT count(*) FROM mlcache.audit('u', repair => true);
 SELECT count(*) FROM mlcache.audit('r', repair => true);
-SELECT settle();
+SELECT quiesce();
 -- the relay loads what was missing after it has removed the rest
 DO $$
 BEGIN
@@ -108,7 +108,7 @@ CREATE ROLE mlctest_owner;
 CREATE ROLE mlctest_other;
 CREATE ROLE mlctest_admin IN ROLE mlcache_admin;
 ALTER TABLE r OWNER TO mlctest_owner;
-SELECT settle();
+SELECT quiesce();
 SELECT redis('SET r:7 x');
 SET ROLE mlctest_other;
 SELECT * FROM mlcache.audit('r');
@@ -119,7 +119,7 @@ SET ROLE mlctest_admin;
 SELECT count(*) FROM mlcache.audit('r');
 SELECT count(*) FROM mlcache.audit('r', repair => true);
 RESET ROLE;
-SELECT settle();
+SELECT quiesce();
 SELECT redis('EXISTS r:7');
 SELECT redis('DEL p:1:2 xp:1 mlc:{p:1:2}');
 SELECT * FROM mlcache.stat_progress WHERE state = 'running';
@@ -135,7 +135,7 @@ SELECT redis('SET bin:%283,4%29:2 x KEEPTTL');
 SELECT key, class FROM mlcache.audit('bin');
 -- one rule stays, since every key with a guard goes with the last one
 DROP TABLE p, u, r;
-SELECT settle();
+SELECT quiesce();
 -- neither repairs nor purges have touched the keys that no row could give
 SELECT redis('DEL p:x p:06 p:six mlc:{p:06} mlc:{p:six}');
 DROP TABLE bin;

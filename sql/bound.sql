@@ -29,7 +29,7 @@ SELECT mlcache.get('doc:1');
 RESET mlcache.fault_points;
 ALTER TABLE t DROP spare;
 UPDATE t SET price = price + 1;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('cheap:1'), mlcache.get('cheap:2'), mlcache.get('doc:1'), mlcache.get('doc:2');
 SET client_min_messages = warning;
 SELECT count(*) FROM mlcache.audit('t');
@@ -42,7 +42,7 @@ ALTER TABLE part RENAME name TO title;
 ALTER TABLE part ALTER title TYPE text USING upper(title);
 ALTER TABLE t ALTER id TYPE bigint, ALTER price TYPE numeric(8, 2);
 TABLE holders;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('cheap:1'), mlcache.get('doc:1');
 -- a table that no longer fits leaves the rule, but a function that it needs stays
 BEGIN;

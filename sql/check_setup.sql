@@ -15,7 +15,7 @@ SELECT redis('CONFIG SET maxmemory-policy noeviction');
 -- a relay that runs says so
 CREATE TABLE t (id int PRIMARY KEY);
 SELECT mlcache.attach('t', key => 't:{id}');
-SELECT settle();
+SELECT quiesce();
 SELECT ok, regexp_replace(detail, '\d+', 'N', 'g') AS detail, fix
 	FROM mlcache.check_setup() WHERE item = 'relay';
 

@@ -69,7 +69,7 @@ SELECT attempt();
 ALTER USER MAPPING FOR PUBLIC SERVER redis OPTIONS (SET username 'mlctest', SET password 'right secret');
 SELECT * FROM checks();
 SELECT attempt();
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.detach('t');
 
 -- the mapping of the server's owner comes before that of everybody
@@ -99,6 +99,6 @@ SELECT mlcache.detach('t');
 SELECT format('CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %L, timeout ''60000'')', :'redis_url') AS statement \gset
 :statement;
 SELECT attempt();
-SELECT settle();
+SELECT quiesce();
 DROP TABLE t;
 \i :end

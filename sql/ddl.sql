@@ -92,12 +92,12 @@ SELECT * FROM events();
 RESET mlcache.fault_points;
 
 -- dropping takes the rules along, and their entries
-SELECT settle();
+SELECT quiesce();
 SELECT redis('SET i:1 stale') \gset
 DROP TABLE i;
 SELECT * FROM events();
 SELECT key FROM mlcache.rules;
-SELECT settle();
+SELECT quiesce();
 SELECT redis('EXISTS i:1');
 BEGIN;
 DROP SCHEMA s CASCADE;

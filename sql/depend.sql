@@ -34,7 +34,7 @@ SELECT listen() \gset
 -- functions, also through a body that is a string
 CREATE OR REPLACE FUNCTION inside() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 2';
 TABLE purged;
-SELECT settle(), mlcache.get('call:1');
+SELECT quiesce(), mlcache.get('call:1');
 INSERT INTO t VALUES (2);
 SELECT event FROM events() WHERE event ~ 'filter';
 SET mlcache.fault_points = 'ddl-dependents=skip';
@@ -56,7 +56,7 @@ CREATE OR REPLACE VIEW below AS SELECT upper(m::text) AS m FROM side;
 TABLE purged;
 ALTER TYPE mood RENAME VALUE 'sad' TO 'blue';
 TABLE purged;
-SELECT settle(), mlcache.get('view:1');
+SELECT quiesce(), mlcache.get('view:1');
 ALTER TYPE pair RENAME ATTRIBUTE a TO x;
 TABLE purged;
 REFRESH MATERIALIZED VIEW total;

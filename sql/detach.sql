@@ -7,14 +7,14 @@ CREATE TABLE t (id int PRIMARY KEY, a int, b int);
 SELECT mlcache.attach('t', key => 'a:{a}');
 SELECT mlcache.attach('t', key => 'b:{b}');
 SELECT mlcache.attach('t', key => 'id:{id}');
-SELECT settle();
+SELECT quiesce();
 SELECT redis('MSET a:1 x b:1 x id:1 x a-other:1 x') \gset
 SELECT listen() \gset
 
 -- one by its key: its entries go, others stay, and so does the trigger
 SELECT mlcache.detach('t', 'a:{a}');
 SELECT * FROM events();
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM redis('MGET a:1 b:1 id:1 a-other:1') WITH ORDINALITY;
 SELECT key FROM mlcache.rules ORDER BY id;
 SELECT tgname FROM pg_trigger WHERE tgrelid = 't'::regclass;

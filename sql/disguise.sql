@@ -26,7 +26,7 @@ SELECT armed();
 SELECT mlcache.get('u:1');
 SELECT mlcache.get('t:1') = mlcache.get('u:1') AS t, mlcache.get('s:1') = mlcache.get('u:1') AS s;
 UPDATE shop.item SET n = 2;
-SELECT settle();
+SELECT quiesce();
 SELECT key, redis FROM (VALUES ('u:1'), ('t:1')) k(key), redis('get ' || key);
 CALL change('s:1', 'UPDATE shop.item SET n = 2');
 -- and of a session that listens to the plugin, which is itself again afterwards
@@ -57,15 +57,15 @@ SELECT mlcache.attach('guest', key => 'guest:{id}', action => 'update');
 SELECT mlcache.attach('guest', key => 'copy:{id}', action => 'replicate', columns => '{id,s,n}');
 SELECT mlcache.attach('guest', key => 'strong:{id}', action => 'update', consistency => 'strong', columns => '{id,m,n}');
 SET search_path = public, mlctest;
-SELECT settle();
+SELECT quiesce();
 INSERT INTO shop.guest VALUES (1, 'good', '(1,"{bad,good}")', 1);
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('guest:1');
 SELECT mlcache.get('copy:1');
 SELECT mlcache.get('strong:1');
 SELECT listen() \gset
 UPDATE shop.guest SET n = 2;
-SELECT settle();
+SELECT quiesce();
 SELECT redis('get guest:1');
 SELECT mlcache.get('copy:1');
 SELECT * FROM events();
@@ -75,11 +75,11 @@ CALL change('strong:1', 'UPDATE shop.guest SET n = 0; UPDATE shop.guest SET n = 
 SELECT key, mlcache.get(key) FROM (VALUES ('thing:item'), ('other:item')) k(key);
 SET search_path = mlctest;
 UPDATE shop.thing SET n = 2;
-SELECT settle();
+SELECT quiesce();
 SELECT key, mlcache.get(key) FROM (VALUES ('thing:item'), ('other:item')) k(key);
 SET search_path = public, mlctest;
 INSERT INTO shop.thing VALUES ('shop.guest', 1);
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.warm('shop.thing');
 SELECT redis('exists thing:guest other:guest');
 

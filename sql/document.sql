@@ -75,7 +75,7 @@ SELECT mlcache.attach_query('page:{n}', 'SELECT 1 FROM film WHERE film_id = {n}'
 SELECT mlcache.attach_query('count', 'SELECT count(*) FROM agency', shape => 'row');
 SELECT mlcache.detach_query('page:{id}');
 SELECT mlcache.detach_query('page:{id}');
-SELECT settle();
+SELECT quiesce();
 SELECT redis('EXISTS page:3');
 SELECT tgrelid::regclass FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid
 WHERE tgname = 'mlcache_capture' AND relnamespace = 'films'::regnamespace;
@@ -83,7 +83,7 @@ SELECT viewname FROM pg_views WHERE schemaname = 'films';
 SELECT mlcache.get('count'), mlcache.get('counter');
 SELECT mlcache.get('page:3');
 INSERT INTO agency VALUES (3, 'East');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('count');
 
 -- Partitions, no replica identity, and links of awkward types and values.

@@ -55,7 +55,7 @@ CALL removed('DELETE FROM review WHERE film_id = 1');
 SELECT count(*) FROM mlcache.attach_query('others', 'TABLE other');
 DROP VIEW page;
 SELECT key FROM mlcache.rule WHERE id > 0;
-SELECT settle();
+SELECT quiesce();
 SELECT redis('EXISTS page:2');
 
 -- The tables of a function that cannot be read are named by the user.

@@ -19,7 +19,7 @@ SELECT shown('utc:1'), shown('tokyo:2020-01-01%2020%3A00%3A00+00');
 ALTER TABLE event ALTER id TYPE bigint;
 SELECT shown('tokyo:2020-01-01%2020%3A00%3A00+00');
 DELETE FROM event;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('tokyo:2020-01-01%2020%3A00%3A00+00');
 INSERT INTO event VALUES (1, now(), 'running foxes');
 -- A document of 1.1 could not say its time zone.
@@ -99,7 +99,7 @@ SELECT count(*) FROM mlcache.attach_query('task:{id}', 'SELECT to_json(t) FROM t
 SELECT shown('task:1');
 CREATE FUNCTION stage_json(stage) RETURNS json STABLE LANGUAGE sql AS 'SELECT to_json(words) FROM label WHERE stage = $1::text';
 CREATE CAST (stage AS json) WITH FUNCTION stage_json;
-SELECT followed();
+SELECT quiesce();
 SELECT shown('task:1');
 UPDATE label SET words = 'Waiting';
 SELECT shown('task:1');

@@ -69,11 +69,11 @@ DROP INDEX book_unsold;
 -- VACUUM FULL moves rows, which concerns only those who have read ctid
 INSERT INTO empty VALUES (1, 1), (2, 2);
 DELETE FROM empty WHERE id = 1;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.query('SELECT ctid FROM empty'), mlcache.query('SELECT id FROM empty');
 VACUUM FULL empty;
 UPDATE author SET name = name WHERE id = 20;	-- a commit to wait for
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.query('SELECT ctid FROM empty') IS NOT NULL, (mlcache.last_read()).source;
 SELECT mlcache.query('SELECT id FROM empty'), (mlcache.last_read()).source <> 'load';
 TRUNCATE empty;

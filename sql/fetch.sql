@@ -43,21 +43,21 @@ SELECT json_array_length(mlcache.fetch('long', 'SELECT repeat(''x'', 100) FROM g
 
 -- a change of the table reaches all that has the tag
 UPDATE product SET price = 1000 WHERE id = 1;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.fetch('top', 'SELECT name FROM product ORDER BY price DESC LIMIT 2', tags => '{search}'), came();
 SELECT mlcache.fetch('top', 'SELECT name FROM product WHERE price > $1', '{30}', tags => '{search}'), came();
 -- without the tag, only its ttl and who invalidates it
 SELECT mlcache.fetch('top', 'SELECT name FROM product WHERE price > $1', '{30}'), came();
 SELECT mlcache.invalidate('top');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.fetch('top', 'SELECT name FROM product WHERE price > $1', '{30}'), came();
 SELECT mlcache.fetch('top', 'SELECT name FROM product ORDER BY price DESC LIMIT 2', tags => '{search}'), came();
 SELECT mlcache.fetch('topmost', 'SELECT 1 AS one'), came();
 SELECT mlcache.invalidate('top');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.fetch('topmost', 'SELECT 1 AS one'), came();
 SELECT mlcache.invalidate_pattern('#*:topmost');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.fetch('topmost', 'SELECT 1 AS one'), came();
 -- also where a rule has the very key, and its row changes
 SELECT mlcache.attach('product', key => 'product:{id}');
@@ -72,7 +72,7 @@ SELECT armed();
 SELECT mlcache.fetch('product:1', 'SELECT 1 AS one'), came();
 SELECT mlcache.detach('product', 'product:{id}');
 -- that empties L1
-SELECT settle();
+SELECT quiesce();
 -- a ttl
 SELECT mlcache.fetch('brief', 'SELECT 1 AS one', ttl => '50 ms'), came();
 SELECT pg_sleep(0.06);
@@ -158,7 +158,7 @@ SET search_path = public, mlctest;
 -- DDL: the result has another shape
 SELECT mlcache.fetch('all', 'SELECT * FROM product WHERE id = 1', tags => '{search}'), came();
 ALTER TABLE product ADD COLUMN extra int DEFAULT 7;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.fetch('all', 'SELECT * FROM product WHERE id = 1', tags => '{search}'), came();
 
 -- bad input

@@ -54,10 +54,10 @@ DROP TRIGGER mlcache_capture ON s;
 RESET mlcache.fault_points;
 DROP TRIGGER mlcache_capture ON e;
 TABLE findings;
-SELECT settle(), mlcache.get('s:2'), (mlcache.last_read()).source;
+SELECT quiesce(), mlcache.get('s:2'), (mlcache.last_read()).source;
 SELECT mlcache.repair_rules();
 TABLE findings;
-SELECT settle(), mlcache.get('s:2'), (mlcache.last_read()).source;
+SELECT quiesce(), mlcache.get('s:2'), (mlcache.last_read()).source;
 
 -- a partition with a rule of its own leaves its root
 SELECT id FROM mlcache.attach('e2', key => 'e2:{id}', consistency => 'strong');

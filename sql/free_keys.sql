@@ -19,7 +19,7 @@ SELECT mlcache.set('greeting', 'hello');
 SELECT mlcache.get('greeting');
 SELECT * FROM redis('--raw EXISTS greeting');
 COMMIT;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('greeting'), (mlcache.last_read()).source;
 SELECT * FROM redis('--raw GET greeting');
 SELECT * FROM events();
@@ -27,7 +27,7 @@ SELECT * FROM events();
 -- a time to live, an empty value, any text
 SELECT mlcache.set('short', 'x', '100 s'), mlcache.set('empty', ''),
 	mlcache.set('odd', E'a"\\\n{}ü');
-SELECT settle();
+SELECT quiesce();
 SELECT line::int BETWEEN 1 AND 100 AS ttl FROM redis('--raw TTL short') line;
 SELECT mlcache.get('empty') = '' AS empty, mlcache.get('odd') = E'a"\\\n{}ü' AS odd;
 SELECT mlcache.exists('empty'), mlcache.exists('nothing');
@@ -36,14 +36,14 @@ SELECT * FROM events();
 
 -- L1 has what was read, for the rest of its time
 SELECT mlcache.set('brief', 'x', '10 s'), mlcache.set('touched', 'x', '1 hour');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('greeting'), (mlcache.last_read()).source;
 SELECT mlcache.get('brief'), (mlcache.last_read()).source;
 SELECT mlcache.get('brief'), (mlcache.last_read()).source;
 SELECT mlcache.get('touched'), (mlcache.last_read()).source;
 SELECT mlcache.get('touched'), (mlcache.last_read()).source;
 SELECT mlcache.touch('touched', '50 ms');
-SELECT settle();
+SELECT quiesce();
 CREATE PROCEDURE until_gone(key text) LANGUAGE plpgsql AS $$
 BEGIN
 	FOR i IN 1 .. 600 LOOP
@@ -76,7 +76,7 @@ SELECT mlcache.get('greeting');
 SELECT mlcache.set('short', 'y'), mlcache.delete('short');
 SELECT mlcache.get('short');
 COMMIT;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('greeting'), mlcache.get('short');
 SELECT * FROM events();
 
@@ -99,7 +99,7 @@ SAVEPOINT b;
 SELECT mlcache.delete('empty');
 RELEASE b;
 COMMIT;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('greeting'), mlcache.get('other'), mlcache.get('empty');
 SELECT * FROM events();
 
@@ -109,18 +109,18 @@ SELECT mlcache.set('greeting', 'six');
 PREPARE TRANSACTION 'mlctest';
 SELECT mlcache.get('greeting');
 COMMIT PREPARED 'mlctest';
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('greeting');
 SELECT * FROM events();
 
 -- the entries of rows are the rows': only invalidate goes for them
 INSERT INTO t VALUES (1, 'one');
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 SELECT mlcache.get('fk:1'), (mlcache.last_read()).source;
 SELECT mlcache.get('fk:1'), (mlcache.last_read()).source;
 SELECT mlcache.invalidate('fk:1');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('fk:1'), (mlcache.last_read()).source;
 SELECT * FROM events();
 \set VERBOSITY default
@@ -129,10 +129,10 @@ SELECT mlcache.set('fk:1', 'forged');
 
 -- another time to live: of what is there
 SELECT mlcache.set('t1', 'x'), mlcache.set('t2', 'x', '100 s');
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 SELECT mlcache.touch('t1', '100 s'), mlcache.touch('t2'), mlcache.touch('nothing', '100 s');
-SELECT settle();
+SELECT quiesce();
 SELECT line::int BETWEEN 1 AND 100 AS ttl FROM redis('--raw TTL t1') line;
 SELECT * FROM redis('--raw TTL t2');
 SELECT * FROM redis('--raw EXISTS nothing');
@@ -147,22 +147,22 @@ SELECT mlcache.touch('t3', '50 s'), mlcache.delete('t1'), mlcache.touch('t1', '1
 	mlcache.touch('t2', '10 s'), mlcache.set('t2', 'y');
 SELECT mlcache.get('t3'), mlcache.get('t1'), mlcache.get('t2');
 COMMIT;
-SELECT settle();
+SELECT quiesce();
 SELECT line::int BETWEEN 11 AND 50 AS ttl FROM redis('--raw TTL t3') line;
 SELECT mlcache.get('t3'), mlcache.get('t1'), mlcache.get('t2');
 SELECT * FROM events();
 SELECT mlcache.invalidate_tag('tag');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('t3');
 SELECT mlcache.touch('fk:1', '1 s');
 SELECT mlcache.touch('t2', '0 s');
 
 -- a rule that comes takes its keys over
 SELECT mlcache.set('taken:1', 'mine');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('taken:1');
 SELECT mlcache.attach('t', key => 'taken:{id}');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('taken:1');
 -- also of who checked before it came
 BEGIN;
@@ -171,7 +171,7 @@ SAVEPOINT a;
 SELECT mlcache.attach('t', key => 'late:{id}');
 SELECT listen() \gset
 COMMIT;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('late:1');
 SELECT * FROM events() WHERE event NOT LIKE '%truncate%';
 
@@ -217,7 +217,7 @@ GRANT mlcache_writer TO mlctest_user;
 SET ROLE mlctest_user;
 SELECT mlcache.set('k', 'x');
 RESET ROLE;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('k');
 DROP ROLE mlctest_user;
 

@@ -41,7 +41,7 @@ RESET mlcache.redis_spin;
 
 -- a change is seen once it is applied
 UPDATE p SET name = 'one' WHERE id = 1;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM read('p:1');
 SELECT * FROM read('name:1');
 SELECT * FROM read('doc:one');
@@ -53,10 +53,10 @@ SELECT * FROM read('p:99');
 SELECT mlcache.exists('p:99'), mlcache.exists('p:1');
 SELECT redis('EXISTS p:99');
 INSERT INTO p VALUES (99, 'late', 1);
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM read('p:99');
 DELETE FROM p WHERE id = 99;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM read('p:99');
 
 -- keys that no rendering gives are read, and never cached
@@ -67,7 +67,7 @@ SELECT redis('EXISTS p:01 mlc:{p:01}');
 CREATE TABLE n (x numeric PRIMARY KEY, v int);
 INSERT INTO n VALUES (1.0, 10);
 SELECT mlcache.attach('n', key => 'n:{x}');
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM read('n:1.00');
 SELECT * FROM read('n:1.00');
 SELECT * FROM read('n:1.0');
@@ -76,7 +76,7 @@ SELECT * FROM read('n:7');
 SELECT * FROM read('n:7');
 SELECT redis('EXISTS n:1.00 n:1.0');
 UPDATE n SET v = 11;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM read('n:1.00');
 SELECT * FROM read('n:1.0');
 
@@ -107,7 +107,7 @@ SELECT * FROM read('p:2');
 SELECT value IS NULL FROM read('p:98');
 WITH changed AS (UPDATE p SET price = 0 WHERE id = 3 RETURNING id)
 SELECT mlcache.get('p:' || id) FROM changed;
-SELECT settle();
+SELECT quiesce();
 -- a kept snapshot reads rows
 BEGIN ISOLATION LEVEL REPEATABLE READ;
 SELECT * FROM read('p:2');
@@ -119,7 +119,7 @@ COMMIT;
 -- no older than asked for
 UPDATE p SET name = 'newer' WHERE id = 4;
 SELECT mlcache.get('p:4', min_version => mlcache.last_commit_version());
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('p:5') IS NOT NULL;
 SELECT mlcache.get('p:5', min_version => mlcache.last_commit_version()) IS NOT NULL;
 SELECT source FROM mlcache.last_read();
@@ -142,7 +142,7 @@ SELECT redis('EXISTS mlc:{p:x}');
 CREATE TABLE c (id int PRIMARY KEY, grp int);
 INSERT INTO c VALUES (1, 1), (2, 1);
 SELECT mlcache.attach('c', key => 'c:{grp}');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('c:1');
 
 -- what others wrote past the protocol is not taken
@@ -180,18 +180,18 @@ RESET ROLE;
 SELECT value FROM read('n:1.0');
 SELECT * FROM read('n:1.0');
 TRUNCATE n;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM read('n:1.0');
 
 -- the table changes under the loader
 ALTER TABLE p ADD COLUMN extra int DEFAULT 5;
-SELECT settle();
+SELECT quiesce();
 SELECT value::json->>'extra' AS extra FROM read('p:8');
 ALTER TABLE p ALTER COLUMN id TYPE bigint;
-SELECT settle();
+SELECT quiesce();
 SELECT value::json->>'id' AS id FROM read('p:8');
 ALTER TABLE p RENAME TO q;
-SELECT settle();
+SELECT quiesce();
 SELECT value::json->>'id' AS id FROM read('p:9');
 SELECT redis('FLUSHALL');
 SELECT value::json->>'id' AS id FROM read('p:3');
@@ -218,7 +218,7 @@ DROP TABLE big;
 CREATE TABLE o (id int PRIMARY KEY, v int, open bool);
 INSERT INTO o VALUES (1, 1, true), (2, 1, false);
 SELECT mlcache.attach('o', key => 'o:{id}', filter => 'o.open AND v > 0');
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM read('o:1');
 SELECT * FROM read('o:1');
 SELECT * FROM read('o:2');
@@ -226,10 +226,10 @@ SELECT * FROM read('o:2');
 SELECT * FROM read('o:3');
 INSERT INTO o VALUES (3, 1, false);
 UPDATE o SET v = 2;
-SELECT settle();
+SELECT quiesce();
 SELECT key, value::json->>'v' AS v FROM mlcache.mget('{o:1,o:2,o:3}');
 UPDATE o SET open = NOT open;
-SELECT settle();
+SELECT quiesce();
 SELECT key, value::json->>'open' AS open FROM mlcache.mget('{o:1,o:2,o:3}');
 SELECT redis('EXISTS o:1 o:2 o:3');
 SELECT mlcache.warm('o', 'id = 1');

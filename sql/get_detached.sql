@@ -39,7 +39,7 @@ SELECT mlcache.set('gone:1', 'mine'), mlcache.get('gone:1');
 ROLLBACK;
 SELECT mlcache.get('gone:1');
 SELECT mlcache.set('gone:1', 'mine'), mlcache.set('gone:2', 'too');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('gone:1'), mlcache.get('gone:3') IS NULL;
 DELETE FROM mlcache.detached WHERE key = 'dropped:{id}';
 SELECT mlcache.get('dropped:1') IS NULL;

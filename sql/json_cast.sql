@@ -17,7 +17,7 @@ SELECT mlcache.attach('guest', key => 's:{id}', action => 'update', consistency 
 SELECT mlcache.attach('guest', key => 'n:{id}', action => 'update', columns => '{id,n}');
 SELECT armed();
 INSERT INTO guest VALUES (1, 'good', '(1,"{bad,good}")', 1);
-SELECT settle();
+SELECT quiesce();
 CREATE VIEW cached AS
 	SELECT key, redis FROM (VALUES ('n:1'), ('r:1'), ('t:1'), ('u:1')) k(key), redis('get ' || key);
 
@@ -25,7 +25,7 @@ CREATE VIEW cached AS
 SELECT key, mlcache.get(key) FROM (VALUES ('u:1'), ('r:1'), ('t:1'), ('s:1'), ('n:1')) k(key);
 SELECT listen() \gset
 UPDATE guest SET n = 2;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM cached;
 SELECT * FROM events();
 CALL change('s:1', 'UPDATE guest SET n = 0; UPDATE guest SET n = 2');
@@ -35,7 +35,7 @@ CREATE FUNCTION tells(mood) RETURNS json STABLE LANGUAGE sql AS $$ SELECT json_b
 CREATE CAST (mood AS json) WITH FUNCTION tells(mood);
 SELECT listen() \gset
 UPDATE guest SET n = 3;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('r:1');		-- the relay may not have loaded it yet
 SELECT * FROM cached;
 SELECT * FROM events();
@@ -45,7 +45,7 @@ CREATE OR REPLACE FUNCTION tells(mood) RETURNS json STABLE LANGUAGE plpgsql AS
 SELECT mlcache.get('u:1');
 SELECT listen() \gset
 UPDATE guest SET n = 4;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('r:1');
 SELECT * FROM cached;
 SELECT * FROM events();

@@ -18,11 +18,11 @@ UPDATE a SET v = '*' WHERE v = '{x}';
 DELETE FROM a WHERE v LIKE 'a %';
 SELECT * FROM events();
 -- and reaches Redis like that: nothing but that very key goes
-SELECT settle();
+SELECT quiesce();
 SELECT redis('MSET "a:%2A" x "a:*" x a:other x') \gset
 INSERT INTO a VALUES ('x*');
 UPDATE a SET n = 1 WHERE v = '*';
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM redis('MGET "a:%2A" "a:*" a:other') WITH ORDINALITY;
 DROP TABLE a, b;
 
@@ -91,11 +91,11 @@ SELECT key, null_keys FROM mlcache.stat_rules ORDER BY id;
 -- under wal capture the decoder counts, so the relay does, too: at least one
 ALTER TABLE n REPLICA IDENTITY FULL;
 SELECT mlcache.attach('n', key => 'full:{a}:{b}');
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 INSERT INTO n VALUES (4, 4, NULL);
 SELECT * FROM events();
-SELECT settle();
+SELECT quiesce();
 SELECT null_keys > 0 AS counted FROM mlcache.stat_rules WHERE key LIKE 'full:%';
 DROP TABLE n;
 

@@ -127,7 +127,7 @@ SELECT shown('label');
 SELECT setval('mlcache.rule_id_seq', min(id), false) > 0 FROM mlcache.rule WHERE id > 0;
 CREATE TABLE task_2 AS TABLE task;
 CREATE OR REPLACE VIEW tasks AS TABLE task_2;
-SELECT followed();
+SELECT quiesce();
 SELECT shown('tasks:done');
 INSERT INTO task_2 VALUES ('done');
 SELECT shown('tasks:done');

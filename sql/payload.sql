@@ -11,7 +11,7 @@ SELECT mlcache.attach('t', key => 'u:{id}', action => 'update');
 SELECT mlcache.attach('t', key => 'r:{id}', action => 'replicate', capture => 'trigger');
 SELECT mlcache.attach('t', key => 'c:{id}', action => 'update', columns => '{ts,id,"Na me"}');
 -- what changes from here on is replicated
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 
 CREATE FUNCTION payloads() RETURNS TABLE (op text, key text, payload text) LANGUAGE sql AS $$
@@ -59,12 +59,12 @@ INSERT INTO t (id, n) VALUES (1, 8) ON CONFLICT (id) DO UPDATE SET n = excluded.
 UPDATE t SET n = 9 WHERE id = 1;
 COMMIT;
 SELECT op, key, payload::json->>'n' AS n FROM payloads();
-SELECT settle();
+SELECT quiesce();
 SELECT redis('GET r:1')::json->>'n' AS n;
 -- update never makes an entry, replicate does
 SELECT redis('EXISTS u:1');
 DELETE FROM t WHERE id = 1;
-SELECT settle();
+SELECT quiesce();
 SELECT redis('EXISTS r:1');
 DROP TABLE t;
 

@@ -8,7 +8,7 @@ CREATE TABLE t (id int PRIMARY KEY, grp int);
 SELECT mlcache.attach('w', key => 'w:{id}');
 SELECT mlcache.attach('t', key => 'g:{grp}');
 -- the relay's slot waits for the end of all transactions, prepared ones, too
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 
 BEGIN;
@@ -53,11 +53,11 @@ SELECT * FROM events();
 BEGIN;
 INSERT INTO t VALUES (7, 7);
 PREPARE TRANSACTION 'mlctest';
-SELECT settle() \gset
+SELECT quiesce() \gset
 SELECT redis('MSET g:7 stale') \gset
 SELECT redis('GET g:7');
 COMMIT PREPARED 'mlctest';
-SELECT settle();
+SELECT quiesce();
 SELECT redis('GET g:7');
 
 -- rules cannot come or go in it, tables with rules can

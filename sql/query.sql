@@ -22,7 +22,7 @@ SELECT mlcache.watch('product');
 SELECT armed();
 SELECT mlcache.query(:'both'), came(), why(:'both');
 SELECT mlcache.watch('stock');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.reset_stats();
 SELECT count(*) FROM mlcache.stat_queries;
 
@@ -34,10 +34,10 @@ INSERT INTO note VALUES (1, 'a');
 SELECT key FROM mlcache.attach('note', key => 'note:{id}', capture => 'wal');
 SELECT armed();
 SELECT redis('CONFIG RESETSTAT');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.query(:'one', '{1}'), came();
 SELECT split_part(line, ',', 1) FROM redis('INFO commandstats') line WHERE line LIKE 'cmdstat_mget:%';
-SELECT settle();
+SELECT quiesce();
 
 -- other parameters, ttl or settings: another entry
 SELECT mlcache.query(:'one', '{2}'), came();
@@ -64,13 +64,13 @@ SELECT mlcache.query(:'tenant'), came();
 -- changes, and the tables that they are counted for
 SELECT mlcache.query(:'both'), came();
 UPDATE stock SET n = 6;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.query(:'both'), came();
 UPDATE stock SET n = 7;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.query(:'both'), came();
 UPDATE product SET name = 'new' WHERE id = 1;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.query(:'both'), came();
 SELECT mlcache.query(:'both'), came();
 SELECT kind, hits_l1, hits_l2, misses, fills, not_cached, removed, removed_by, evicted FROM mlcache.stat_queries WHERE query = :'both';
@@ -120,7 +120,7 @@ SELECT armed();
 
 -- reads inside a load go to their tables, although they are cached
 SELECT mlcache.watch('note');
-SELECT settle();
+SELECT quiesce();
 \set inner 'SELECT mlcache.get(''note:1'')::json->>''body'' AS get, (mlcache.get_row(NULL::note, 1)).body AS get_row, '
 \set inner :inner '(SELECT value::json->>''body'' FROM mlcache.mget(''{note:1}'')) AS mget'
 \set nested 'SELECT mlcache.query(''SELECT body FROM note'') AS query'
@@ -132,7 +132,7 @@ SELECT mlcache.query(:'inner'), came(), why(:'inner');
 SELECT mlcache.query(:'nested'), came(), why(:'nested');
 SELECT mlcache.query(:'fetched'), came(), why(:'fetched');
 UPDATE note SET body = 'b';
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.query(:'inner'), came();
 SELECT mlcache.query(:'nested'), came();
 SELECT mlcache.query(:'fetched'), came();
@@ -154,7 +154,7 @@ SELECT armed();
 
 -- an error gives the lease back
 SELECT count(*) AS guards FROM redis($$--scan --pattern 'mlc:{#r:*'$$) \gset
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.query('SELECT 1 / (n - 7) FROM stock');
 SELECT mlcache.query('SELECT n FROM stock'), came(), why('SELECT n FROM stock');
 SELECT count(*) - :guards FROM redis($$--scan --pattern 'mlc:{#r:*'$$);

@@ -40,7 +40,7 @@ SELECT * FROM found();
 
 -- This moves a row, and leaves the entries.
 UPDATE product SET extra = 1 WHERE id = 2;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM found();
 SELECT current_setting('app.tenant'), current_user = session_user, current_setting('transaction_read_only');
 SELECT count(*) FROM mlcache.audit('product', sample => 0);
@@ -60,7 +60,7 @@ SELECT mlcache.query(:'one', '{4}'), came();
 RESET ROLE;
 RESET mlcache.fault_points;
 UPDATE product SET name = 'new' WHERE id > 2;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM found();
 SELECT count(*) FROM mlcache.audit('other');
 
@@ -73,7 +73,7 @@ DROP TABLE scratch;
 RESET ROLE;
 
 SELECT count(*) FROM found(repair => true);
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM found();
 SELECT mlcache.query(:'one', '{3}'), came();
 

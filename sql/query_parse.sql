@@ -16,7 +16,7 @@ BEGIN
 END $$;
 SELECT mlcache.watch('event');
 SELECT armed();
-SELECT settle();
+SELECT quiesce();
 
 -- literals are read under the settings of the call
 \set at 'SELECT id FROM event WHERE at = ''2026-01-01'''
@@ -55,7 +55,7 @@ ROLLBACK;
 SELECT ask(:'glad'), ask('SELECT glad()');
 ALTER TYPE mood RENAME VALUE 'glad' TO 'happy';
 ALTER TYPE mood RENAME VALUE 'sad' TO 'glad';
-SELECT settle();
+SELECT quiesce();
 SELECT ask(:'glad'), ask('SELECT glad()');
 
 -- the fields of a composite type, also in a function
@@ -63,10 +63,10 @@ CREATE FUNCTION fields() RETURNS json LANGUAGE plpgsql AS $$
 BEGIN
 	RETURN (SELECT to_json(f) FROM (SELECT (pair).* FROM event WHERE id = 1) f);
 END $$;
-SELECT settle();
+SELECT quiesce();
 SELECT ask('SELECT (pair).* FROM event WHERE id = 1'), ask('SELECT fields()');
 ALTER TYPE pair ADD ATTRIBUTE c int;
-SELECT settle();
+SELECT quiesce();
 SELECT ask('SELECT (pair).* FROM event WHERE id = 1'), ask('SELECT fields()');
 
 -- parameters take the new type of their column
@@ -74,10 +74,10 @@ SELECT ask('SELECT (pair).* FROM event WHERE id = 1'), ask('SELECT fields()');
 \set by_mood 'SELECT id FROM event WHERE mood = $1'
 SELECT ask(:'by_id', '{1}'), ask(:'by_mood', '{glad}');
 ALTER TABLE event ALTER id TYPE bigint;
-SELECT settle();
+SELECT quiesce();
 SELECT ask(:'by_id', '{3000000000}');
 ALTER TABLE event ALTER mood TYPE text;
-SELECT settle();
+SELECT quiesce();
 SELECT ask(:'by_mood', '{glad}');
 
 -- a reason tells tables of one name apart
@@ -91,7 +91,7 @@ SELECT reason FROM mlcache.explain_reads('SELECT origin FROM event') WHERE relat
 
 -- a setting of the database, which the query does not name
 CREATE EXTENSION pg_trgm SCHEMA public;
-SELECT settle();
+SELECT quiesce();
 \set similar 'SELECT ''running'' % ''run'' AS similar'
 \c
 SELECT public.ask(:'similar');

@@ -106,7 +106,7 @@ FROM unnest(ARRAY['now()::date', 'current_date', 'day_of(now())', 'stamp()', $$n
 SELECT count(*) FROM mlcache.explain_reads('SELECT to_timestamp(0)::date');
 RESET TimeZone;
 DROP FUNCTION day_of, stamp, refusal;
-SELECT settle();
+SELECT quiesce();
 
 -- any role records, but only its own keys, and guesses no secret
 CREATE ROLE regress_recorder;
@@ -119,7 +119,7 @@ SELECT mlcache.begin_recording('a', '{primary_conninfo=guess}');
 SELECT mlcache.begin_recording('a', '{ROLE=postgres}');
 RESET ROLE;
 DROP ROLE regress_recorder;
-SELECT settle();
+SELECT quiesce();
 
 -- hits that cannot be handed on
 SELECT reason FROM mlcache.end_recording(mlcache.begin_recording('a'), '{item:1}', mlcache.fill_version());

@@ -56,7 +56,7 @@ SELECT r::int BETWEEN 1 AND 3600000 AS expires FROM redis('PTTL o:2') r;
 CREATE OR REPLACE FUNCTION order_document(int) RETURNS text STABLE LANGUAGE plpgsql AS $$ BEGIN RAISE 'broken'; END $$;
 SELECT redis('SET order:2 stale') \gset
 UPDATE item SET what = 'blot' WHERE id = 2;
-SELECT settle();
+SELECT quiesce();
 SELECT redis('EXISTS order:2');
 
 -- the loader is run as the owner of the table, with a search_path of its own
@@ -75,7 +75,7 @@ SELECT id FROM mlcache.attach('orders', key => 'order:{id}', action => 'refresh'
 -- otherwise the oldest loads, for the relay as for readers
 SELECT id FROM mlcache.attach('item', key => 'both:{id}', loader => $$SELECT 'oldest'$$);
 SELECT id FROM mlcache.attach('orders', key => 'both:{id}', action => 'refresh', loader => $$SELECT 'newest'$$);
-SELECT settle();
+SELECT quiesce();
 INSERT INTO orders VALUES (5);
 SELECT wait_for('GET both:5', 'oldest');
 

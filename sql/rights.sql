@@ -72,7 +72,7 @@ SELECT umoptions FROM pg_user_mappings WHERE srvname = 'redis';
 SELECT * FROM mlcache.stat_servers WHERE last_error ~ 'hunter2';
 RESET ROLE;
 DROP USER MAPPING FOR PUBLIC SERVER redis;
-SELECT settle();
+SELECT quiesce();
 
 -- every object is documented
 SELECT pg_describe_object(classid, objid, 0) FROM pg_depend

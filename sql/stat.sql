@@ -33,19 +33,19 @@ SELECT * FROM seen WHERE operation ~ '^(get|fill)';
 -- free keys and fetch have rows of their own, once there is something to tell
 SELECT count(*) FROM mlcache.attach('p', tag => 'p');
 SELECT mlcache.set('note', 'x');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('note'), mlcache.get('nothing');
 SELECT mlcache.get('note');
 SELECT count(mlcache.fetch('count', 'SELECT count(*) FROM p', tags => '{p}')) FROM generate_series(1, 3);
 -- a pattern empties L1
 SELECT mlcache.invalidate_pattern('nothing:*');
-SELECT settle();
+SELECT quiesce();
 SELECT count(mlcache.fetch('count', 'SELECT count(*) FROM p', tags => '{p}'));
 BEGIN;
 UPDATE p SET name = name WHERE id = 1;
 SELECT count(mlcache.fetch('count', 'SELECT count(*) FROM p', tags => '{p}'));
 COMMIT;
-SELECT settle();
+SELECT quiesce();
 SELECT id, events FROM mlcache.stat_rules WHERE id <= 0 ORDER BY id;
 SELECT * FROM rules WHERE key IN ('free keys', 'fetch');
 SELECT * FROM seen WHERE operation ~ '^fetch';
@@ -88,7 +88,7 @@ SELECT * FROM seen WHERE operation = 'get L2';
 SELECT mlcache.reset_stats();
 UPDATE account SET balance = 90;
 BEGIN; UPDATE account SET balance = 80; ROLLBACK;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM seen WHERE operation IN ('quarantine', 'release');
 SELECT operation, count > 0 AS some, times FROM seen WHERE operation = 'apply';
 
@@ -125,7 +125,7 @@ END
 $$;
 SELECT (mlcache.attach('account', key => 'late:{id}', consistency => 'strong',
 	loader => 'SELECT public.forget_lease(''late:'' || $1)')).id > 0 AS attached;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('late:1');
 SELECT mlcache.get('late:1');
 SELECT * FROM rules WHERE key = 'late:{id}';

@@ -44,7 +44,7 @@ BEGIN
 		UPDATE account SET balance = balance WHERE id = 4;
 		COMMIT;
 		PERFORM read('account:4');
-		PERFORM settle();
+		PERFORM quiesce();
 		n := n + (SELECT count(*) FROM read('account:4') WHERE source = 'load');
 		COMMIT;
 	END LOOP;

@@ -70,7 +70,7 @@ SELECT mlcache.get('account:3') = :'written' AS same;
 CALL change('account:100', 'INSERT INTO account VALUES (100, 1) ON CONFLICT (id) DO UPDATE SET balance = 1');
 
 -- what was not cached is not made
-SELECT settle();
+SELECT quiesce();
 UPDATE account SET balance = 9 WHERE id = 9;
 SELECT mlcache.get('account:9'), (mlcache.last_read()).source = 'L2' AS through;
 
@@ -115,7 +115,7 @@ BEGIN;
 UPDATE account SET balance = 11 WHERE id = 1;
 PREPARE TRANSACTION 'strong_update';
 COMMIT PREPARED 'strong_update';
-SELECT settle();
+SELECT quiesce();
 SELECT redis('EXISTS account:1');
 SELECT mlcache.detach('account');
 SELECT (mlcache.attach('account', key => 'account:{id}', consistency => 'strong', action => 'update',

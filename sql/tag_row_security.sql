@@ -15,8 +15,8 @@ SELECT count(mlcache.attach('post', tag => 'front'));
 SELECT count(mlcache.attach('post', tag => 'tenant:{tenant}'));
 SELECT mlcache.attach('post', key => 'post:{id}');
 SELECT armed();
-\set fill 'SELECT mlcache.set(''a'', ''1'', tags => ''{front}''), mlcache.set(''b'', ''2'', tags => ''{tenant:1}''), mlcache.set(''c'', ''3'', tags => ''{tenant:2}''); SELECT settle();'
-\set alive 'SELECT settle(); SELECT string_agg(key, '' '' ORDER BY key) FROM mlcache.mget(''{a,b,c}'') WHERE value IS NOT NULL;'
+\set fill 'SELECT mlcache.set(''a'', ''1'', tags => ''{front}''), mlcache.set(''b'', ''2'', tags => ''{tenant:1}''), mlcache.set(''c'', ''3'', tags => ''{tenant:2}''); SELECT quiesce();'
+\set alive 'SELECT quiesce(); SELECT string_agg(key, '' '' ORDER BY key) FROM mlcache.mget(''{a,b,c}'') WHERE value IS NOT NULL;'
 :fill
 :alive
 

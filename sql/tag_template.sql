@@ -17,7 +17,7 @@ DECLARE
 	tag text;
 	tags text[] := '{}';
 BEGIN
-	PERFORM settle();
+	PERFORM quiesce();
 	FOREACH tag IN ARRAY ARRAY['film:7', 'film:8', '[%] a:b c-1', 'film:{film}', 'other'] LOOP
 		PERFORM mlcache.fetch('page', 'SELECT 1', tags => ARRAY[tag]);
 		IF (mlcache.last_read()).source NOT IN ('L1', 'L2') THEN

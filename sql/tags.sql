@@ -23,42 +23,42 @@ BEGIN
 	RETURN true;
 END $$;
 SELECT refill();
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT * FROM events();
 
 -- any change of the table
 INSERT INTO product VALUES (1, 'one', 1);
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT * FROM events();
 SELECT refill();
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 UPDATE product SET price = 2;
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT * FROM events();
 SELECT refill();
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 DELETE FROM product;
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT refill();
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 TRUNCATE product;
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT * FROM events();
 -- and nothing else: what is rolled back, what changes nothing
 SELECT refill();
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 BEGIN; INSERT INTO product VALUES (2, 'two', 2); ROLLBACK;
 UPDATE product SET price = 3 WHERE id = 99;
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT * FROM events();
 -- once a transaction, whatever the number of rows
@@ -68,28 +68,28 @@ SELECT * FROM events();
 INSERT INTO heap VALUES (1);
 UPDATE heap SET n = 2;
 DELETE FROM heap;
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT * FROM events();
 
 -- by hand
 SELECT refill();
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 SELECT mlcache.invalidate_tag('other');
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT * FROM events();
 -- in L1, too, what has the tag and nothing else
 SELECT count(mlcache.get(k)) FROM unnest('{a,d,e}'::text[]) k;
 SELECT k, mlcache.get(k), (mlcache.last_read()).source FROM unnest('{a,d,e}'::text[]) k;
 SELECT mlcache.invalidate_tag('search');
-SELECT settle();
+SELECT quiesce();
 SELECT k, mlcache.get(k), (mlcache.last_read()).source FROM unnest('{a,d,e}'::text[]) k;
 SELECT refill();
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.invalidate_tag('other');
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 -- in the order of the calls, within a transaction
 BEGIN;
@@ -97,7 +97,7 @@ SELECT mlcache.set('a', 'before', NULL, '{other}'), mlcache.invalidate_tag('othe
 	mlcache.set('b', 'after', NULL, '{other}');
 SELECT mlcache.get('a'), mlcache.get('b');
 COMMIT;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('a'), mlcache.get('b');
 SELECT * FROM events();
 -- and from one to the next, however they are put together
@@ -119,59 +119,59 @@ SELECT mlcache.get('a');
 ROLLBACK TO s;
 SELECT mlcache.get('a');
 COMMIT;
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT * FROM events();
 
 -- a filter, evaluated where the row changes
 SELECT mlcache.attach('product', tag => 'cheap', filter => 'price < 100');
 SELECT mlcache.set('c', 'c', NULL, '{cheap}');
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 INSERT INTO product VALUES (2000, 'dear', 2000);
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT * FROM events();
 UPDATE product SET price = 1 WHERE id = 2000;
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT * FROM events();
 SELECT mlcache.set('c', 'c', NULL, '{cheap}');
-SELECT settle();
+SELECT quiesce();
 UPDATE product SET price = 200 WHERE id = 2000;
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT mlcache.detach('product', tag => 'cheap');
 
 -- many members take many steps
 SELECT count(mlcache.set('m' || i, 'x', '1 hour', '{many}')) FROM generate_series(1, 3000) i;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM redis('--raw EXISTS m1 m1500 m3000');
 SELECT mlcache.invalidate_tag('many');
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM redis('--raw EXISTS m1 m1500 m3000');
 SELECT count(*) FROM mlcache.mget((SELECT array_agg('m' || i) FROM generate_series(1, 3000) i)) WHERE value IS NOT NULL;
 
 -- patterns
 SELECT refill(), mlcache.set('list:1', 'x'), mlcache.set('list:{2}', 'y'), mlcache.set('liste', 'z');
-SELECT settle();
+SELECT quiesce();
 SELECT listen() \gset
 BEGIN;
 SELECT mlcache.set('list:3', 'before'), mlcache.invalidate_pattern('list:*'), mlcache.set('list:4', 'after');
 SELECT * FROM mlcache.mget(ARRAY['list:1','list:{2}','list:3','list:4','liste']);
 COMMIT;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM mlcache.mget(ARRAY['list:1','list:{2}','list:3','list:4','liste']);
 SELECT * FROM events();
 SELECT mlcache.invalidate_pattern('[a-c^]');
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 -- a row's entry, also in L1
 SELECT mlcache.attach('product', key => 'pr:{id}');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('pr:10'), mlcache.get('pr:10'), (mlcache.last_read()).source;
 SELECT mlcache.invalidate_pattern('pr:*');
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('pr:10'), (mlcache.last_read()).source;
 
 -- bad input
@@ -194,9 +194,9 @@ SELECT mlcache.invalidate_pattern('[a-]');
 
 -- detach: what had the tag goes, since nobody follows the table any more
 SELECT refill();
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.detach('product', tag => 'search');
-SELECT settle();
+SELECT quiesce();
 SELECT alive();
 SELECT tag, key FROM mlcache.rules ORDER BY id;
 DROP TABLE product, heap;

@@ -45,7 +45,7 @@ GRANT SELECT ON mlctest.ways TO PUBLIC;
 -- A session without a tenant must not fill a key that tenants compute too.
 CREATE FUNCTION any_tenant(OUT name text) SECURITY DEFINER LANGUAGE plpgsql AS
 	$$ BEGIN EXECUTE 'SELECT set' || 'ting(''app.tenant'')' INTO name; END $$;
-SELECT settle();
+SELECT quiesce();
 SELECT ask('SELECT any_tenant()');
 \set unguarded 'SELECT any_tenant() AS unguarded WHERE current_setting(''application_name'') <> '''''
 SET mlcache.fault_points = 'reader-unforeseen=skip';
@@ -73,7 +73,7 @@ SET ROLE regress_clerk;
 SELECT ask('SELECT body FROM own'), ask('SELECT owns(), is_clerk()') FROM generate_series(1, 2);
 
 -- A policy, a membership or an exemption counts at once, and the next result is cached.
-\set owns 'SELECT ask(''SELECT owns()''); SELECT FROM settle(); SELECT FROM ask(''SELECT owns()''); SELECT ask(''SELECT owns()'');'
+\set owns 'SELECT ask(''SELECT owns()''); SELECT FROM quiesce(); SELECT FROM ask(''SELECT owns()''); SELECT ask(''SELECT owns()'');'
 :owns
 RESET ROLE; GRANT regress_lib TO regress_clerk; SET ROLE regress_clerk;
 :owns

@@ -38,10 +38,10 @@ COMMIT;
 SELECT * FROM events();
 
 -- in a Redis: the entries of these rules and no others
-SELECT settle();
+SELECT quiesce();
 SELECT redis('MSET a:1 x b:1 x b:2 x ba:1 x bab:1 x c:1 x') \gset
 TRUNCATE b;
-SELECT settle();
+SELECT quiesce();
 SELECT * FROM redis('MGET a:1 b:1 b:2 ba:1 bab:1 c:1') WITH ORDINALITY;
 
 -- session_replication_role does not keep it back

@@ -134,23 +134,23 @@ CREATE SCHEMA second;
 PREPARE listed AS TABLE items;
 SELECT why('EXECUTE listed'), why('EXECUTE listed');
 CREATE TABLE second.items (id int);
-SELECT settle();
+SELECT quiesce();
 SELECT why('EXECUTE listed', '{"search_path=shop, mlctest"}'), why('EXECUTE listed');
 DROP SCHEMA second CASCADE;
 
 -- Each recording gets the relations of a cached plan, a view among them.
 CREATE FUNCTION listing() RETURNS bigint STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM items); END';
-SELECT settle();
+SELECT quiesce();
 SELECT ask('SELECT listing()'), ask('SELECT listing() AS again'), ask('SELECT listing() AS again');
 ALTER VIEW items SET (check_option = local);
-SELECT settle();
+SELECT quiesce();
 SELECT ask('SELECT listing() AS again');
 
 -- The rows of a held cursor were read before the recording.
 CREATE FUNCTION next_row(c refcursor) RETURNS int LANGUAGE plpgsql AS 'DECLARE n int; BEGIN FETCH c INTO n; RETURN n; END';
 CREATE FUNCTION own_row() RETURNS int LANGUAGE plpgsql AS
 	'DECLARE c CURSOR FOR SELECT id FROM item; n int; BEGIN OPEN c; n := next_row(c); CLOSE c; RETURN n; END';
-SELECT settle();
+SELECT quiesce();
 DECLARE held CURSOR WITH HOLD FOR SELECT id FROM item, generate_series(1, 9);
 SELECT why('FETCH held');
 SELECT why($$ SELECT next_row('held') $$);

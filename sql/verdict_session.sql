@@ -38,7 +38,7 @@ SELECT mlcache.watch('item');
 SELECT armed();
 CREATE FUNCTION mlctest.twice(sql text, params text[] DEFAULT NULL) RETURNS boolean LANGUAGE plpgsql AS
 	$$ BEGIN PERFORM ask(sql, params); RETURN ask(sql, params) ~ '\(hit\)$'; END $$;
-SELECT settle();
+SELECT quiesce();
 
 -- A hit would not set a setting.  That holds also where the load has found the value in place.
 SET app.tenant = 'a';
@@ -96,7 +96,7 @@ RESET default_text_search_config;
 -- The check of a domain is part of the load.
 CREATE DOMAIN own AS int CHECK (current_setting('app.tenant') = 'a');
 CREATE FUNCTION checked() RETURNS int STABLE LANGUAGE plpgsql AS 'DECLARE n own = 1; BEGIN RETURN n; END';
-SELECT settle();
+SELECT quiesce();
 SELECT twice('SELECT id::own FROM item'), twice('SELECT checked()'), why('SELECT id::own FROM item');
 SET app.tenant = 'b';
 SELECT ask('SELECT id::own FROM item');
@@ -130,14 +130,14 @@ DROP DOMAIN pg_temp.dated;
 -- Tenants may have functions of one name.
 CREATE SCHEMA north; CREATE FUNCTION north.tenant() RETURNS int STABLE RETURN 1;
 CREATE SCHEMA south; CREATE FUNCTION south.tenant() RETURNS int STABLE RETURN 2;
-SELECT settle();
+SELECT quiesce();
 SET search_path = north, mlctest;
 SELECT why('SELECT tenant()'), why('SELECT tenant()', '{"search_path=north, mlctest"}');
 SET search_path = shop, mlctest;
 DROP SCHEMA north, south CASCADE;
 
 -- Text that becomes a time may be "now".
-SELECT settle();
+SELECT quiesce();
 SELECT ARRAY['TimeZone=' || current_setting('TimeZone')] AS zone \gset
 SELECT sql, twice(sql), why(sql, :'zone'), why(sql, :'zone', '1 min') FROM unnest(ARRAY[
 	$$ SELECT id FROM item WHERE during && '[now,)' $$, $$ SELECT '{2020-01-01,today}'::date[] $$, $$ SELECT '(today)'::dated $$,
@@ -165,27 +165,27 @@ SELECT count(*) FROM mlcache.attach_query('name', format('SELECT %s::oid::regcla
 SELECT armed();
 SELECT mlcache.get('name'), (mlcache.last_read()).source;
 ALTER TABLE former RENAME TO latter;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.get('name');
 
 -- A row type is a read of its table's definition, watched or not.
 SELECT twice('SELECT shaped(doc) FROM item'), twice('SELECT wide()');
 ALTER TABLE shape ADD colour text;
-SELECT settle();
+SELECT quiesce();
 SELECT ask('SELECT shaped(doc) FROM item'), ask('SELECT wide()');
 ALTER TABLE "Size" ADD height int;
-SELECT settle();
+SELECT quiesce();
 SELECT ask('SELECT wide()');
 SET mlcache.fault_points = 'reach-type=skip';
 SELECT twice('SELECT shaped(doc) AS unguarded FROM item');
 RESET mlcache.fault_points;
 ALTER TABLE shape DROP colour;
-SELECT settle();
+SELECT quiesce();
 SELECT ask('SELECT shaped(doc) AS unguarded FROM item');
 
 -- This session has compiled the function with the column's former type.
 ALTER TABLE "Size" ALTER width TYPE numeric;
-SELECT settle();
+SELECT quiesce();
 SELECT ask('SELECT wide()'), why('SELECT wide()');
 \connect
 SET search_path = shop, mlctest;
@@ -194,7 +194,7 @@ SELECT ask('SELECT wide()'), ask('SELECT wide()');
 
 -- A library's settings count once it is loaded, so the load that loads it is not cached.
 CREATE FUNCTION alike() RETURNS real STABLE LANGUAGE plpgsql AS $$ BEGIN RETURN similarity('a', 'a'); END $$;
-SELECT settle();
+SELECT quiesce();
 SELECT ask('SELECT alike()') FROM generate_series(1, 3);
 
 -- The highest parameter is refused before room is made for it.
@@ -206,7 +206,7 @@ CREATE SCHEMA caller;
 SELECT count(run(format('CREATE FUNCTION caller.%I() RETURNS int LANGUAGE plpgsql AS %L', 'of_' || proname,
 	format('BEGIN IF false THEN PERFORM pg_catalog.%I(); END IF; RETURN 1; END', proname)))) > 500
 FROM (SELECT DISTINCT proname FROM pg_proc WHERE provolatile <> 'i' AND pronamespace = 'pg_catalog'::regnamespace) f;
-SELECT settle();
+SELECT quiesce();
 CREATE FUNCTION caller.estimate(name) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
 	PERFORM mlcache.estimate_reads(format('SELECT caller.%I()', 'of_' || $1));

@@ -34,7 +34,7 @@ SELECT left(:'c', 8) = lpad(to_hex(timeline_id), 8, '0') AS timeline FROM pg_con
 -- asynchronous commits have one, too, and are waited for
 SET synchronous_commit = off;
 INSERT INTO t VALUES (4);
-SELECT settle();
+SELECT quiesce();
 RESET synchronous_commit;
 
 -- waiting
@@ -67,7 +67,7 @@ RESET ROLE;
 DROP ROLE mlctest_user;
 
 -- a paused server is waited for, a resumed one has everything
-SELECT settle() \gset
+SELECT quiesce() \gset
 SELECT mlcache.pause('redis');
 SELECT paused();
 SELECT redis('SET t:3 stale') \gset
@@ -75,7 +75,7 @@ UPDATE t SET v = 1 WHERE id = 3;
 SELECT mlcache.wait_applied(mlcache.last_commit_version(), '100 ms');
 SELECT redis('GET t:3');
 SELECT mlcache.resume('redis');
-SELECT settle();
+SELECT quiesce();
 SELECT redis('GET t:3');
 SELECT armed();
 

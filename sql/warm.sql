@@ -31,7 +31,7 @@ SELECT count(*) FROM mlcache.stat_progress;
 
 -- a change is loaded again
 UPDATE w SET name = 'new' WHERE id = 7;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.warm('w', 'id < 100');
 SELECT value::json->>'name', source FROM read('w:7');
 
@@ -39,7 +39,7 @@ SELECT value::json->>'name', source FROM read('w:7');
 -- types write is written as keys have it, what the caller writes as he does
 SELECT mlcache.attach('w', key => 'group:{grp}', loader => 'SELECT count(*) FROM w WHERE grp = $1');
 SELECT mlcache.attach('w', key => 'day:{day}', columns => '{id}');
-SELECT settle();
+SELECT quiesce();
 SET datestyle = 'SQL, DMY';
 SELECT mlcache.warm('w', $$day <= '05/01/2026'$$);
 SELECT * FROM read('day:2026-01-05');

@@ -26,14 +26,14 @@ CREATE VIEW watched AS SELECT string_agg(relation || CASE WHEN active THEN '' EL
 
 -- a database without rules caches as soon as the commit is applied
 SELECT mlcache.watch('a');
-SELECT settle();
+SELECT quiesce();
 SELECT outcome('TABLE a'), outcome('TABLE a');
 SELECT mlcache.watch('a');
 SELECT count(*) FROM mlcache.check_setup() WHERE item = 'relay' AND detail ~ 'It runs';
 SELECT mlcache.set('free', 'value');
-SELECT settle(), mlcache.get('free');
+SELECT quiesce(), mlcache.get('free');
 SELECT mlcache.unwatch('a'), mlcache.unwatch('a'), mlcache.watch('b');
-SELECT settle(), outcome('TABLE a');
+SELECT quiesce(), outcome('TABLE a');
 
 -- what cannot be watched
 SELECT mlcache.watch('unlogged');
@@ -77,7 +77,7 @@ DROP ROLE regress_watcher;
 ALTER TABLE a DISABLE TRIGGER ALL;
 ALTER TABLE p1 DISABLE TRIGGER USER;
 TABLE watched;
-SELECT settle(), outcome('TABLE a'), outcome('TABLE p');
+SELECT quiesce(), outcome('TABLE a'), outcome('TABLE p');
 ALTER TABLE a ENABLE TRIGGER ALL;
 ALTER TABLE p ENABLE TRIGGER USER;
 TABLE watched;
@@ -112,7 +112,7 @@ SAVEPOINT s;
 SELECT mlcache.unwatch_schema('public');
 ROLLBACK TO s;
 COMMIT;
-SELECT settle(), outcome('TABLE fresh'), outcome('TABLE fresh');
+SELECT quiesce(), outcome('TABLE fresh'), outcome('TABLE fresh');
 
 SET client_min_messages = warning;
 DROP VIEW watched;

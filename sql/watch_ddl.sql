@@ -41,7 +41,7 @@ CALL voids('DO $$ BEGIN DROP TABLE p; ALTER TYPE mood RENAME TO m2; RAISE divisi
 VACUUM a, b, p;
 VACUUM FULL a, b, p, m;
 CREATE INDEX CONCURRENTLY ON a (id);
-SELECT settle(), changed();
+SELECT quiesce(), changed();
 
 -- columns and tables
 CALL voids('ALTER TABLE a ADD w int DEFAULT 7');
@@ -79,7 +79,7 @@ CALL voids('CREATE TABLE public.p3 PARTITION OF p DEFAULT');
 CALL voids('INSERT INTO p3 VALUES (3, 3)');
 CALL voids('DROP TABLE p3');
 ALTER TABLE p DETACH PARTITION p2 CONCURRENTLY;
-SELECT settle(), changed();
+SELECT quiesce(), changed();
 CALL voids('CREATE TABLE public.heir () INHERITS (a); INSERT INTO heir VALUES (1)');
 CALL voids('SELECT mlcache.watch(''a'')');
 CALL voids('ALTER TABLE heir NO INHERIT a');

@@ -37,7 +37,7 @@ INSERT INTO probe VALUES ('item', 'TABLE item'), ('total', 'SELECT total()'), ('
 	('posts', 'SELECT * FROM posts()'), ('product', 'SELECT product(id), min(+ state) FROM items');
 
 -- a recording needs no search_path in its scope until its names exist twice
-CREATE FUNCTION mlctest.entries() RETURNS bigint LANGUAGE sql AS 'SELECT settle(); SELECT entries FROM mlcache.stat_read_sets';
+CREATE FUNCTION mlctest.entries() RETURNS bigint LANGUAGE sql AS 'SELECT quiesce(); SELECT entries FROM mlcache.stat_read_sets';
 CREATE SCHEMA first CREATE TABLE lone (id int);
 SELECT mlcache.watch('first.lone');
 SELECT entries() AS before \gset
@@ -57,7 +57,7 @@ SELECT entries() - :before;
 -- a prepared statement carries the call that its plan has folded before the recording
 CREATE FUNCTION first.folded() RETURNS int IMMUTABLE RETURN 1;
 CREATE FUNCTION first.unused() RETURNS int IMMUTABLE RETURN 1;
-SELECT settle();
+SELECT quiesce();
 SELECT mlcache.begin_recording('drops outdated plans') AS key \gset
 PREPARE folded AS SELECT first.folded();
 BEGIN;
@@ -137,7 +137,7 @@ SELECT mlcache.query('TABLE tariff');
 CREATE SCHEMA regress_tenant CREATE VIEW tariff AS SELECT 7 AS id;
 GRANT SELECT ON regress_tenant.tariff TO regress_tenant;
 GRANT USAGE ON SCHEMA mlctest TO regress_tenant;
-\set ask 'SELECT settle(); SET ROLE regress_tenant; SELECT outcome($$SELECT unseen(''TABLE tariff'')$$) FROM generate_series(1, 2); RESET ROLE;'
+\set ask 'SELECT quiesce(); SET ROLE regress_tenant; SELECT outcome($$SELECT unseen(''TABLE tariff'')$$) FROM generate_series(1, 2); RESET ROLE;'
 :ask
 GRANT USAGE ON SCHEMA regress_tenant TO regress_tenant;
 :ask
@@ -165,7 +165,7 @@ CREATE VIEW public.late AS SELECT 2 AS n;
 INSERT INTO probe VALUES ('late', $$SELECT unseen('SELECT n FROM late')$$);
 CALL voids('');
 COMMIT PREPARED 'hides';
-SELECT settle(), changed();
+SELECT quiesce(), changed();
 
 DROP SCHEMA one, four, first, second, regress_tenant CASCADE;
 DROP TABLE tariff, post CASCADE;
