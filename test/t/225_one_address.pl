@@ -68,6 +68,7 @@ $t->wait_for('its follower', sub { has_follower($t->redis) });
 my $position = $t->log_position;
 $replica->command('REPLICAOF', 'NO', 'ONE');
 my $old = replace_master($replica);
+$t->wait_for('the relay to find the new master', sub { ask($replica) ne 'unarmed' });
 $t->quiesce;
 is(ask($old), 'unarmed', 'the old master is disarmed before the new one is armed');
 is($t->purges($position), 0, 'which is caught up without a purge');
