@@ -4,7 +4,7 @@
 #	  MLC_CACHE, ~/.cache/mlcache by default.  It can be removed at any time
 #	  when no test runs.  Source test/lib/env.sh first.
 
-export MLC_CACHE=${MLC_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/mlcache}
+export MLC_CACHE=${MLC_CACHE:-${XDG_CACHE_HOME:-${HOME:-/nonexistent}/.cache}/mlcache}
 
 # Runs "COMMAND... DIRECTORY" to make $MLC_CACHE/NAME, unless that is there.  The
 # directory gets its name when it is complete; a second caller waits for it.

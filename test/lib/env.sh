@@ -60,6 +60,9 @@ export MLC_PYTHON
 # Only root has nginx, varnishd and pgbouncer in its PATH.
 [[ :$PATH: = *:/usr/sbin:* ]] || PATH=$PATH:/usr/sbin
 
+# PGXS cannot work with a PostgreSQL whose path has a blank.
+[[ ${TMPDIR:-} != *[[:space:]]* ]] || export TMPDIR=/tmp
+
 # The tests name their own servers.  A service would win over that.
 unset PGSERVICE PGHOSTADDR
 # initdb gives a server the caller's time zone.
