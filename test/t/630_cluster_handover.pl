@@ -92,13 +92,14 @@ sub redirected
 	return ref $reply eq 'SCALAR' ? ($$reply =~ /([A-Z]{3,})/)[0] : $reply;
 }
 
-sub renew { return redirected('mlc_renew', $route, $locks, $_[0], 'holder', 86_400_000) }
+sub renew { return redirected('mlc_renew', $_[1] // "$route:retry", $locks, $_[0], 'holder', 86_400_000) }
 sub release { return redirected('mlc_unlock', $route, $locks, $_[0], 'holder') }
 
 is(take($_, 'holder'), 'ok', "a program holds $_") for qw(job:1 task:1);
 $to->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', $from->{id});
 $from->command('CLUSTER', 'SETSLOT', $slot, 'MIGRATING', $to->{id});
 is(release('job:1'), 'TRYAGAIN', 'a lock that has yet to move is not called lost');
+is(renew('job:1', $route), 0, 'a client of 1.7 that confirms it gets no error, and so goes on waiting');
 for my $hash ("$route|job:1", "mlc:intent:$locks|", "mlc:intent:$locks|job")
 {
 	is(renew('job:1'), 'TRYAGAIN', "a renewal waits for $hash");
@@ -106,6 +107,7 @@ for my $hash ("$route|job:1", "mlc:intent:$locks|", "mlc:intent:$locks|job")
 }
 is(renew('job:1'), 1, 'a lock that has arrived is renewed');
 migrate("$route|task:1");
+is(renew('task:1', $route), 0, 'a client of 1.7 gets no error for half a lock either');
 is(release('task:1'), 1, 'a lock is released ahead of its intent');
 
 my $arrived = $to->command('CLUSTER', 'COUNTKEYSINSLOT', $slot);

@@ -315,8 +315,8 @@ class Lock {
 
   /** @param {string} name @param {(string | number)[]} args */
   #call(name, ...args) {
-    // The key only leads a cluster's client to the master that has the locks.
-    return this.#redis.fcall(name, [`mlc:lock:${this.#namespace}`], this.#namespace, ...args);
+    // The key leads a cluster's client to the master that has the locks, and asks for TRYAGAIN.
+    return this.#redis.fcall(name, [`mlc:lock:${this.#namespace}:retry`], this.#namespace, ...args);
   }
 }
 

@@ -301,11 +301,11 @@ class BaseLock:
     async def _call(self, function: str, *args: Argument) -> Any:
         """Waits for the end of a move of the locks' hash slot, for as long as a lock lasts."""
         give_up = time.monotonic() + self._ttl / 1000
+        # The key leads a cluster's client to the master that has the locks, and asks for TRYAGAIN.
+        key = f"mlc:lock:{self._namespace}:retry"
         while True:
             try:
-                # The key only leads a cluster's client to the master that has the locks.
-                return await self._io.redis("FCALL", function, 1, "mlc:lock:" + self._namespace,
-                                            self._namespace, *args)
+                return await self._io.redis("FCALL", function, 1, key, self._namespace, *args)
             except REDIS_ERRORS as error:
                 if not (self._granted and _is_moving(error)) or time.monotonic() >= give_up:
                     raise

@@ -632,6 +632,8 @@ end
 
 -- 0 keys; ns, name, owner, ttl (ms) [, serial] -> 1, or 0 when owner does not
 -- hold it any more: it is not given back.
+-- A lock that has not wholly arrived with its slot gets 0 too, unless the key ends in ":retry".  Clients
+-- of 1.7 confirm a new lock with this call: after 0 they go on waiting, but an error ends their request.
 local function mlc_renew(keys, args)
 	need_keys(keys, 0, 1)
 	need_args(args, 4, 5)
@@ -640,7 +642,7 @@ local function mlc_renew(keys, args)
 	local serial, now = need_serial(args[5]), now_ms()
 	local refusal = held.refuse_split(keys, ns, name)
 	if refusal then
-		return refusal
+		return keys[1] == held.absent_key(ns) .. ':retry' and refusal or 0
 	end
 	local holder = find_holder(ns, name, owner, serial, now)
 	if not holder then
