@@ -18,6 +18,7 @@ from django.db import connections, models
 BATCH = 2000  # keys that vote together
 MOST_BYTES = 65536  # of one value, so that a batch fits into a jsonb
 COMPARE = "SELECT key, class, field, equal, compared FROM mlcache.compare(%s, %s, %s)"
+NO_KEYS = "No key matches. The template needs the prefix that keys have in Redis."
 
 
 def plain(value: Any) -> Any:
@@ -25,6 +26,8 @@ def plain(value: Any) -> Any:
     if isinstance(value, models.Model):
         return {field.column: field.get_prep_value(vars(value)[field.attname])
                 for field in value._meta.concrete_fields if field.attname in vars(value)}
+    if isinstance(value, models.QuerySet):
+        return list(value)  # It was pickled with its rows.
     return getattr(value, "__dict__", None) or str(value)
 
 
@@ -45,6 +48,14 @@ class Command(BaseCommand):
         else:
             self.redis = cache._cache.get_client(write=True)
             self.decode = cache._cache._serializer.loads
+        with self.database.cursor() as cursor:
+            # A mistake must fail without values, since errors get logged with their statement.
+            cursor.execute(COMPARE, [table, template, "{}"])
+        driver = self.database.connection
+        self.notices = getattr(driver, "notices", [])  # psycopg2 collects the totals here.
+        if hasattr(driver, "add_notice_handler"):  # psycopg 3
+            driver.add_notice_handler(lambda notice: self.notices.extend(
+                f"{line}\n" for line in (notice.message_primary, notice.message_detail) if line))
         names = self.redis.scan_iter(re.sub(r"\{.*\}|[\\[]", "*", template), count=1000)
         total = 0
         while keys := [name.decode(errors="replace") for name in islice(names, BATCH)]:
@@ -56,6 +67,8 @@ class Command(BaseCommand):
                 self.stdout.write(line)
             total += len(keys)
             self.stderr.write(f"{''.join(self.notices)}{total} keys read")
+        if total == 0:
+            self.stderr.write(NO_KEYS)
 
     def read(self, stored: bytes) -> Any:
         """None stands for a value that cannot be handed over, which counts as not comparable."""
@@ -71,8 +84,6 @@ class Command(BaseCommand):
         copies = {key: self.read(stored) for key, stored in zip(keys, self.redis.mget(keys))
                   if stored is not None and "\0" not in key}
         with self.database.cursor() as cursor:
-            # psycopg2 collects the totals here.
-            self.notices = getattr(self.database.connection, "notices", [])
             self.notices.clear()
             cursor.execute(COMPARE, [table, template, json.dumps(copies)])
             return {(row[0], row[2], copies[row[0]]):

@@ -30,6 +30,7 @@ class MlcacheCompare extends Command
     public function handle(): void
     {
         $this->store = $this->laravel['cache']->store($this->option('store'))->getStore();
+        $this->look([]); // A mistake must fail without values, since errors get logged with their statement.
         $total = 0;
         foreach (LazyCollection::make(fn () => yield from $this->keys())->chunk(self::BATCH) as $batch) {
             $keys = $batch->all();
@@ -38,6 +39,9 @@ class MlcacheCompare extends Command
                 $this->output->writeln(array_intersect_key($this->look($keys), $found), $this->output::OUTPUT_RAW);
             }
             fprintf(STDERR, "%d keys read\n", $total += count($keys));
+        }
+        if ($total === 0) {
+            fwrite(STDERR, "No key matches. The template needs the prefix that keys have in Redis.\n");
         }
     }
 

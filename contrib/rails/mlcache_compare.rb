@@ -30,6 +30,7 @@ class MlcacheCompare
         warn "#{@notices.join}#{total += keys.size} keys read"
       end
     end
+    warn 'No key matches. The template needs the prefix that keys have in Redis.' if total.zero?
   end
 
   private

@@ -19,7 +19,7 @@ my %programs = (
 local @ENV{qw(PGHOST PGPORT PGDATABASE PGUSER REDIS_URL LC_ALL)} =
   ($t->node->host, $t->node->port, 'postgres', $t->sql('SELECT user'), $url, 'C.UTF-8');
 
-# Starts a program, and returns code that waits for what it prints.
+# Starts a program, and returns code that waits for its findings, or else its remarks.
 sub start
 {
 	my ($prefix, @arguments) = @_;
@@ -27,7 +27,7 @@ sub start
 	my ($out, $err);
 	my $run = IPC::Run::start([ $interpreter, "$FindBin::RealBin/libraries/$file", @arguments ], '>', \$out, '2>', \$err);
 
-	return sub { $run->finish or die "$file: $out $err"; note $err; $out };
+	return sub { $run->finish or die "$file: $out $err"; note $err; $out || $err };
 }
 
 # The key of booking 11 is deleted between the two looks.
@@ -77,6 +77,18 @@ for my $prefix (sort keys %programs)
 		'1 stale guest, 2 stale fare, 3 stale paid, 4 stale state, 5 stale code, 6 stale day, 7 stale made_at, 8 stale wish, 9 orphan',
 		"$programs{$prefix}[1]: the changed rows are found, and no others");
 	is(join(', ', grep { !/differs guest/ } @{ findings($prefix, 'summary') }), '2 differs fare, 9 orphan', '...and a formatted value is never stale');
+}
+like(start(':1:', 'bookings', ':1:query:{id}')->(), qr/query:2 stale fare/, 'a QuerySet is compared');
+like(start($_, 'bookings', 'booking:{id}')->(), qr/No key matches/, "$programs{$_}[1]: a missing prefix is pointed out")
+  for grep { !/keyv/ } sort keys %programs;
+
+# Errors get logged, and may quote the statement with its arguments.
+for my $prefix (':1:', 'laravel_database_laravel_cache:')
+{
+	my $error = eval { start($prefix, 'bookings', "${prefix}booking:{pk}")->() } // $@;
+
+	like($error, qr/column "pk" of the key template/, "$programs{$prefix}[1]: a wrong template is refused");
+	ok(($error . PostgreSQL::Test::Utils::slurp_file($t->node->logfile)) !~ /quiet quiet/, '...before any value is sent');
 }
 $t->stop;
 

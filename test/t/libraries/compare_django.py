@@ -39,4 +39,5 @@ if sys.argv[1:]:
 else:
     for each in Booking.objects.all():
         cache.set(f"booking:{each.id}", {"booking": each}, None)
+        cache.set(f"query:{each.id}", Booking.objects.filter(id=each.id), None)
         cache.set(f"summary:{each.id}", {"guest": f"Dear {each.name}", "fare": each.fare}, None)
