@@ -167,7 +167,6 @@ deferred_keys(MlcPurger *purger, int64 until)
 	return mlc_deferred_keys(&purger->deferred, until, purger->context);
 }
 
-/* Each change purges its key at once, so only the last one needs another purge. */
 static int
 deferred_limit(const MlcPurger *purger)
 {
@@ -176,6 +175,7 @@ deferred_limit(const MlcPurger *purger)
 	return Max(purger->server->backlog, (int) room);
 }
 
+/* Each change purges its key at once, so only the last one needs another purge. */
 void
 mlc_purger_defer(MlcPurger *purger, const char *text, size_t len, XLogRecPtr commit, int64 until)
 {

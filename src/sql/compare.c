@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "access/relation.h"
+#include "access/xlog.h"
 #include "audit/compare/sources.h"
 #include "audit/keys/keyspace.h"
 #include "audit/keys/preview.h"
@@ -219,6 +220,10 @@ mlc_sql_compare(PG_FUNCTION_ARGS)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("copies must be an object of keys and values")));
 	if (given && attach.nservers > 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("copies and servers cannot be given together")));
+	if (RecoveryInProgress())
+		ereport(WARNING,
+				(errmsg("the rows of a standby may be older than the cached values"),
+				 errhint("Call the function on the primary.")));
 
 	/*
 	 * The lock is kept, so that columns and policies stay as they were

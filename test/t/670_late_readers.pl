@@ -187,7 +187,18 @@ for my $round (1 .. (MlcTest::LONG ? 60 : 6))
 }
 cmp_ok($stale_meanwhile, '>', 0, 'a history has stored old rows');
 is($stale_at_rest, 0, '...and none of them stays');
+
+$standby->psql('postgres', "SELECT mlcache.compare('item', 'item:{id}', '{}')", stderr => \my $said);
+like($said, qr/WARNING: +the rows of a standby/, 'compare() warns that a standby may lag');
+
+$standby->safe_psql('postgres', "ALTER SYSTEM SET primary_conninfo = '" . $t->node->connstr . " application_name=away'; SELECT pg_reload_conf()");
+$t->node->wait_for_catchup('away');
+$t->apply($update);
+pass_delays();
 $standby->stop;
+$t->apply($update);
+limit('100ms');
+$t->is_soon(sub { scalar grep { /^away at/ } split /\n/, found('standby not waited for') }, 1, 'a standby that stays away is reported');
 $t->stop;
 
 # ---------- a cluster ----------

@@ -140,8 +140,19 @@ standby_of(pid_t sender, int64 now)
 	return found;
 }
 
+/* We cannot tell a delay on purpose from a fault.  So it is reported once, and the finding runs out. */
 static void
-note_departures(int64 now)
+report_lag(const Standby *standby)
+{
+	char	   *detail = psprintf("It has been behind or disconnected for more than %.1f s (mlcache.delete_max_lag). Keys of the action \"delete\" that are filled from it can keep old rows.",
+								  mlc_delete_max_lag / 1000.0);
+
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_STANDBY_IGNORED, standby->name, detail,
+							  "SELECT application_name, replay_lag FROM pg_stat_replication; -- if the application reads from it, call mlcache.invalidate_pattern() once it has caught up");
+}
+
+static void
+note_departures(XLogRecPtr decoded, int64 now)
 {
 	ListCell   *lc;
 
@@ -156,21 +167,14 @@ note_departures(int64 now)
 		standby->sender = 0;
 		if (now - standby->seen_at < mlc_delete_max_lag)
 			continue;
+
+		/* A name from the file has no position, and may be our own. */
+		if (!standby->is_ignored && standby->replayed != InvalidXLogRecPtr && standby->replayed < decoded)
+			report_lag(standby);
 		standbys = foreach_delete_current(standbys, lc);
 		pfree(standby);
 		save_names();
 	}
-}
-
-/* We cannot tell a delay on purpose from a fault.  So it is reported once, and the finding runs out. */
-static void
-report_lag(const Standby *standby)
-{
-	char	   *detail = psprintf("It is more than %.1f s behind (mlcache.delete_max_lag). Keys of the action \"delete\" that are filled from it can keep old rows.",
-								  mlc_delete_max_lag / 1000.0);
-
-	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_STANDBY_IGNORED, standby->name, detail,
-							  "SELECT application_name, replay_lag FROM pg_stat_replication; -- if the application reads from it, call mlcache.invalidate_pattern() once it has caught up");
 }
 
 static void
@@ -201,7 +205,7 @@ mlc_standbys_replayed(XLogRecPtr decoded)
 	if (!is_loaded)
 		load_names(now);
 	is_loaded = true;
-	note_departures(now);
+	note_departures(decoded, now);
 	for (int i = 0; i < max_wal_senders; i++)
 	{
 		WalSnd	   *sender = &WalSndCtl->walsnds[i];
