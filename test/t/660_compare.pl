@@ -61,6 +61,17 @@ for my $case (
 	$t->sql('DROP TABLE one');
 }
 
+# JSON has no NaN and no infinity, so JavaScript writes a null.  Local midnight was once at any minute.
+for my $case ([ 'float8', '1', 'NaN', 'null' ], [ 'timestamptz', '2024-03-01', 'infinity', 'null' ], [ 'text', 'a', '', 'null' ],
+	[ 'date', '2024-03-01', '1930-01-02', '"1930-01-01T23:40:28.000Z"' ])
+{
+	my ($type, $usual, $stored, $cached) = @$case;
+
+	like($t->messages("BEGIN; CREATE TABLE one AS SELECT g AS id, CASE g WHEN 11 THEN '$stored'::$type ELSE '$usual' END AS x FROM generate_series(1, 11) g;"
+			  . qq{ SELECT mlcache.compare('one', 'o:{id}', jsonb_object_agg('o:' || id, one) || '{"o:11": {"id": 11, "x": $cached}}') FROM one}),
+		qr/10 fresh, 1 differs$/, "$type: $cached for '$stored' is not stale");
+}
+
 # ---------- envelopes and the vote ----------
 
 my $stale = 'car:1 stale day_rate 19 20';
@@ -149,6 +160,16 @@ fill();
 $t->redis->command('SET', 'car:2', '{"model": "Model 2", "day_rate": 1}');
 like($t->messages($audit), qr/18 fresh, 1 stale, 1 not comparable/, 'an audit votes too, and calls no old price fresh');
 like($t->messages("SET ROLE app; $audit"), qr/: 20 not comparable/, '...nor does it for a role that may not look inside');
+for my $case (
+	[ '{"model": "shop.car", "pk": 2, "fields": {"model": "Model 2", "day_rate": 2.5, "seats": 4, "tags": null}}', qr/19 fresh, 1 stale$/ ],
+	[ '{"model": "Old", "maker": {"day_rate": 2.5, "seats": 4}}', qr/18 fresh, 2 stale$/ ],
+	[ '{"model": "Model 2", "day_rate": "$1.00"}', qr/18 fresh, 1 stale, 1 not comparable/ ],
+	[ '{"model": "Model 2", "day_rate": "2.50 EUR"}', qr/19 fresh, 1 stale$/ ],
+	[ '{"value": {"model": "Model 2", "tags": [1]}}', qr/18 fresh, 1 stale, 1 not comparable/ ])
+{
+	$t->redis->command('SET', 'car:2', $case->[0]);
+	like($t->messages($audit), $case->[1], "the audit of $case->[0]");
+}
 unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/Model \d/, 'no value is logged');
 $t->stop;
 

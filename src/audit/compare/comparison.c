@@ -93,7 +93,8 @@ judge(const MlcComparison *comparison, const MlcCopy *copy)
 	MlcOutcome	outcome = {.copy = copy,.class = MLC_VALUE_INCOMPARABLE};
 	Jsonb	   *value = copy->row.state == MLC_ROW_FOUND ? value_of(comparison, copy) : NULL;
 	Jsonb	   *row = value ? mlc_object_parse(copy->row.payload, copy->row.len) : NULL;
-	MlcVerdict	plain;
+	MlcRowObject object = {0};
+	MlcVerdict	plain = MLC_VERDICT_NOTHING;
 
 	if (copy->type && strcmp(copy->type, "none") == 0)
 		outcome.class = MLC_VALUE_CHANGED;
@@ -102,9 +103,14 @@ judge(const MlcComparison *comparison, const MlcCopy *copy)
 	if (row == NULL || !JB_ROOT_IS_OBJECT(row))
 		return outcome;
 
-	plain = mlc_fields_compare(comparison->plain_fields, value, row, &outcome.stale_field);
 	if (comparison->by_vote)
-		outcome.matches = mlc_object_compare(comparison->columns, value, row);
+		object = mlc_object_compare(comparison->columns, value, row);
+	outcome.matches = object.matches;
+	outcome.has_unread = object.has_unread;
+
+	/* The "status" or "version" of an envelope is not the row's. */
+	if (!object.is_wrapped)
+		plain = mlc_fields_compare(comparison->plain_fields, value, row, &outcome.stale_field);
 	if (plain == MLC_VERDICT_FRESH || outcome.matches != NIL)
 		outcome.class = MLC_VALUE_FRESH;
 	foreach_ptr(MlcFieldMatch, match, outcome.matches)
@@ -239,7 +245,8 @@ mlc_comparison_look_again(MlcComparison *comparison)
 	ValueSuspect *page[MLC_COMPARISON_PAGE];
 	int			n;
 
-	MLC_FAULT("compare-second-look");
+	if (comparison->nsuspects > 0)
+		MLC_FAULT("compare-second-look");
 	do
 	{
 		CHECK_FOR_INTERRUPTS();

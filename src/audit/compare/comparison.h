@@ -33,6 +33,7 @@ typedef struct MlcOutcome
 	const MlcCopy *copy;
 	MlcValueClass class;
 	List	   *matches;		/* of MlcFieldMatch */
+	bool		has_unread;		/* a field that is not among them may be old */
 	const char *stale_field;
 } MlcOutcome;
 

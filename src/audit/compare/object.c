@@ -218,12 +218,13 @@ add_inner_parts(List *queue, const ValuePart *outer)
 	return queue;
 }
 
-/* Returns NIL if the object is of another row.  One in a list must show that it is not. */
-static List *
+/* Finds nothing if the object is of another row.  One in a list must show that it is not. */
+static MlcRowObject
 compare_fields(const ValuePart *part, List *fields, Jsonb *row, bool is_whole)
 {
 	bool		is_ours = !part->in_list;
-	List	   *matches = NIL;
+	const MlcRowObject nothing = {0};
+	MlcRowObject found = {.is_wrapped = is_whole && part->level > 1};
 
 	foreach_ptr(NamedField, field, fields)
 	{
@@ -233,12 +234,14 @@ compare_fields(const ValuePart *part, List *fields, Jsonb *row, bool is_whole)
 		MlcFieldMatch *match;
 		JsonbValue	stored;
 
-		if (column->comparator == NULL || !getKeyJsonValueFromContainer(&row->root, column->name, len, &stored))
+		if (!getKeyJsonValueFromContainer(&row->root, column->name, len, &stored))
 			continue;
-		agreement = mlc_scalar_compare(column->comparator, &field->value, &stored);
+		agreement = column->comparator ? mlc_scalar_compare(column->comparator, &field->value, &stored) : MLC_AGREE_UNKNOWN;
 		if (column->identifies && agreement == MLC_AGREE_UNEQUAL)
-			return NIL;
+			return nothing;
 		is_ours |= column->identifies && agreement == MLC_AGREE_EQUAL;
+		if (!column->identifies && agreement == MLC_AGREE_UNKNOWN && !mlc_scalar_looks_same(&field->value, &stored))
+			found.has_unread = true;
 		if (column->identifies || agreement == MLC_AGREE_UNKNOWN)
 			continue;
 		match = palloc(sizeof(MlcFieldMatch));
@@ -248,17 +251,17 @@ compare_fields(const ValuePart *part, List *fields, Jsonb *row, bool is_whole)
 		match->ballot = hash_bytes_extended((const unsigned char *) column->name, len, part->place) + (stored.type == jbvNull);
 		match->is_equal = agreement == MLC_AGREE_EQUAL;
 		match->may_be_stale = is_whole && agreement == MLC_AGREE_UNEQUAL;
-		matches = lappend(matches, match);
+		found.matches = lappend(found.matches, match);
 	}
-	return is_ours ? matches : NIL;
+	return is_ours ? found : nothing;
 }
 
-List *
+MlcRowObject
 mlc_object_compare(const MlcRowColumns *columns, Jsonb *value, Jsonb *row)
 {
 	ValuePart	root = {.container = &value->root,.level = 1};
 	List	   *queue = list_make1(&root);
-	List	   *partial = NIL;
+	MlcRowObject partial = {0};
 
 	for (int i = 0; i < list_length(queue); i++)
 	{
@@ -269,11 +272,12 @@ mlc_object_compare(const MlcRowColumns *columns, Jsonb *value, Jsonb *row)
 		CHECK_FOR_INTERRUPTS();
 		if (list_length(fields) >= LEAST_FIELDS)
 		{
-			List	   *matches = compare_fields(part, fields, row, is_whole);
+			MlcRowObject found = compare_fields(part, fields, row, is_whole);
 
-			if (is_whole && matches != NIL)
-				return matches;
-			partial = list_concat(partial, matches);
+			if (is_whole && found.matches != NIL)
+				return found;
+			partial.matches = list_concat(partial.matches, found.matches);
+			partial.has_unread |= found.has_unread;
 		}
 		else if (part->level < MOST_LEVELS)
 			queue = add_inner_parts(queue, part);

@@ -42,13 +42,21 @@ typedef struct MlcFieldMatch
 								 * columns */
 } MlcFieldMatch;
 
+/* What a value has of its row. */
+typedef struct MlcRowObject
+{
+	List	   *matches;		/* of MlcFieldMatch */
+	bool		has_unread;		/* a field that is not among them may be old */
+	bool		is_wrapped;		/* most columns lie inside an envelope */
+} MlcRowObject;
+
 /* Of the rule's table, which is locked. */
 extern MlcRowColumns *mlc_object_columns(const MlcRule *rule);
 
 /* Returns the JSON object, array or string in a text, or NULL if there is none or jsonb refuses it. */
 extern Jsonb *mlc_object_parse(const char *text, size_t len);
 
-/* Returns a list of MlcFieldMatch.  The row is an object, and may lack columns. */
-extern List *mlc_object_compare(const MlcRowColumns *columns, Jsonb *value, Jsonb *row);
+/* The row is an object, and may lack columns. */
+extern MlcRowObject mlc_object_compare(const MlcRowColumns *columns, Jsonb *value, Jsonb *row);
 
 #endif							/* MLC_AUDIT_OBJECT_H */

@@ -238,7 +238,13 @@ compare_moment(const char *cached, const char *stored)
 	apart = llabs(a.time - b.time + (b.has_date ? (a.day - b.day) * USECS_PER_DAY : 0));
 	if (!b.has_date || (a.has_offset && b.has_offset))
 		return agreement(apart < a.unit);
-	return agreement(apart < (int64) FARTHEST_ZONE * USECS_PER_SEC + a.unit && Min(apart % step, step - apart % step) < a.unit);
+	if (apart >= (int64) FARTHEST_ZONE * USECS_PER_SEC + a.unit)
+		return MLC_AGREE_UNEQUAL;
+	if (Min(apart % step, step - apart % step) < a.unit)
+		return MLC_AGREE_EQUAL;
+
+	/* On an old date of birth, a zone may have had any offset. */
+	return b.has_time ? MLC_AGREE_UNEQUAL : MLC_AGREE_SIMILAR;
 }
 
 /* ---- any type ---- */
@@ -286,14 +292,36 @@ text_of(const JsonbValue *value)
 	return value->val.boolean ? "true" : "false";
 }
 
+/* Libraries write a null for NaN and infinity, which no comparator reads, and some for an empty text. */
+static bool
+may_become_null(MlcComparator comparator, const char *stored)
+{
+	return stored[0] == '\0' || comparator(stored, stored) == MLC_AGREE_UNKNOWN;
+}
+
 MlcAgreement
 mlc_scalar_compare(MlcComparator comparator, const JsonbValue *cached, const JsonbValue *stored)
 {
 	if (cached->type == jbvBinary || stored->type == jbvBinary)
 		return MLC_AGREE_UNKNOWN;
+	if (cached->type == jbvNull && stored->type != jbvNull && may_become_null(comparator, text_of(stored)))
+		return MLC_AGREE_SIMILAR;
 	if (cached->type == jbvNull || stored->type == jbvNull)
 		return agreement(cached->type == stored->type);
 	if (comparator == compare_text && cached->type != jbvString)
 		return MLC_AGREE_UNKNOWN;
 	return comparator(text_of(cached), text_of(stored));
+}
+
+bool
+mlc_scalar_looks_same(JsonbValue *cached, JsonbValue *stored)
+{
+	const char *const numerals = "-.,0123456789";
+	const char *text;
+
+	if (cached->type != jbvString || stored->type != jbvNumeric)
+		return compareJsonbContainers(&JsonbValueToJsonb(cached)->root, &JsonbValueToJsonb(stored)->root) == 0;
+	text = text_of(cached);
+	text += strcspn(text, numerals);
+	return compare_numeric(pnstrdup(text, strspn(text, numerals)), text_of(stored)) == MLC_AGREE_EQUAL;
 }

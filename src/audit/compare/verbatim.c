@@ -45,7 +45,10 @@ report(void *arg, const MlcOutcome *outcome)
 	if (outcome->class == MLC_VALUE_CHANGED)
 		return;
 	audit->compared++;
-	if (outcome->class == MLC_VALUE_INCOMPARABLE || outcome->class == MLC_VALUE_DIFFERS)
+
+	/* Unlike compare(), an audit does not name the columns that it left out. */
+	if (outcome->class == MLC_VALUE_INCOMPARABLE || outcome->class == MLC_VALUE_DIFFERS ||
+		(outcome->class == MLC_VALUE_FRESH && outcome->has_unread))
 	{
 		audit->incomparable++;
 		return;
