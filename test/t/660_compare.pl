@@ -45,8 +45,8 @@ for my $case (
 	[ 'uuid', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', fresh => '"A0EEBC999C0B4EF8BB6D6BB9BD380A11"' ],
 	[ 'date', '2024-03-01', fresh => '"2024-02-29T18:30:00.000Z"', stale => '"2024-03-02"', 'not comparable' => '"1/3/2024"' ],
 	[ 'time', '10:00:00', fresh => '"2000-01-01T10:00:00.000Z"', stale => '"11:00:00"' ],
-	[ 'timestamp', '2024-03-01 10:00:00.6', fresh => '"2024-03-01T15:45:01Z"', stale => '"2024-03-01 10:01:00"', stale => '"2024-03-02 10:00:00"' ],
-	[ 'timestamptz', '2024-03-01 10:00:00.1234Z', fresh => '"2024-03-01T06:30:00.123-03:30"', fresh => '"2024-03-01 11:00:00"',
+	[ 'timestamp', '2024-03-01 10:00:00.6', differs => '"2024-03-01T15:45:01Z"', stale => '"2024-03-01 10:01:00"', stale => '"2024-03-02 10:00:00"' ],
+	[ 'timestamptz', '2024-03-01 10:00:00.1234Z', fresh => '"2024-03-01T06:30:00.123-03:30"', differs => '"2024-03-01 11:00:00"',
 		stale => '"2024-03-01T11:00:00.123Z"', stale => '"2024-03-01T10:00:00.456Z"' ])
 {
 	my ($type, $stored, @pairs) = @$case;
@@ -60,6 +60,10 @@ for my $case (
 	}
 	$t->sql('DROP TABLE one');
 }
+
+like($t->messages("BEGIN; CREATE TABLE one AS SELECT g AS id, timestamp '2024-03-01' AS x FROM generate_series(1, 11) g;"
+		  . " SELECT mlcache.compare('one', 'o:{id}', jsonb_object_agg('o:' || id, jsonb_build_object('id', id, 'x', x + '5:45'))) FROM one"),
+	qr/11 fresh$/, 'all times may be in another zone');
 
 # JSON has no NaN and no infinity, so JavaScript writes a null.  Local midnight was once at any minute.
 for my $case ([ 'float8', '1', 'NaN', 'null' ], [ 'timestamptz', '2024-03-01', 'infinity', 'null' ], [ 'text', 'a', '', 'null' ],

@@ -165,13 +165,15 @@ mlc_comparison_look(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copie
 	for (int i = 0; i < n; i++)
 	{
 		MlcOutcome	outcome = judge(comparison, &copies[i]);
+		bool		has_shift = false;
 
 		foreach_ptr(MlcFieldMatch, match, outcome.matches)
 		{
 			mlc_vote_cast(comparison->votes, match);
 			match->column->was_compared = true;
+			has_shift |= match->is_shifted;
 		}
-		if (is_suspect(outcome.class))
+		if (is_suspect(outcome.class) || has_shift)
 			note_suspect(comparison, remote, &copies[i]);
 		else
 			comparison->report(comparison->arg, &outcome);
@@ -186,6 +188,8 @@ settle(MlcComparison *comparison, const ValueSuspect *before, const MlcCopy *cop
 	MlcOutcome	outcome = judge(comparison, copy);
 	const MlcFieldMatch *proof = mlc_vote_stale_field(comparison->votes, outcome.matches);
 
+	if (mlc_vote_reject_shifts(comparison->votes, outcome.matches) && outcome.class == MLC_VALUE_FRESH)
+		outcome.class = MLC_VALUE_DIFFERS;
 	if (proof && outcome.class == MLC_VALUE_DIFFERS)
 	{
 		outcome.class = MLC_VALUE_STALE;

@@ -239,7 +239,7 @@ compare_fields(const ValuePart *part, List *fields, Jsonb *row, bool is_whole)
 		agreement = column->comparator ? mlc_scalar_compare(column->comparator, &field->value, &stored) : MLC_AGREE_UNKNOWN;
 		if (column->identifies && agreement == MLC_AGREE_UNEQUAL)
 			return nothing;
-		is_ours |= column->identifies && agreement == MLC_AGREE_EQUAL;
+		is_ours |= column->identifies && (agreement == MLC_AGREE_EQUAL || agreement == MLC_AGREE_SHIFTED);
 		if (!column->identifies && agreement == MLC_AGREE_UNKNOWN && !mlc_scalar_looks_same(&field->value, &stored))
 			found.has_unread = true;
 		if (column->identifies || agreement == MLC_AGREE_UNKNOWN)
@@ -249,7 +249,8 @@ compare_fields(const ValuePart *part, List *fields, Jsonb *row, bool is_whole)
 
 		/* Programs fill in defaults, so rows with a null vote apart. */
 		match->ballot = hash_bytes_extended((const unsigned char *) column->name, len, part->place) + (stored.type == jbvNull);
-		match->is_equal = agreement == MLC_AGREE_EQUAL;
+		match->is_shifted = agreement == MLC_AGREE_SHIFTED;
+		match->is_equal = agreement == MLC_AGREE_EQUAL || match->is_shifted;
 		match->may_be_stale = is_whole && agreement == MLC_AGREE_UNEQUAL;
 		found.matches = lappend(found.matches, match);
 	}

@@ -38,6 +38,7 @@ typedef struct MlcFieldMatch
 	MlcRowColumn *column;
 	uint64		ballot;			/* the same for this field in other values */
 	bool		is_equal;
+	bool		is_shifted;		/* equal only in another time zone */
 	bool		may_be_stale;	/* it differs plainly, in a copy of most
 								 * columns */
 } MlcFieldMatch;

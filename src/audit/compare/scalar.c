@@ -241,7 +241,7 @@ compare_moment(const char *cached, const char *stored)
 	if (apart >= (int64) FARTHEST_ZONE * USECS_PER_SEC + a.unit)
 		return MLC_AGREE_UNEQUAL;
 	if (Min(apart % step, step - apart % step) < a.unit)
-		return MLC_AGREE_EQUAL;
+		return b.has_time && apart >= a.unit ? MLC_AGREE_SHIFTED : MLC_AGREE_EQUAL;
 
 	/* On an old date of birth, a zone may have had any offset. */
 	return b.has_time ? MLC_AGREE_UNEQUAL : MLC_AGREE_SIMILAR;

@@ -16,6 +16,7 @@ typedef enum MlcAgreement
 {
 	MLC_AGREE_UNKNOWN,
 	MLC_AGREE_EQUAL,
+	MLC_AGREE_SHIFTED,			/* equal if it is in another time zone */
 	MLC_AGREE_SIMILAR,			/* not equal, but maybe only formatted */
 	MLC_AGREE_UNEQUAL
 } MlcAgreement;

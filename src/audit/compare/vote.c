@@ -35,18 +35,49 @@ mlc_vote_cast(HTAB *votes, const MlcFieldMatch *match)
 	if (vote == NULL)
 		return;
 	if (!found)
-		vote->equal = vote->compared = 0;
+		vote->equal = vote->compared = vote->shifted = 0;
 	vote->equal += match->is_equal;
+	vote->shifted += match->is_shifted;
 	vote->compared++;
+}
+
+static bool
+is_most(int64 count, int64 compared)
+{
+	return count >= LEAST_EQUAL && 100 * count >= LEAST_PERCENT * compared;
 }
 
 MlcVote
 mlc_vote_of(HTAB *votes, const MlcFieldMatch *match)
 {
 	MlcVote    *vote = hash_search(votes, &match->ballot, HASH_FIND, NULL);
-	MlcVote		alone = {match->ballot, match->is_equal, 1};
+	MlcVote		result = {match->ballot, match->is_equal, 1, match->is_shifted};
 
-	return vote ? *vote : alone;
+	if (vote)
+		result = *vote;
+
+	/* The application uses no other zone, so those times were changed. */
+	if (is_most(result.equal - result.shifted, result.compared))
+	{
+		result.equal -= result.shifted;
+		result.shifted = 0;
+	}
+	return result;
+}
+
+bool
+mlc_vote_reject_shifts(HTAB *votes, List *matches)
+{
+	bool		any = false;
+
+	foreach_ptr(MlcFieldMatch, match, matches)
+	{
+		if (!match->is_shifted || mlc_vote_of(votes, match).shifted > 0)
+			continue;
+		match->is_equal = false;
+		any = true;
+	}
+	return any;
 }
 
 const MlcFieldMatch *
@@ -56,7 +87,7 @@ mlc_vote_stale_field(HTAB *votes, List *matches)
 	{
 		MlcVote		vote = mlc_vote_of(votes, match);
 
-		if (match->may_be_stale && vote.equal >= LEAST_EQUAL && 100 * vote.equal >= LEAST_PERCENT * vote.compared)
+		if (match->may_be_stale && is_most(vote.equal, vote.compared))
 			return match;
 	}
 	return NULL;

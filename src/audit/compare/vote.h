@@ -18,6 +18,7 @@ typedef struct MlcVote
 	uint64		ballot;			/* see MlcFieldMatch */
 	int64		equal;
 	int64		compared;
+	int64		shifted;		/* of the equal ones */
 } MlcVote;
 
 /* In the current context. */
@@ -27,5 +28,8 @@ extern MlcVote mlc_vote_of(HTAB *votes, const MlcFieldMatch *match);
 
 /* Returns the first MlcFieldMatch that shows its value to be stale, or NULL. */
 extern const MlcFieldMatch *mlc_vote_stale_field(HTAB *votes, List *matches);
+
+/* Marks shifted times as unequal where most values have no shift.  Returns whether there were any. */
+extern bool mlc_vote_reject_shifts(HTAB *votes, List *matches);
 
 #endif							/* MLC_AUDIT_VOTE_H */
