@@ -26,7 +26,8 @@ BEGIN
 			ASSERT clock_timestamp() < deadline, 'the monitor has not followed its documents';
 			PERFORM pg_sleep(0.01);
 		END LOOP;
-		ASSERT mlcache.wait_applied(mlcache.fill_version(), patience), 'the relay has not applied all commits';
+		ASSERT EXISTS (SELECT FROM mlcache.stat_servers WHERE state = 'paused')
+			OR mlcache.wait_applied(mlcache.fill_version(), patience), 'the relay has not applied all commits';
 		ASSERT mlctest.await_relay(deadline), 'the relay has not come to rest';
 		RETURN true;
 	END

@@ -80,7 +80,8 @@ def with_options(**options):
 
 
 class Sharing(Case):
-    setUp = Case.catch_up
+    def setUp(self):
+        self.session.applied()
 
     def page(self, view, **attributes):
         now.request = RequestFactory().get("/" + self.id())

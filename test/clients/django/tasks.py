@@ -67,7 +67,8 @@ async def overlapping(call, job, **tenants):
 
 
 class Tasks(Case):
-    setUp = Case.catch_up
+    def setUp(self):
+        self.session.applied()
 
     def enter(self, job):
         self.addCleanup(context.reset, context.set(job))

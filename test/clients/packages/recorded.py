@@ -1,5 +1,6 @@
 """What the tests of memoize and of SQLAlchemy share: watched tables, and a count of statements."""
 import contextlib
+import contextvars
 import logging
 import os
 import unittest
@@ -52,7 +53,8 @@ class Case(unittest.IsolatedAsyncioTestCase):
 
     @contextlib.contextmanager
     def outcomes(self, cache=None, **expected):
-        quiesce(sql)
+        # A snapshot would take these statements for writes of the application.
+        contextvars.Context().run(quiesce, sql)
         cache = cache or self.cache
         before = cache.stats()["reasons"]
         yield
