@@ -10,7 +10,7 @@ use MlcRedis;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('away', cold => 100, bare => 1);
+my $t = MlcTest->new('away', cold => 100, bare => 1, conf => "mlctest.deadlines = 'sample-scan'");
 
 $t->create_server;
 $t->sql(<<'SQL');
