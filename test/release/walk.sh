@@ -17,8 +17,12 @@ start_released() { MLC_PG_BINDIR=$released/root$MLC_PG_BINDIR start_postgres "$@
 # Redis grants only what the release's manual asked for; that of 1.0 forgot the keys of fetch().
 start_guarded_redis()			# NAME PAGE
 {
+	local page=$released/source/$2
+
+	# From 1.7 on, the page is in the reference.
+	[ -e "$page" ] || page=$released/source/docs/reference/${2##*/}
 	start_redis "$1"
-	grep '^ACL SETUSER' "$released/source/$2" | sed '/ on >/s/~product:\*/& ~#*/' | redis "$1" >/dev/null
+	grep '^ACL SETUSER' "$page" | sed '/ on >/s/~product:\*/& ~#*/' | redis "$1" >/dev/null
 }
 as_application() { redis "$1" --user app --pass secret --no-auth-warning "${@:2}"; }
 
