@@ -279,12 +279,13 @@ recycle_output(MlcConn *conn)
 static bool
 reserve(MlcConn *conn, size_t more)
 {
-	size_t		used = conn->out_end - conn->out_start;
+	size_t		used;
 	size_t		size;
 	char	   *bigger;
 
 	Assert(more > 0);
 	recycle_output(conn);
+	used = conn->out_end - conn->out_start;
 	size = Max(conn->out_size, 4096);
 	if (conn->out_end + more <= conn->out_size)
 		return true;
