@@ -57,8 +57,9 @@ step wtwo		{ UPDATE t SET grp = 20 WHERE id = 2; }
 step wleaf		{ UPDATE p_leaf SET v = v + 1; }
 step wcommit	{ COMMIT; }
 
+# the slot waits for an open writer, so attach() must give up on it
 session a
-setup			{ SET client_min_messages = warning; }
+setup			{ SET client_min_messages = warning; SET mlctest.deadlines = 'attach-slot'; }
 step abegin		{ BEGIN; }
 step attach		{ SELECT mlcache.attach('t', key => template('g:<grp>')); }
 step attachwal	{ SELECT mlcache.attach('t', key => template('t:<id>')); }
