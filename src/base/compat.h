@@ -258,15 +258,17 @@ mlc_my_proc_number(void)
 #define MLC_SELECTED_COLUMNS(query, rte) ((rte)->selectedCols)
 #endif
 
-/* And for the rights of a plan: those on one relation or NULL, new ones, and those of another plan. */
+/* And for the rights of a plan or query: those on one relation or NULL, new ones, and those of another plan. */
 #if PG_VERSION_NUM >= 160000
 #define MlcRights RTEPermissionInfo
 #define MLC_PLAN_RIGHTS(stmt, rte) ((rte)->perminfoindex ? getRTEPermissionInfo((stmt)->permInfos, rte) : NULL)
+#define MLC_QUERY_RIGHTS(query, rte) ((rte)->perminfoindex ? getRTEPermissionInfo((query)->rteperminfos, rte) : NULL)
 #define MLC_PLAN_ADD_RIGHTS(stmt, rte) addRTEPermissionInfo(&(stmt)->permInfos, rte)
 #define MLC_PLAN_SHARE_RELATIONS(stmt, other) ((stmt)->rtable = (other)->rtable, (stmt)->permInfos = (other)->permInfos)
 #else
 #define MlcRights RangeTblEntry
 #define MLC_PLAN_RIGHTS(stmt, rte) ((rte)->rtekind == RTE_RELATION ? (rte) : NULL)
+#define MLC_QUERY_RIGHTS(query, rte) ((rte)->requiredPerms ? (rte) : NULL)
 #define MLC_PLAN_ADD_RIGHTS(stmt, rte) (rte)
 #define MLC_PLAN_SHARE_RELATIONS(stmt, other) ((stmt)->rtable = (other)->rtable)
 #endif

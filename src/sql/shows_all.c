@@ -13,7 +13,7 @@
 #include "postgres.h"
 
 #include "access/sysattr.h"
-#include "base/compat_query.h"
+#include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
 #include "nodes/makefuncs.h"
