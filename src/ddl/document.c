@@ -323,14 +323,18 @@ change_rules(List *tables, const char *sql)
 	mlc_locks_run(apply_change, &change);
 }
 
-/* Stores the sources.  Each gets a new rule, unless it is given the id of an old one. */
+/*
+ * Stores the sources.  Each gets a new rule, unless it is given the id of an old one, or NO_RULE.
+ * Tables that are put off keep their old rules.
+ */
+#define NO_RULE "-1"
 #define REPLACE_SOURCES \
 	"WITH d AS (UPDATE mlcache.document SET sources = %s, source_rules = %s::int[]" \
 	"    WHERE rule = %d RETURNING *)," \
 	"  head AS (SELECT r.* FROM mlcache.rule r JOIN d ON r.id = d.rule)," \
 	"  s AS (SELECT s.*, CASE WHEN NOT %s THEN s.columns::name[] END AS counted FROM d, unnest(d.source_rules, %s, d.sources) s (id, capture))," \
 	"  gone AS (DELETE FROM mlcache.rule r USING head h" \
-	"    WHERE r.loader = h.loader AND r.id <> h.id AND r.id NOT IN (SELECT id FROM s))," \
+	"    WHERE r.loader = h.loader AND r.id <> h.id AND r.id NOT IN (SELECT id FROM s) AND r.relation <> ALL (%s))," \
 	"  kept AS (UPDATE mlcache.rule r SET columns = s.counted, filter = CASE r.capture WHEN 'trigger' THEN s.filter END" \
 	"    FROM s WHERE r.id = s.id AND (r.columns, r.filter) IS DISTINCT FROM (s.counted, CASE r.capture WHEN 'trigger' THEN s.filter END))" \
 	" INSERT INTO mlcache.rule (id, relation, key, action, consistency, capture, columns," \
@@ -339,7 +343,7 @@ change_rules(List *tables, const char *sql)
 	"    CASE WHEN h.action = 'delete' AND s.reach = 'column' THEN 'delete' ELSE 'invalidate' END," \
 	"    h.consistency, s.capture, s.counted, h.loader," \
 	"    CASE s.capture WHEN 'trigger' THEN s.filter END, h.on_unreachable, h.servers, " NEW_SECRET \
-	" FROM s, head h WHERE s.id NOT IN (SELECT id FROM mlcache.rule)"
+	" FROM s, head h WHERE s.id <> " NO_RULE " AND s.id NOT IN (SELECT id FROM mlcache.rule)"
 
 /* For each new source, the id of an old one that captures the same changes, or NULL. */
 #define MATCH_SOURCES \
@@ -394,6 +398,28 @@ writers_are_locked_out(List *tables)
 	return true;
 }
 
+/* All but the one that the transaction may lock.  An attempt may begin with that lock. */
+static List *
+all_but_one(List *tables)
+{
+	List	   *others = NIL;
+
+	for (int i = 0; i < list_length(tables); i++)
+	{
+		if (!mlc_locks_holds(list_nth_oid(tables, i), ShareRowExclusiveLock))
+			others = lappend_oid(others, list_nth_oid(tables, i));
+	}
+	return mlc_locks_block_writers() ? others : list_delete_first(others);
+}
+
+static void
+put_off(const MlcRule *rule, List *gaining)
+{
+	mlc_document_unfollow(rule);
+	for (int i = 0; i < list_length(gaining); i++)
+		mlc_document_add_stopgap(rule, list_nth_oid(gaining, i));
+}
+
 /* An application goes on with its own query, in which "*" takes in the columns that the view lacks. */
 static bool
 counts_all_columns(const MlcRule *rule)
@@ -410,6 +436,7 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result)
 	bool		unfollowed = mlc_spi_is_unfollowed(rule->id);
 	List	   *gaining = NIL;
 	List	   *changing;
+	List	   *later;
 	List	   *captures = NIL;
 	List	   *ids = NIL;
 	Bitmapset  *kept = NULL;
@@ -455,22 +482,27 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result)
 		changing = NIL;
 	if ((how & MLC_FOLLOW_IF_LOCKED) && !writers_are_locked_out(changing))
 	{
-		mlc_document_unfollow(rule);
-		foreach(lc, gaining)
-			mlc_document_add_stopgap(rule, lfirst_oid(lc));
+		put_off(rule, gaining);
 		return false;
 	}
+	later = (how & MLC_FOLLOW_ONE_TABLE) ? all_but_one(changing) : NIL;
+	changing = list_difference_oid(changing, later);
 
 	/* An attempt that has to give way is to use up no ids. */
 	lock_writers(changing);
 	foreach(lc, ids)
 	{
+		MlcSource  *source = list_nth(sources, foreach_current_index(lc));
+
 		if (lfirst(lc) == NULL)
-			lfirst(lc) = psprintf("%d", mlc_attach_new_id());
+			lfirst(lc) = list_member_oid(later, source->relid) ? pstrdup(NO_RULE) : psprintf("%d", mlc_attach_new_id());
 	}
 	change_rules(changing, psprintf(REPLACE_SOURCES, array, mlc_spi_texts(ids), rule->id,
-									counts_all_columns(rule) ? "true" : "false", mlc_spi_texts(captures)));
-	return true;
+									counts_all_columns(rule) ? "true" : "false", mlc_spi_texts(captures),
+									mlc_spi_relations(later)));
+	if (later != NIL)
+		put_off(rule, list_difference_oid(gaining, changing));
+	return later == NIL;
 }
 
 /* Gives a source the reach "all".  Its rule keeps its trigger, so no writer is waited for. */

@@ -70,6 +70,8 @@ extern MlcTree *mlc_document_read(const MlcRule *rule);
 #define MLC_FOLLOW_ROWS_ONLY 0x4
 /* It locks out no writers, so it is put off unless the transaction has done that. */
 #define MLC_FOLLOW_IF_LOCKED 0x8
+/* The transaction locks out the writers of one table at most.  The other tables are put off. */
+#define MLC_FOLLOW_ONE_TABLE 0x10
 
 /*
  * Makes the document's sources those of the tree, and stores these in *result unless that is

@@ -12,6 +12,7 @@
  * holds its own table, so it must not wait for another, whose users may be waiting for
  * that.  It reads the definitions of other tables only if they are free, and never locks their
  * writers out.  What that leaves undone is marked as unchecked, and the monitor finishes it.
+ * It takes one table in each transaction, since writers may take any two in opposite orders.
  *
  *-------------------------------------------------------------------------
  */
@@ -85,6 +86,7 @@ typedef struct DdlChange
 	bool		repairs;		/* it is no DDL: look at every document */
 	bool		may_lock;		/* it runs as work of ddl/locks.c, and may
 								 * lock writers out */
+	bool		one_table;		/* but only those of one table */
 } DdlChange;
 
 /* The new analysis of one document. */
@@ -413,6 +415,8 @@ analyze(void *arg)
 		how |= MLC_FOLLOW_BY_USER;
 	if (!renewal->change->may_lock && mlc_written_is_stored())
 		how |= MLC_FOLLOW_IF_LOCKED;
+	if (renewal->change->one_table && mlc_written_is_stored())
+		how |= MLC_FOLLOW_ONE_TABLE;
 	if (check_function_bodies || !renewal->tree->has_stand_in)
 		renewal->put_off = !mlc_document_follow(rule, renewal->tree, how, NULL);
 }
@@ -699,9 +703,9 @@ mlc_document_after_setting(const AlterDatabaseSetStmt * stmt)
 }
 
 int
-mlc_document_repair(void)
+mlc_document_repair(bool one_table)
 {
-	DdlChange	change = {.owners = true,.repairs = true,.may_lock = true};
+	DdlChange	change = {.owners = true,.repairs = true,.may_lock = true,.one_table = one_table};
 	int			put_off = 0;
 
 	if (!OidIsValid(mlc_spi_document_relid()))
@@ -709,6 +713,14 @@ mlc_document_repair(void)
 	foreach_ptr(MlcRule, rule, mlc_document_rules())
 		put_off += mlc_written_is_put_off(rule->id);
 	follow_change(&change);
+	foreach_ptr(MlcRule, rule, one_table ? mlc_document_rules() : NIL)
+	{
+		if (mlc_written_is_put_off(rule->id))
+			ereport(WARNING,
+					(errmsg("document '%s' is not repaired yet", rule->key),
+					 errdetail("Writers take tables in opposite orders, so a transaction can lock only one of them."),
+					 errhint("Commit, and call mlcache.repair_rules() again.")));
+	}
 	return put_off;
 }
 
@@ -717,7 +729,7 @@ mlc_document_repair(void)
 /* The monitor's pass over the unchecked documents, and its rests between passes. */
 typedef struct CatchUp
 {
-	int32		last;			/* the document that it has come to, or 0 */
+	int32		last;			/* the document that it has come to, or -1 */
 	bool		any_left;
 	List	   *missed;			/* locks that it has waited for in vain */
 	uint64		changes;		/* mlc_rule_changes when it began */
@@ -761,14 +773,14 @@ check_one(void *arg)
 static bool
 check_document(int32 id, List **missed)
 {
-	Check		check = {.rule = mlc_rule_read(id),.change.repairs = true,.missed = missed};
+	Check		check = {.rule = mlc_rule_read(id),.change = {.repairs = true,.one_table = true},.missed = missed};
 	ErrorData  *error;
 
 	if (check.rule == NULL || get_rel_name(check.rule->relid) == NULL)
 		return false;
 	error = mlc_subxact_try_ddl(check_one, &check);
 	if (error == NULL || mlc_subxact_is_transient(error))
-		return check.finished;
+		return check.finished && !mlc_written_is_put_off(id);
 	ereport(WARNING,
 			(errcode(error->sqlerrcode),
 			 errmsg("mlcache: could not check the document of rule %d: %s", id, error->message)));
@@ -778,13 +790,14 @@ check_document(int32 id, List **missed)
 bool
 mlc_document_catch_up(void)
 {
-	static CatchUp pass = {.changes = PG_UINT64_MAX};
+	static CatchUp pass = {.last = -1,.changes = PG_UINT64_MAX};
 	List	   *next;
 	bool		any_left;
+	bool		done;
 
 	if (XactReadOnly || !OidIsValid(mlc_rule_relid()))
 		return false;
-	if (pass.last == 0)
+	if (pass.last < 0)
 	{
 		if (pass.changes != mlc_rule_changes)
 			pass.rest = 0;
@@ -797,7 +810,7 @@ mlc_document_catch_up(void)
 	next = mlc_spi_run(psprintf("SELECT rule FROM mlcache.document WHERE unchecked AND rule > %d ORDER BY 1 LIMIT 1", pass.last));
 	if (next == NIL)
 	{
-		pass.last = 0;
+		pass.last = -1;
 		list_free_deep(pass.missed);
 		pass.missed = NIL;
 		pass.rest = pass.any_left ? Min(2 * pass.rest + 1, LONGEST_REST) : -1;
@@ -808,6 +821,11 @@ mlc_document_catch_up(void)
 	/* An error must not lose the document. */
 	any_left = pass.any_left;
 	pass.any_left = true;
-	pass.any_left = !check_document(pass.last, &pass.missed) || any_left;
+	done = check_document(pass.last, &pass.missed);
+	pass.any_left = !done || any_left;
+
+	/* It has changed one table, so the next transaction takes another. */
+	if (!done && mlc_locks_block_writers())
+		pass.last--;
 	return true;
 }

@@ -41,8 +41,9 @@ extern bool mlc_document_catch_up(void);
 
 /*
  * Gives documents to the owners of their tables, retries failed analyses, and finishes what was
- * left to the monitor.  Returns for how many documents it has done the last.
+ * left to the monitor.  Returns for how many documents it has done the last.  With one_table it
+ * locks out the writers of one table at most, and warns of the documents that need more.
  */
-extern int	mlc_document_repair(void);
+extern int	mlc_document_repair(bool one_table);
 
 #endif							/* MLC_DDL_DOCUMENT_DDL_H */

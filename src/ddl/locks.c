@@ -46,6 +46,7 @@
 #define MAX_ORDERS 5			/* in which background work queues for its
 								 * locks */
 #define MAX_CLASHES 20			/* see is_clash() */
+#define FEW_CLASHES 5
 
 /* Work that needs locks, and what its attempts have found out. */
 typedef struct LockedWork
@@ -54,6 +55,7 @@ typedef struct LockedWork
 	void	   *arg;
 	bool		brief;			/* no wait is longer than BRIEF_PATIENCE */
 	bool		divisible;		/* the user can do it one table at a time */
+	bool		optional;		/* the caller has another way */
 	MemoryContext context;		/* of the locks */
 	List	   *locks;			/* all that it has asked for */
 	MlcTableLock *busy;			/* the one that has ended the last attempt */
@@ -453,7 +455,8 @@ is_clash(const LockedWork *work, const ErrorData *error)
 	return is_deadlock(error) || (work->divisible && work->busy != linitial(work->locks));
 }
 
-static void
+/* False if optional work is given up. */
+static bool
 persist(LockedWork *work)
 {
 	int			clashes = 0;
@@ -465,8 +468,10 @@ persist(LockedWork *work)
 		ErrorData  *error = attempt(work);
 
 		if (error == NULL)
-			return;
+			return true;
 		clashes += is_clash(work, error);
+		if (work->optional && clashes == FEW_CLASHES)
+			return false;
 		if (work->busy == NULL)
 		{
 			/*
@@ -498,7 +503,18 @@ mlc_locks_run(void (*work) (void *), void *arg)
 	if (current)
 		work(arg);
 	else
-		persist(&locked);
+		(void) persist(&locked);
+}
+
+bool
+mlc_locks_try(void (*work) (void *), void *arg)
+{
+	LockedWork	locked = {.work = work,.arg = arg,.optional = true};
+
+	if (current == NULL)
+		return persist(&locked);
+	work(arg);
+	return true;
 }
 
 typedef struct LockedCall
@@ -653,6 +669,5 @@ mlc_locks_acquire(List *locks, bool wait)
 		return true;
 	if (!wait)
 		return attempt(&locked) == NULL;
-	persist(&locked);
-	return true;
+	return persist(&locked);
 }

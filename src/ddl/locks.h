@@ -39,7 +39,10 @@ extern bool mlc_locks_holds(Oid relid, LOCKMODE mode);
  */
 extern void mlc_locks_run(void (*work) (void *), void *arg);
 
-/* The same for the body of an SQL function. */
+/* The same, but returns false after it has backed out of a few deadlocks. */
+extern bool mlc_locks_try(void (*work) (void *), void *arg);
+
+/* As mlc_locks_run(), for the body of an SQL function. */
 extern Datum mlc_locks_call(PGFunction body, FunctionCallInfo fcinfo);
 
 /*

@@ -311,12 +311,20 @@ mlc_rules_restored(PG_FUNCTION_ARGS)
 	PG_RETURN_POINTER(NULL);
 }
 
-static Datum
-repair_rules(PG_FUNCTION_ARGS)
+static void
+repair_everything(void *count)
 {
-	int			documents = mlc_document_repair();
+	int			documents = mlc_document_repair(false);
 
-	PG_RETURN_INT32(documents + mlc_repair_all());
+	*(int *) count = documents + mlc_repair_all();
+}
+
+static void
+repair_one_table(void *count)
+{
+	int			documents = mlc_document_repair(true);
+
+	*(int *) count = documents + mlc_repair_all();
 }
 
 /* mlcache.repair_rules() returns how many things it has put right. */
@@ -325,6 +333,7 @@ mlc_repair_rules(PG_FUNCTION_ARGS)
 {
 	MlcMeetings *meetings;
 	int			restored = 0;
+	int			repaired = 0;
 
 	PreventCommandIfReadOnly("mlcache.repair_rules()");
 
@@ -335,5 +344,7 @@ mlc_repair_rules(PG_FUNCTION_ARGS)
 		restored = mlc_repair_rows();
 		mlc_takeover_after(meetings);
 	}
-	PG_RETURN_INT32(restored + DatumGetInt32(mlc_locks_call(repair_rules, fcinfo)));
+	if (!mlc_locks_try(repair_everything, &repaired))
+		mlc_locks_run(repair_one_table, &repaired);
+	PG_RETURN_INT32(restored + repaired);
 }
