@@ -806,13 +806,12 @@ mlc_document_catch_up(void)
 		pass.changes = mlc_rule_changes;
 		pass.any_left = false;
 		pass.rested = 0;
+		mlc_locks_prune_missed(&pass.missed);
 	}
 	next = mlc_spi_run(psprintf("SELECT rule FROM mlcache.document WHERE unchecked AND rule > %d ORDER BY 1 LIMIT 1", pass.last));
 	if (next == NIL)
 	{
 		pass.last = -1;
-		list_free_deep(pass.missed);
-		pass.missed = NIL;
 		pass.rest = pass.any_left ? Min(2 * pass.rest + 1, LONGEST_REST) : -1;
 		return false;
 	}

@@ -64,6 +64,13 @@ typedef struct LockedWork
 	int64		began;			/* mlc_clock_ms() */
 } LockedWork;
 
+/* A lock that background work has waited for in vain, and one who held it then. */
+struct MissedLock
+{
+	MlcTableLock lock;
+	VirtualTransactionId holder;
+};
+
 static LockedWork *current = NULL;
 
 /* ---- lists of locks ---- */
@@ -377,6 +384,15 @@ remember(LockedWork *work, const MlcTableLock *lock)
 
 /* ---- attempts until one succeeds ---- */
 
+static VirtualTransactionId *
+holders_of(const MlcTableLock *lock, int *count)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, lock->relid);
+	return GetLockConflicts(&tag, lock->mode, count);
+}
+
 /* Waits for the transactions that hold the busy lock now, and keeps nobody out meanwhile. */
 static void
 await_holders(void *arg)
@@ -385,12 +401,10 @@ await_holders(void *arg)
 	const MlcTableLock *lock = work->busy;
 	MlcTableLock weak = {lock->relid, Min(lock->mode, ShareUpdateExclusiveLock)};
 	VirtualTransactionId *holders;
-	LOCKTAG		tag;
 	int			count;
 
 	mlc_locks_check_deadlock(lock);
-	SET_LOCKTAG_RELATION(tag, MyDatabaseId, lock->relid);
-	holders = GetLockConflicts(&tag, lock->mode, &count);
+	holders = holders_of(lock, &count);
 	for (int i = 0; i < count; i++)
 	{
 		int			nestlevel = NewGUCNestLevel();
@@ -568,14 +582,59 @@ mlc_locks_run_briefly(void (*work) (void *), void *arg)
 	return false;
 }
 
+static void
+note_missed(List **missed, const MlcTableLock *lock)
+{
+	int			count;
+	VirtualTransactionId *holders = holders_of(lock, &count);
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+	for (int i = 0; i < count; i++)
+	{
+		struct MissedLock *miss = palloc(sizeof(struct MissedLock));
+
+		miss->lock = *lock;
+		miss->holder = holders[i];
+		*missed = lappend(*missed, miss);
+	}
+	MemoryContextSwitchTo(old);
+}
+
 static bool
-includes_any(List *locks, List *others)
+is_still_held(const struct MissedLock *miss)
+{
+	int			count;
+	VirtualTransactionId *holders = holders_of(&miss->lock, &count);
+	bool		held = false;
+
+	for (int i = 0; i < count; i++)
+		held |= VirtualTransactionIdEquals(holders[i], miss->holder);
+	pfree(holders);
+	return held;
+}
+
+void
+mlc_locks_prune_missed(List **missed)
+{
+	ListCell   *lc;
+
+	foreach(lc, *missed)
+	{
+		if (is_still_held(lfirst(lc)))
+			continue;
+		pfree(lfirst(lc));
+		*missed = foreach_delete_current(*missed, lc);
+	}
+}
+
+static bool
+includes_any(List *locks, List *missed)
 {
 	foreach_ptr(MlcTableLock, lock, locks)
 	{
-		foreach_ptr(MlcTableLock, other, others)
+		foreach_ptr(struct MissedLock, miss, missed)
 		{
-			if (lock->relid == other->relid && covers(lock->mode, other->mode))
+			if (lock->relid == miss->lock.relid && covers(lock->mode, miss->lock.mode))
 				return true;
 		}
 	}
@@ -588,7 +647,6 @@ mlc_locks_run_in_background(void (*work) (void *), void *arg, List **missed)
 	LockedWork	locked = {.work = work,.arg = arg,.brief = true,.patience = BRIEF_PATIENCE};
 	int			orders = 0;
 	ErrorData  *error;
-	MemoryContext old;
 
 	while ((error = attempt(&locked)) != NULL)
 	{
@@ -609,9 +667,7 @@ mlc_locks_run_in_background(void (*work) (void *), void *arg, List **missed)
 	}
 	if (error == NULL)
 		return true;
-	old = MemoryContextSwitchTo(TopMemoryContext);
-	*missed = mlc_locks_add(*missed, locked.busy->relid, locked.busy->mode);
-	MemoryContextSwitchTo(old);
+	note_missed(missed, locked.busy);
 	return false;
 }
 

@@ -58,6 +58,9 @@ extern bool mlc_locks_run_briefly(void (*work) (void *), void *arg);
  */
 extern bool mlc_locks_run_in_background(void (*work) (void *), void *arg, List **missed);
 
+/* Removes those of the missed locks whose holders have all let go since. */
+extern void mlc_locks_prune_missed(List **missed);
+
 /* Takes locks for the work under way.  Outside any, it waits as mlc_locks_run() does. */
 extern void mlc_locks_need(List *locks);
 extern void mlc_locks_need_one(Oid relid, LOCKMODE mode);
