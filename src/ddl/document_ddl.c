@@ -397,6 +397,12 @@ lock_functions(const MlcRule *rule)
 	} while (list_length(locked) > known);
 }
 
+static bool
+is_by_user(const Renewal *renewal)
+{
+	return renewal->direct && mlc_access_may_detach(renewal->rule, GetUserId());
+}
+
 static void
 analyze(void *arg)
 {
@@ -411,7 +417,7 @@ analyze(void *arg)
 					 errmsg("cannot rename parameter {%s}", rule->template->columns[i])));
 	lock_functions(rule);
 	renewal->tree = mlc_document_read(rule);
-	if (renewal->direct && mlc_access_may_detach(rule, GetUserId()))
+	if (is_by_user(renewal))
 		how |= MLC_FOLLOW_BY_USER;
 	if (!renewal->change->may_lock && mlc_written_is_stored())
 		how |= MLC_FOLLOW_IF_LOCKED;
@@ -440,12 +446,12 @@ is_refused(const Renewal *renewal, const ErrorData *error)
 
 /* May a name in the text have come to mean another object?  Release 1.1 noted no search path. */
 static bool
-is_named(const MlcWritten *written, const DdlChange *change)
+is_named(const MlcWritten *written, List *names)
 {
 	char	   *text = psprintf("%s %s", written->text, written->last_query ? written->last_query : "");
 
 	text = asc_tolower(text, strlen(text));
-	foreach_ptr(RangeVar, name, change->names)
+	foreach_ptr(RangeVar, name, names)
 	{
 		if (!mlc_mention_has_lower(text, asc_tolower(name->relname, strlen(name->relname))))
 			continue;
@@ -454,6 +460,23 @@ is_named(const MlcWritten *written, const DdlChange *change)
 			return true;
 	}
 	return false;
+}
+
+/* The text could not be parsed, so each relation counts that it may have come to name. */
+static void
+add_stopgaps(const Renewal *renewal, const MlcWritten *written)
+{
+	const DdlChange *change = renewal->change;
+	List	   *relations = list_copy(change->relations);
+
+	foreach_ptr(RangeVar, name, list_concat(mlc_unfollowed_namesakes(renewal->rule), change->names))
+	{
+		Oid			relid = get_relname_relid(name->relname, get_namespace_oid(name->schemaname, true));
+
+		if (OidIsValid(relid) && is_named(written, list_make1(name)))
+			relations = lappend_oid(relations, relid);
+	}
+	mlc_unfollowed_add_stopgaps(renewal->rule, relations, change->functions, is_by_user(renewal));
 }
 
 static void
@@ -540,7 +563,7 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 		return;
 	unfollowed = mlc_spi_is_unfollowed(rule->id);
 	renewal.changed = aside || is_concerned(&renewal);
-	due = renewal.changed || change->repairs || is_named(written, change);
+	due = renewal.changed || change->repairs || is_named(written, change->names);
 
 	/*
 	 * Other DDL may mend a broken document by chance, which is not worth a
@@ -583,7 +606,7 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 	if (!renewal.followed)
 		mlc_document_unfollow(rule);
 	if (renewal.locked_out && due)
-		mlc_unfollowed_add_stopgaps(rule, change->relations, change->functions);
+		add_stopgaps(&renewal, written);
 
 	/*
 	 * DDL that leaves it to the monitor may have changed its values.  The

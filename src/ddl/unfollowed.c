@@ -17,10 +17,13 @@
 #include "catalog/pg_class.h"
 #include "ddl/document.h"
 #include "ddl/unfollowed.h"
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
 #include "rule/disguise.h"
 #include "rule/spi.h"
 #include "rule/uses.h"
 #include "rule/written.h"
+#include "utils/acl.h"
 #include "utils/lsyscache.h"
 
 static List *
@@ -59,9 +62,26 @@ mlc_unfollowed_relations(const MlcRule *document)
 	return relids;
 }
 
-static bool
-may_become_source(Oid relid, const MlcRule *document)
+List *
+mlc_unfollowed_namesakes(const MlcRule *document)
 {
+	List	   *relids = mlc_unfollowed_relations(document);
+	List	   *names = NIL;
+
+	foreach_ptr(MlcRule, source, mlc_rule_sources(document->id))
+		relids = lappend_oid(relids, source->relid);
+	foreach_ptr(void, row, mlc_spi_run(psprintf("SELECT nspname, relname FROM pg_class known JOIN pg_class other USING (relname)"
+												" JOIN pg_namespace n ON n.oid = other.relnamespace"
+												" WHERE known.oid = ANY (%s) AND other.oid <> known.oid", mlc_spi_relations(relids))))
+		names = lappend(names, makeRangeVar(((char **) row)[0], ((char **) row)[1], -1));
+	return names;
+}
+
+/* A document trusts the owners of its sources, so this asks for the rights that an analysis does. */
+static bool
+may_become_source(Oid relid, const MlcRule *document, bool by_user)
+{
+	Oid			owner = mlc_catalog_owner(document->relid);
 	Form_pg_class table = mlc_catalog_form(RelationRelationId, NULL, relid);
 
 	if (table == NULL || (table->relkind != RELKIND_RELATION && table->relkind != RELKIND_PARTITIONED_TABLE))
@@ -69,14 +89,14 @@ may_become_source(Oid relid, const MlcRule *document)
 	if (table->relpersistence != RELPERSISTENCE_PERMANENT || IsCatalogRelationOid(relid) ||
 		table->relnamespace == get_rel_namespace(mlc_rule_relid()))
 		return false;
-
-	/* The document trusts the owners of its sources, so no new one may join. */
-	return mlc_is_table_owner(relid, mlc_catalog_owner(document->relid)) &&
-		list_member_oid(mlc_uses_authors(document), table->relowner);
+	if (!mlc_is_table_owner(relid, owner) && !(by_user && mlc_is_table_owner(relid, GetUserId())))
+		return false;
+	return list_member_oid(mlc_unfollowed_relations(document), relid) ||
+		list_member_oid(mlc_uses_authors(document), table->relowner) || has_privs_of_role(table->relowner, owner);
 }
 
 void
-mlc_unfollowed_add_stopgaps(const MlcRule *document, List *relations, List *functions)
+mlc_unfollowed_add_stopgaps(const MlcRule *document, List *relations, List *functions, bool by_user)
 {
 	List	   *relids = mlc_unfollowed_relations(document);
 	ListCell   *lc;
@@ -95,7 +115,7 @@ mlc_unfollowed_add_stopgaps(const MlcRule *document, List *relations, List *func
 	}
 	foreach(lc, relids)
 	{
-		if (may_become_source(lfirst_oid(lc), document))
+		if (may_become_source(lfirst_oid(lc), document, by_user))
 			mlc_document_add_stopgap(document, lfirst_oid(lc));
 	}
 }

@@ -64,14 +64,6 @@ $job->run('BEGIN; LOCK book IN ROW EXCLUSIVE MODE');
 $t->apply(view("b.id, name $by_editor"));
 is(survivors($rename), '', 'an outdated way back is not used');
 is(survivors(view("b.id, upper(name) $by_editor")), '', 'a second migration deletes the keys');
-is($other->error_of(<<'SQL'), '', 'a writer behind the monitor does not wait for the job');
-DO $$ BEGIN
-	WHILE NOT EXISTS (SELECT FROM pg_locks WHERE relation = 'book'::regclass AND NOT granted) LOOP
-		PERFORM pg_sleep(0.01);
-	END LOOP;
-	LOCK book IN ROW EXCLUSIVE MODE;
-END $$
-SQL
 end_job();
 is(survivors($rename), 'book:1', 'the new way back finds the other key');
 
@@ -102,25 +94,30 @@ like($t->messages('SET client_min_messages = warning; ' . view('id, title FROM b
 is(survivors(view('id, subtitle FROM book, draft')), '', '...and a third one deletes the keys');
 $job->run('ROLLBACK');
 
-# The monitor takes a sample in each tick, and makes at most one pass in it.
+# The monitor takes a sample in each tick, and makes its next pass after two.
 my $copies = q{FROM generate_series(1, 6) n, format('copy%s:{id}', n) key};
 
 begin_with('id, title FROM book');
 $t->apply("SELECT mlcache.attach_query(key, 'SELECT words FROM blurb WHERE id = {id}') $copies");
 $job->run('BEGIN; LOCK book IN ROW EXCLUSIVE MODE');
-$t->apply(view('editor, title FROM book'));
-is($other->error_of(<<'SQL'), '', 'the monitor queues behind a writer once for all documents of its table');
+$other->submit(<<'SQL');
 DO $$ DECLARE
 	waits timestamptz[] = '{}';
+	began timestamptz;
 BEGIN
-	WHILE cardinality(waits) < 2 LOOP
+	WHILE (SELECT count(*) FROM mlcache.stat_history WHERE at > began) < 5 LOOP
+		began = coalesce(began, (SELECT clock_timestamp() FROM mlcache.document WHERE unchecked LIMIT 1));
 		waits = ARRAY(SELECT unnest(waits) UNION
-			SELECT waitstart FROM pg_locks WHERE relation = 'book'::regclass AND waitstart IS NOT NULL ORDER BY 1);
+			SELECT waitstart FROM pg_locks WHERE relation = 'book'::regclass AND waitstart IS NOT NULL);
+		LOCK book IN ROW EXCLUSIVE MODE;
+		COMMIT;
 		PERFORM pg_sleep(0.01);
 	END LOOP;
-	ASSERT EXISTS (SELECT FROM mlcache.stat_history WHERE at BETWEEN waits[1] AND waits[2]);
+	ASSERT cardinality(waits) <= 1;
 END $$
 SQL
+$t->apply(view('editor, title FROM book'));
+is($other->finish, '', 'writers get past the monitor, which queues behind a long transaction once for all documents and passes');
 $job->run('ROLLBACK');
 $t->is_soon($waiting, 0, '...and finishes them all afterwards');
 $t->apply("SELECT mlcache.detach_query(key) $copies");
@@ -153,15 +150,51 @@ is(survivors(view('id, lower(title) FROM book')), '', 'a view gets other values 
 end_job();
 $other->run('ROLLBACK');
 
+# Names get a new meaning, and tables have other owners than the query.
+$t->sql(<<'SQL');
+CREATE ROLE clerk;
+CREATE SCHEMA front;
+CREATE SCHEMA staged;
+CREATE TABLE note AS SELECT 1 AS id, 0 AS n;
+CREATE TABLE staged.note AS TABLE note;
+CREATE TABLE memo AS TABLE note;
+CREATE TABLE rack AS TABLE shelf;
+CREATE VIEW slip AS SELECT id, 0 AS n FROM rack;
+ALTER TABLE rack OWNER TO clerk;
+ALTER VIEW slip OWNER TO clerk;
+GRANT SELECT ON memo TO clerk;
+SQL
+for (
+	[ 'note', 'front.note', 'CREATE TABLE front.note AS TABLE note' ],
+	[ 'front.note', 'front.note', 'ALTER SCHEMA front RENAME TO former; ALTER SCHEMA staged RENAME TO front' ],
+	[ 'slip', 'memo', 'CREATE OR REPLACE VIEW slip AS TABLE memo' ])
+{
+	my ($name, $table, $migration) = @$_;
+
+	$t->apply("SET search_path = front, public;"
+		  . " SELECT mlcache.attach_query('note:{id}', 'SELECT n FROM $name JOIN rack USING (id) WHERE id = {id}', 'delete')");
+	$job->run('BEGIN; LOCK rack');
+	$t->apply($migration);
+	$t->put('note:1');
+	$t->apply("UPDATE $table SET n = n + 1; $fence");
+	is($t->present('note:1'), '', "$table is followed after $migration");
+	end_job();
+	$t->apply($fence);
+	$t->put(qw(note:1 note:2));
+	$t->apply("UPDATE $table SET n = n + 1; $fence");
+	is($t->present(qw(note:1 note:2)), 'note:2', '...and then a change deletes only its key');
+	$t->apply("SELECT mlcache.detach_query('note:{id}')");
+}
+
 # ---------- tables that are never idle ----------
 
-# Each writer commits only when somebody queues for its first table, and then writes to the second.
+# Each writer holds its first table until somebody queues for it, or for 2 s. Then it writes to the second, and commits.
 $t->sql(<<'SQL');
 CREATE PROCEDURE write_on(first regclass, second regclass) LANGUAGE plpgsql AS $$
 BEGIN
 	LOOP
 		EXECUTE format('LOCK %s IN ROW EXCLUSIVE MODE', first);
-		WHILE NOT EXISTS (SELECT FROM pg_locks WHERE relation = first AND NOT granted) LOOP
+		WHILE NOT EXISTS (SELECT FROM pg_locks WHERE relation = first AND NOT granted) AND clock_timestamp() < now() + '2 s' LOOP
 			PERFORM pg_sleep(0.01);
 		END LOOP;
 		EXECUTE format('LOCK %s IN ROW EXCLUSIVE MODE', second);
@@ -169,17 +202,39 @@ BEGIN
 	END LOOP;
 END $$
 SQL
-for my $orders ([ q{'book', 'author'}, q{'author', 'author'} ], [ q{'author', 'book'}, q{'book', 'book'} ])
+
+# Changes the sources on both tables, and has this code finish that.
+sub migrate_beside
 {
+	my ($orders, $finish) = @_;
 	my @writers = map { MlcJob->new($t) } @$orders;
 
-	begin_with("b.id, title || name $by_editor");
+	begin_with('b.id, title || alias FROM book b JOIN author a ON a.id = author');
 	$writers[$_]->submit("CALL write_on($orders->[$_])") for 0, 1;
 	$t->wait_for('the writers', sub { $t->sql(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) == 2 });
-	$t->apply(view("b.id, subtitle || alias $by_editor"));
-	$t->is_soon($waiting, 0, "the monitor gets past writers of $orders->[0]");
+	$t->apply(view("b.id, subtitle || name $by_editor"));
+	$finish->();
+	is(survivors($rename), 'book:1', '...and the new way back finds its key');
 	like($_->terminate, qr/administrator command/, '...and a writer has had no error') for @writers;
+	return;
 }
+
+my $opposite = [ q{'book', 'author'}, q{'author', 'book'} ];
+my $repair = 'SET client_min_messages = warning; SELECT mlcache.repair_rules()';
+
+migrate_beside($opposite, sub { $t->is_soon($waiting, 0, 'the monitor gets past writers that take two tables in opposite orders') });
+
+$t->set_relay_conf('mlcache.monitor_enabled = off');
+$t->wait_for('the monitor to end', sub { !$t->sql(q{SELECT count(*) FROM pg_stat_activity WHERE backend_type ~ 'mlcache monitor'}) });
+migrate_beside(
+	$opposite,
+	sub {
+		like($t->messages($repair), qr/repair_rules\(\) again/, 'repair_rules() takes one of the tables, and says so');
+		is(survivors($rename), '', '...meanwhile one table deletes all keys');
+		unlike(survivors(q{UPDATE book SET subtitle = 'new' WHERE id = 1}), qr/book:1/, '...and the other at least its own');
+		unlike($t->messages($repair), qr/WARNING|ERROR/, 'the next call takes the other');
+	});
+$t->set_relay_conf('mlcache.monitor_enabled = on');
 
 # ---------- a table that is no longer read ----------
 
