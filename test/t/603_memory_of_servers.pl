@@ -3,6 +3,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use IPC::Run;
 use MlcKeys;
 use MlcTest;
 use PostgreSQL::Test::Utils;
@@ -12,7 +13,7 @@ plan skip_all => 'needs Linux, to read the memory of a process' unless $^O eq 'l
 
 my $bound = 64;
 my $t = MlcKeys->new('servers', no_refill => 1, conf => 'mlcache.relay_work_mem = 16MB');
-my @others = map { MlcRedis->new("servers-$_")->start } 0 .. 5;
+my @others = map { MlcRedis->new("servers-$_")->start('--enable-debug-command', 'yes') } 0 .. 5;
 my $cluster = MlcCluster->new('servers-cluster', replicas => 0)->start;
 
 $t->sql("CREATE SERVER other$_ FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $others[$_]->url ]}', stream '10', $TIMEOUTS)")
@@ -55,6 +56,23 @@ $t->is_soon(sub { holders('c', $others[0]) }, 1, '...which is caught up later');
 cmp_ok(peak_mb() - $before, '<=', $bound, 'the relay has stayed within its bound');
 
 $t->wait_armed('other0');
+$t->apply("SELECT mlcache.invalidate('fence')");
+
+# Redis reads 16 kB of a client at a time.  So it sleeps at each turn, and the batch would take it minutes.
+my $position = $t->log_position;
+my $sleeps = ('DEBUG SLEEP 0.4' . ' ' x 16_384 . "\r\n") x 1000;
+my $file = PostgreSQL::Test::Utils::tempdir() . '/sleeps';
+
+append_to_file($file, $sleeps);
+my $brake = IPC::Run::start([ $ENV{MLC_REDIS_CLI}, '-s', $others[0]->socket, '--pipe' ], '<', $file, '>', '/dev/null');
+
+$t->sql("UPDATE page SET body = repeat('s', 100000)");
+$t->is_soon(sub { holders('s', @others[ 1 .. 5 ]) }, 5, 'the others get past one that is slow');
+$brake->kill_kill;
+$t->wait_armed('other0');
+is($t->count_log(qr/"other0" is purged\n.*would hold up the other servers/, $position), 1, '...which is purged');
+is($others[0]->command('EXISTS', 'page:1', 'page:150'), 0, '...and does not get the batch again');
+
 $t->apply("SELECT mlcache.invalidate('fence')");
 $t->set_relay_fault('large-output=skip');
 $_->freeze for @others;

@@ -63,6 +63,8 @@ struct MlcArming
 	int64		requested_at;
 	bool		copies_overdue;
 	MlcWithholding withholding;
+	bool		was_slow;		/* it was dropped for that, and has not been
+								 * live since */
 };
 
 static const char *const too_old = "It is further behind than the redelivery window.";
@@ -218,7 +220,7 @@ go_live(MlcTarget *target, bool armed)
 	mlc_target_set_state(target, armed ? MLC_TARGET_ARMED : MLC_TARGET_CATCHUP);
 	arming->copies = mlc_keeper_request_copies();
 	arming->requested_at = mlc_clock_us();
-	arming->copies_overdue = false;
+	arming->copies_overdue = arming->was_slow = false;
 	if (armed)
 		mlc_incomplete_wake_refiller();
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
@@ -361,14 +363,33 @@ begin_slices(MlcTarget *target, MlcVersion applied)
 
 /* A purge would take the keys of rules that are not confirmed, which is worse than a delay. */
 static bool
-is_too_slow_to_catch_up(const MlcTarget *target, MlcVersion applied)
+may_purge_for_others(const MlcTarget *target)
 {
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
 	{
 		if (mlc_rulebook_is_held(rule, target->server->serverid))
 			return false;
 	}
-	if (!is_long_ago(applied) || !can_spare_others(target))
+	return can_spare_others(target);
+}
+
+void
+mlc_arming_drop_slow(MlcTarget *target)
+{
+	if (!may_purge_for_others(target))
+		return;
+	target->arming->was_slow = true;
+	mlc_target_fail_as(target, MLC_REDIS_NO_CONNECTION, "Redis takes the changes so slowly that it holds up the other servers.");
+}
+
+static bool
+is_too_slow_to_catch_up(const MlcTarget *target, MlcVersion applied)
+{
+	if (!may_purge_for_others(target))
+		return false;
+	if (target->arming->was_slow)
+		return true;
+	if (!is_long_ago(applied))
 		return false;
 
 	/* A purge in slices saves only the sending. */

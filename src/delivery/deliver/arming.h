@@ -47,6 +47,9 @@ extern bool mlc_arming_next_slice(MlcTarget *target);
 /* As mlc_arming_connect(), for one whose frontier the caller has set.  It is not armed. */
 extern bool mlc_arming_continue(MlcTarget *target);
 
+/* Disconnects a target that holds up other servers, and has it purged.  It does nothing if a purge is no way out. */
+extern void mlc_arming_drop_slow(MlcTarget *target);
+
 /* Disarms a live target until all after applied has been delivered again. */
 extern void mlc_arming_go_back(MlcTarget *target, MlcVersion applied);
 

@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "delivery/deliver/arming.h"
 #include "delivery/deliver/dialect.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/incomplete.h"
@@ -23,6 +24,9 @@
 
 #define WAIT_STEP 50			/* ms between two looks at the terms */
 #define LONGEST_STALL 5000		/* ms that others wait for a full socket */
+
+/* By number, the ms that the batch being queued has waited for each target. */
+static int64 waited[MLC_MAX_TARGETS];
 
 List *
 mlc_send_select(MlcTarget *target, const MlcBatch *batch)
@@ -107,7 +111,14 @@ wait_for_room(MlcTarget *target)
 		if (!mlc_conn_wait_for(conn, WAIT_STEP) || !mlc_conn_push(conn))
 			return;
 		if (mlc_conn_unsent(conn) < unsent)
-			progress_at = mlc_clock_ms();
+		{
+			int64		now = mlc_clock_ms();
+
+			waited[target->number] += now - progress_at;
+			progress_at = now;
+			if (waited[target->number] > LONGEST_STALL)
+				mlc_arming_drop_slow(target);
+		}
 		else if (mlc_clock_ms() - progress_at > timeout + mlc_size_patience(conn))
 			mlc_target_fail_as(target, MLC_REDIS_NO_CONNECTION, "Redis did not answer in time.");
 	}
@@ -165,6 +176,7 @@ mlc_send_flush(MlcTarget *target, bool complete)
 {
 	MLC_FAULT("relay-before-send");
 	wait_for_room(target);
+	waited[target->number] = 0;
 	if (!mlc_pipeline_push(target))
 		return;
 	MLC_FAULT("relay-after-send");
