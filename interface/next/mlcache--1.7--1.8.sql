@@ -207,8 +207,9 @@ IS 'returns your rules, oldest first, as apply_rules() takes them';
 
 -- redis/lineage.c explains it.
 CREATE TABLE mlcache.lineage (
-	system_identifier bigint NOT NULL,
-	database oid NOT NULL			-- 0: unknown, as after a dump of the schema
+	system_identifier bigint NOT NULL DEFAULT 0,
+	database oid NOT NULL DEFAULT 0,	-- 0: unknown, as after a dump of the schema
+	for_tests boolean NOT NULL DEFAULT false	-- inserted by the user: never a shard
 );
 COMMENT ON TABLE mlcache.lineage
 IS 'internal: this database and those that it is a copy of, if they have had rules with the action delete';

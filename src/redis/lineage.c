@@ -8,6 +8,9 @@
  * such rules writes its identity into mlcache.lineage, and a dump or a clone takes that along.
  * Only the copy finds the other there, so this never keeps the original out.
  *
+ * A database that is built from migrations cannot be told from a shard.  So the user marks it, or
+ * its template, with a row "for_tests".  It then counts as a copy of every other database.
+ *
  * Locks: rows are only added, unless a copy stops being one.  So migrations do not wait here.
  *
  *-------------------------------------------------------------------------
@@ -32,10 +35,12 @@ typedef struct LineageRow
 {
 	uint64		system_identifier;
 	Oid			database;
+	bool		for_tests;
 } LineageRow;
 
 /* What their names as holders begin with, in TopMemoryContext. */
 static List *originals = NIL;
+static bool for_tests = false;
 
 /* InvalidOid before version 1.8 of the extension. */
 static Oid
@@ -54,7 +59,7 @@ static void
 add_row(const char *row)
 {
 	if (OidIsValid(lineage_relid()))
-		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.lineage SELECT %s"
+		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.lineage SELECT %s, false"
 									" WHERE EXISTS (SELECT FROM mlcache.rule WHERE action = 'delete') EXCEPT TABLE mlcache.lineage", row));
 }
 
@@ -64,11 +69,17 @@ mlc_lineage_restored(bool schema_only)
 	add_row(schema_only ? "0::bigint, 0::oid" : own_row());
 }
 
+static void
+forget_originals(const char *condition)
+{
+	if (OidIsValid(lineage_relid()) && !XactReadOnly)
+		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.lineage WHERE (system_identifier, database) <> (%s) AND %s", own_row(), condition));
+}
+
 void
 mlc_lineage_forget(void)
 {
-	if (OidIsValid(lineage_relid()) && !XactReadOnly)
-		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.lineage WHERE (system_identifier, database) <> (%s)", own_row()));
+	forget_originals("true");
 }
 
 static bool
@@ -98,7 +109,7 @@ mlc_lineage_attached(const MlcRule *rule, bool is_new)
 	 * namespace is still the original's, that keeps the copy out.
 	 */
 	if (is_new && has_named_namespace(rule))
-		mlc_lineage_forget();
+		forget_originals("NOT for_tests");
 }
 
 void
@@ -110,14 +121,22 @@ mlc_lineage_load(void)
 
 	list_free_deep(originals);
 	originals = NIL;
+	for_tests = false;
 	foreach_ptr(LineageRow, row, rows)
 	{
 		char	   *prefix = OidIsValid(row->database) ?
 		psprintf("%016llx-%08x", (unsigned long long) row->system_identifier, row->database) : pstrdup("");
 
 		originals = lappend(originals, prefix);
+		for_tests |= row->for_tests;
 	}
 	MemoryContextSwitchTo(old);
+}
+
+bool
+mlc_lineage_is_for_tests(void)
+{
+	return for_tests;
 }
 
 bool

@@ -24,6 +24,9 @@ extern void mlc_lineage_forget(void);
 /* Reads the originals into this process.  In a transaction. */
 extern void mlc_lineage_load(void);
 
+/* Has the user marked this database as one for tests?  Needs no transaction. */
+extern bool mlc_lineage_is_for_tests(void);
+
 /* May this holder (redis/claim.h) be one of those?  Needs no transaction. */
 extern bool mlc_lineage_includes(const char *holder);
 

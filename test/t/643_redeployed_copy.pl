@@ -38,9 +38,9 @@ sub stays_out
 {
 	my ($name, $key) = @_;
 
-	$t->is_soon(sub { in_copy($refused) }, 1, "$name: the copy is refused");
 	$t->put($key);
 	in_copy('SET mlcache.synchronous_apply = on; DELETE FROM users; INSERT INTO users VALUES (1)');
+	$t->is_soon(sub { in_copy($refused) }, 1, "$name: the copy is refused");
 	is($t->present($key), $key, '...and deletes nothing');
 	$t->apply('UPDATE users SET id = id');
 	return is($t->present($key), '', '...while the original does');
@@ -70,6 +70,33 @@ $t->is_soon(sub { in_copy('SELECT state FROM mlcache.stat_servers') }, 'armed', 
 $t->put('v2:1');
 in_copy('DELETE FROM users');
 $t->is_soon(sub { $t->present('v2:1') }, '', '...which deletes');
+
+# ---------- the guide's template for CI ----------
+
+my $guide = PostgreSQL::Test::Utils::slurp_file("$FindBin::RealBin/../../docs/run/deploy.md");
+my $prepare = join ';', $guide =~ /^psql -U postgres prepared -c '(.*?)'/mg;
+
+sub clone_template
+{
+	$t->sql('DROP DATABASE copy; CREATE DATABASE copy TEMPLATE prepared');
+	return in_copy("CREATE TABLE users (id int PRIMARY KEY); $deploy");
+}
+
+$t->sql('CREATE DATABASE prepared IS_TEMPLATE true');
+$t->node->safe_psql('prepared', "$prepare; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache"
+	  . " OPTIONS (url 'unix://@{[ $t->redis->socket ]}', namespace 'ci', $MlcWait::TIMEOUTS)");
+$t->put('v2:1');
+clone_template();
+in_copy("SELECT mlcache.confirm('v2:{n}')");
+$t->is_soon(sub { in_copy($refused) . $t->present('v2:1') }, '1v2:1', 'a deploy for CI purges nothing');
+stays_out('a database for CI', 'v2:1');
+
+$t->sql("SELECT mlcache.apply_rules('[]', true)");
+$t->is_soon('SELECT count(*) FROM pg_replication_slots WHERE database = current_database()', 0, 'the original leaves');
+clone_template();
+$t->is_soon(sub { in_copy('SELECT state FROM mlcache.stat_servers') }, 'armed', 'alone it has the keys');
+$t->apply($deploy);
+stays_out('the original comes later', 'v2:1');
 
 $t->stop;
 done_testing();

@@ -234,7 +234,8 @@ forget_old_urls(MlcTarget *target)
 
 /*
  * A copy finds the keys vacant while its original is between two rules, or has yet to deploy a
- * new one.  The original then takes the copy for a shard, so the copy must look again.
+ * new one.  The original then takes the copy for a shard, so the copy must look again: each
+ * second, and before each batch.
  */
 static void
 watch_original(MlcTenure *tenure, const MlcClaims *claims, const MlcClaimVerdict *verdict)
@@ -244,7 +245,7 @@ watch_original(MlcTenure *tenure, const MlcClaims *claims, const MlcClaimVerdict
 
 	foreach_ptr(MlcClaim, other, claims->all)
 		has_met |= mlc_claim_is_of_original(other);
-	tenure->recheck_at = has_met && !succeeds ? mlc_clock_ms() + ASK_AGAIN : 0;
+	tenure->recheck_at = (has_met && !succeeds) || mlc_lineage_is_for_tests() ? mlc_clock_ms() + ASK_AGAIN : 0;
 }
 
 bool
@@ -297,7 +298,8 @@ mlc_tenure_claim(MlcTarget *target)
 List *
 mlc_tenure_unclaimed(MlcTarget *target, List *purges)
 {
-	List	   *templates = NIL;
+	uint64		hash;
+	List	   *templates = target->tenure->recheck_at != 0 ? templates_of(target, &hash) : NIL;
 
 	foreach_ptr(MlcBatchEvent, purge, purges)
 	{

@@ -37,7 +37,10 @@ extern void mlc_tenure_loaded(List *rules);
  */
 extern bool mlc_tenure_claim(MlcTarget *target);
 
-/* The templates of those purges (MlcBatchEvent) whose keys the target's claim does not cover. */
+/*
+ * The templates of those purges (MlcBatchEvent) whose keys the target's claim does not cover.  A
+ * copy adds all of its own, since its original may have claimed them too.
+ */
 extern List *mlc_tenure_unclaimed(MlcTarget *target, List *purges);
 
 /* Gives up a reached, idle target if another database holds keys of these templates.  Waits. */

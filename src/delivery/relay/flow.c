@@ -79,10 +79,22 @@ check_claims(List *purges)
 	}
 }
 
+/* A copy of a database checks its claims before each batch, which takes idle connections. */
+static bool
+is_beside_original(void)
+{
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (target->tenure->recheck_at != 0 && mlc_target_is_reached(target))
+			return true;
+	}
+	return false;
+}
+
 bool
 mlc_flow_may_overlap(const MlcBatch *batch)
 {
-	return in_flight && mlc_overlap_is_allowed(flight, batch);
+	return in_flight && mlc_overlap_is_allowed(flight, batch) && !is_beside_original();
 }
 
 /* No deletion may be dropped, so decoding pauses until enough of them are over. */
@@ -132,7 +144,7 @@ mlc_flow_send(MlcBatch *batch, MlcVersion end)
 		mlc_flow_finish();
 		mlc_overlap_begin();
 	}
-	if (batch->purges != NIL)
+	if (batch->purges != NIL || is_beside_original())
 		check_claims(batch->purges);
 	mlc_batch_swap(flight, batch);
 	flight->end = flight_end = end;
