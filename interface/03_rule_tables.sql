@@ -116,7 +116,8 @@ SELECT pg_catalog.pg_extension_config_dump('mlcache.held_rule',
 GRANT SELECT ON mlcache.held_rule TO pg_database_owner;
 
 CREATE TABLE mlcache.dropped_query (
-	key text NOT NULL
+	key text NOT NULL,
+	owner name						-- whose apply_rules() may prune the row
 );
 COMMENT ON TABLE mlcache.dropped_query
 IS 'key templates with the action delete whose views were dropped; health() reports them';
@@ -129,7 +130,8 @@ CREATE TABLE mlcache.attached_table (
 	rule int NOT NULL,
 	key text NOT NULL,
 	schema_name name NOT NULL,
-	table_name name NOT NULL
+	table_name name NOT NULL,
+	owner name						-- of the table, once it is dropped
 );
 COMMENT ON TABLE mlcache.attached_table
 IS 'the names that tables have had under rules with the action delete; by them health() finds the rules that a migration has taken away';

@@ -3,6 +3,9 @@
 -- complain if script is sourced in psql, rather than via ALTER EXTENSION
 \echo Use "ALTER EXTENSION mlcache UPDATE TO '1.8'" to load this file. \quit
 
+ALTER TABLE mlcache.attached_table ADD owner name;
+ALTER TABLE mlcache.dropped_query ADD owner name;
+
 CREATE FUNCTION mlcache.compare(relation regclass, key text, copies jsonb DEFAULT NULL,
 	sample double precision DEFAULT 1, servers name[] DEFAULT NULL)
 RETURNS TABLE (server name, key text, class text, field text, equal bigint, compared bigint)

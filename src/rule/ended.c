@@ -8,14 +8,15 @@
  * tell too.  A query whose view is dropped is kept in mlcache.dropped_query.
  *
  * For the rules of tables, mlcache.attached_table has every name that the table has had.  Only
- * detach() and a successor remove those rows.  So however DDL takes a rule away, they are left
- * without their rule, or with a name that another table has now.
+ * detach(), pruning and a successor remove those rows.  So however DDL takes a rule away, they are
+ * left without their rule, or with a name that another table has now.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "base/list.h"
+#include "miscadmin.h"
 #include "rule/ended.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
@@ -44,7 +45,8 @@ add_names(const char *rules)
 {
 	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT r.id, r.key, n.nspname, c.relname"
 								" FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation JOIN pg_namespace n ON n.oid = c.relnamespace"
-								" WHERE r.action = 'delete' AND r.loader IS NULL AND %s EXCEPT TABLE mlcache.attached_table", rules));
+								" WHERE r.action = 'delete' AND r.loader IS NULL AND %s"
+								" EXCEPT SELECT rule, key, schema_name, table_name FROM mlcache.attached_table", rules));
 }
 
 void
@@ -81,6 +83,17 @@ forget_succeeded(const char *condition)
 		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM " SUCCESSIONS " WHERE %s)", condition));
 }
 
+/* Notes whose rule has ended.  If its relation is gone already, the role that dropped it stands in. */
+static void
+record_owner(const MlcRule *rule, const char *table, const char *condition)
+{
+	/* The column came with version 1.8. */
+	if (get_attnum(get_relname_relid(table, get_rel_namespace(mlc_rule_relid())), "owner") != InvalidAttrNumber)
+		(void) mlc_spi_run(psprintf("UPDATE mlcache.%s SET owner = pg_get_userbyid("
+									"coalesce((SELECT relowner FROM pg_class WHERE oid = %u::oid), %u::oid)) WHERE %s",
+									table, rule->relid, GetUserId(), condition));
+}
+
 void
 mlc_ended_table(const MlcRule *rule)
 {
@@ -93,6 +106,7 @@ mlc_ended_table(const MlcRule *rule)
 	if (!rule->document)
 	{
 		record_table(rule->relid);
+		record_owner(rule, "attached_table", psprintf("rule = %d", rule->id));
 		forget_succeeded(psprintf("a.rule = %d OR (b.rule = %d AND " IS_GONE ")", rule->id, rule->id));
 	}
 	ereport(WARNING,
@@ -123,6 +137,7 @@ mlc_ended_query(const MlcRule *rule)
 			 errhint("Attach the query again, with a search_path that begins with a schema which your migration tool leaves alone.")));
 	if (has_table("dropped_query"))
 		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.dropped_query VALUES (%s)", mlc_spi_text(rule->key)));
+	record_owner(rule, "dropped_query", psprintf("key = %s", mlc_spi_text(rule->key)));
 }
 
 List *
@@ -162,6 +177,21 @@ mlc_ended_detached(List *rules)
 		forget_succeeded(psprintf("b.rule = %d", rule->id));
 		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %d", rule->id));
 	}
+}
+
+/* SQL: has the current role the privileges of the one with this name, which may be gone or NULL? */
+static const char *
+is_callers(const char *name)
+{
+	return superuser() ? "true" : psprintf("%s IN (SELECT rolname FROM pg_roles WHERE pg_has_role(%u::oid, oid, 'USAGE'))", name, GetUserId());
+}
+
+void
+mlc_ended_prune(void)
+{
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM mlcache.attached_table a" WITH_NAMESAKE
+								" WHERE " IS_GONE " AND %s)", is_callers("coalesce(a.owner, pg_get_userbyid(c.relowner))")));
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.dropped_query WHERE %s", is_callers("owner")));
 }
 
 List *

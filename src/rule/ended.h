@@ -27,6 +27,9 @@ extern void mlc_ended_record_all(void);
 extern void mlc_ended_attached(const MlcRule *rule);
 extern void mlc_ended_detached(List *rules);
 
+/* Forgets the current role's rules that DDL has dropped.  Needs version 1.8 of the extension. */
+extern void mlc_ended_prune(void);
+
 /* The templates of the dropped queries, as rows of mlc_spi_run(). */
 extern List *mlc_ended_queries(void);
 

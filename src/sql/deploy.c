@@ -22,6 +22,7 @@
 #include "ddl/rule_file.h"
 #include "funcapi.h"
 #include "miscadmin.h"
+#include "rule/ended.h"
 #include "rule/spi.h"
 #include "rule/template.h"
 #include "storage/lmgr.h"
@@ -352,6 +353,8 @@ plan_and_apply(void *arg)
 	}
 	foreach_ptr(DeployStep, step, deploy->steps)
 		mlc_rule_file_run(step->entry, take_step, step);
+	if (deploy->prune)
+		mlc_ended_prune();
 }
 
 /* The turn is a lock on a part of the function, which no statement can take. */
