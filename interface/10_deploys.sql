@@ -7,6 +7,7 @@ SELECT r.id, r.relation, pg_catalog.jsonb_strip_nulls(pg_catalog.jsonb_build_obj
 		'key', r.key, 'tag', r.tag, 'query', d.query, 'shape', nullif(d.shape, 'rows'),
 		'reads', CASE WHEN d.reads IS NOT NULL
 			THEN ARRAY(SELECT name FROM pg_catalog.unnest(d.reads) name WHERE pg_catalog.to_regclass(name) IS NOT NULL) END,
+		'search_path', pg_catalog.substring(d.parser_settings[1], '^search_path=(.*), pg_temp$'),
 		'action', nullif(r.action, 'invalidate'),
 		'consistency', nullif(r.consistency, 'eventual'),
 		'on_unreachable', nullif(r.on_unreachable, 'error'),

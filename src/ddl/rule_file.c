@@ -30,10 +30,12 @@
 #include "miscadmin.h"
 #include "model/tag.h"
 #include "rule/bound.h"
+#include "rule/settings.h"
 #include "rule/template.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/timestamp.h"
 
@@ -117,6 +119,29 @@ read_sql(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
 	entry->canonical[field] = TextDatumGetCString(plain);
 }
 
+/* Returns the GUC nest level to end.  NULL keeps the session's path. */
+static int
+use_path(const char *path)
+{
+	int			nestlevel = NewGUCNestLevel();
+
+	if (path)
+		mlc_settings_apply(list_make1(psprintf("search_path=%s", path)));
+	return nestlevel;
+}
+
+/* Only schemas that exist count, as in a stored query. */
+static void
+read_path(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
+{
+	char	   *path = string_of(value);
+	int			nestlevel = use_path(path);
+
+	entry->values[field] = path;
+	entry->canonical[field] = linitial(mlc_settings_of_parser());
+	AtEOXact_GUC(true, nestlevel);
+}
+
 static void
 read_table(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
 {
@@ -197,6 +222,7 @@ static const EntryFieldSpec fields[MLC_ENTRY_FIELDS] = {
 	[MLC_ENTRY_QUERY] = {"query", read_sql, FOR_QUERIES, NULL},
 	[MLC_ENTRY_READS] = {"reads", read_set, FOR_QUERIES, NULL},
 	[MLC_ENTRY_RELATION] = {"relation", read_table, FOR_TABLES, NULL},
+	[MLC_ENTRY_SEARCH_PATH] = {"search_path", read_path, FOR_QUERIES, NULL},
 	[MLC_ENTRY_SERVERS] = {"servers", read_set, FOR_BOTH, NULL},
 	[MLC_ENTRY_SHAPE] = {"shape", read_text, FOR_QUERIES, "rows"},
 	[MLC_ENTRY_STALE] = {"stale", read_interval, FOR_BOTH, NULL},
@@ -318,6 +344,9 @@ mlc_rule_file_differs(const MlcFileEntry *entry, const MlcFileEntry *stored, Mlc
 	const char *wanted = entry->canonical[field];
 	const char *present = stored->canonical[field];
 
+	if (field == MLC_ENTRY_SEARCH_PATH && wanted == NULL)
+		return false;
+
 	/* A table's rule stores the capture that was chosen, not the wish. */
 	if (field == MLC_ENTRY_CAPTURE && entry->values[MLC_ENTRY_QUERY] == NULL)
 		return wanted && strcmp(wanted, present ? present : "wal") != 0;
@@ -421,10 +450,12 @@ mlc_rule_file_check(MlcFileEntry *entry)
 void
 mlc_rule_file_run(MlcFileEntry *entry, void (*work) (void *), void *arg)
 {
+	int			nestlevel = use_path(entry->values[MLC_ENTRY_SEARCH_PATH]);
 	ErrorData  *error = mlc_subxact_try_pure(work, arg);
 	const char *name = entry->values[entry->values[MLC_ENTRY_KEY] ? MLC_ENTRY_KEY : MLC_ENTRY_TAG];
 	const char *place;
 
+	AtEOXact_GUC(true, nestlevel);
 	if (error == NULL)
 		return;
 	place = entry->number > 0 ? psprintf("entry %d", entry->number) : "attached rule";

@@ -29,6 +29,7 @@ typedef enum MlcEntryField
 	MLC_ENTRY_QUERY,
 	MLC_ENTRY_READS,
 	MLC_ENTRY_RELATION,
+	MLC_ENTRY_SEARCH_PATH,		/* no argument: it is set for the call */
 	MLC_ENTRY_SERVERS,
 	MLC_ENTRY_SHAPE,
 	MLC_ENTRY_STALE,
@@ -66,7 +67,7 @@ extern bool mlc_rule_file_differs(const MlcFileEntry *entry, const MlcFileEntry 
 /* Raises those errors of attaching that are due to one field, and so can name it.  Keeps no lock. */
 extern void mlc_rule_file_check(MlcFileEntry *entry);
 
-/* Runs work.  The message of its error gets the entry and its current field in front. */
+/* Runs work under the entry's search_path.  An error's message gets the entry and its current field in front. */
 extern void mlc_rule_file_run(MlcFileEntry *entry, void (*work) (void *), void *arg);
 
 #endif							/* MLC_DDL_RULE_FILE_H */

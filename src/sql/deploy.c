@@ -285,6 +285,8 @@ call(const char *function, const char *arguments)
 static bool
 is_argument_of(DeployChange change, MlcEntryField field)
 {
+	if (field == MLC_ENTRY_SEARCH_PATH)
+		return false;
 	if (change == DEPLOY_DETACH)
 		return field == MLC_ENTRY_RELATION || field == MLC_ENTRY_KEY || field == MLC_ENTRY_TAG;
 	if (change == DEPLOY_ALTER)

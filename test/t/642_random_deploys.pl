@@ -71,7 +71,7 @@ sub random_entries
 	my $query = one_of("SELECT n FROM $table", "SELECT $table.n FROM a JOIN b USING (id)") . ' WHERE id = {id}';
 
 	return ({ relation => "public.$table", key => "$table:{id}", @$row },
-		{ key => "${table}_query:{id}", query => $query, @{ one_of(@common) } });
+		{ key => "${table}_query:{id}", query => $query, search_path => 'public', @{ one_of(@common) } });
 }
 
 sub sorted
