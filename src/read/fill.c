@@ -24,10 +24,12 @@
 #include "redis/calls_waiver.h"
 #include "redis/size.h"
 #include "rule/access.h"
+#include "rule/match.h"
 #include "shm/durable.h"
 #include "shm/stats.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
+#include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
 #define ANSWERED_FILLS 32		/* the first so many, and then one in so many */
@@ -143,6 +145,14 @@ load_one(MlcRead *read, MlcFillIntent *intent)
 
 	found = mlc_load_row(read->rule, read->key, read->keylen, intent, &payload, &len,
 						 &read->own);
+
+	/* A deploy may have given the key to another rule.  That is not cached. */
+	for (MlcRule *rule = read->rule; found == MLC_LOAD_FOREIGN && get_rel_name(rule->relid) == NULL;)
+	{
+		rule = mlc_match_require(read->key, read->keylen);
+		found = mlc_load_row(rule, read->key, read->keylen, NULL, &payload, &len, &read->own);
+		read->own = false;
+	}
 	read->value = NULL;
 	if (found == MLC_LOAD_FOUND)
 	{

@@ -80,13 +80,7 @@ find_rule(const char *key, uint32 keylen)
 		mlc_free_check_key(key, keylen);
 		return NULL;
 	}
-	if (rule == NULL || !mlc_match_check(rule->id))
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("no cache rule gives the key \"%s\"",
-						pnstrdup(key, pg_mbcliplen(key, keylen, 100))),
-				 errhint("SELECT mlcache.attach('table', key => 'prefix:{column}'); keys that mlcache.set() wrote are for members of mlcache_reader.")));
-	return rule;
+	return rule && mlc_match_check(rule->id) ? rule : mlc_match_require(key, keylen);
 }
 
 /*

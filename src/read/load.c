@@ -289,12 +289,17 @@ recorded_tables(Loader *loader, const MlcRule *rule)
 
 /* ---- loading ---- */
 
+/* Returns NULL if it has been dropped since the rule was found. */
 static Relation
 open_relation(MlcRule *rule)
 {
+	Relation	relation;
+
 	(void) mlc_access_lock(rule, true);
-	mlc_access_require_query(rule);
-	return table_open(rule->relid, NoLock);
+	relation = try_table_open(rule->relid, NoLock);
+	if (relation)
+		mlc_access_require_query(rule);
+	return relation;
 }
 
 /*
@@ -453,6 +458,8 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 	if (loaders == NULL)
 		init();
 	relation = open_relation(rule);
+	if (relation == NULL)
+		return MLC_LOAD_FOREIGN;
 	mlc_access_put_on(&disguise, rule);
 	SPI_connect();
 	loader = find_loader(rule, relation);
@@ -551,6 +558,8 @@ mlc_load_render(MlcRule *rule, char **texts, StringInfo key, bool *isnull)
 	if (loaders == NULL)
 		init();
 	relation = open_relation(rule);
+	if (relation == NULL)
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE), errmsg("relation with OID %u does not exist", rule->relid)));
 	mlc_access_put_on(&disguise, rule);
 	SPI_connect();
 	loader = find_loader(rule, relation);

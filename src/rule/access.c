@@ -132,6 +132,10 @@ look_up(const MlcRule *rule)
 	if (access && access->known_at == mlc_inval_changes)
 		return access;
 
+	/* A read may outlast its relation, and finds that out under the lock. */
+	if (access && !SearchSysCacheExists1(RELOID, ObjectIdGetDatum(rule->relid)))
+		return access;
+
 	fresh.known_at = mlc_inval_changes;
 	fresh.context = AllocSetContextCreate(CurrentMemoryContext, "mlcache access", ALLOCSET_SMALL_SIZES);
 	old = MemoryContextSwitchTo(fresh.context);

@@ -22,6 +22,7 @@
 #include "base/list.h"
 #include "catalog/pg_class.h"
 #include "common/hashfn.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "rule/access.h"
 #include "rule/hint.h"
@@ -347,8 +348,32 @@ mlc_match_check(int32 id)
 	else
 		check_rights(rule);
 	mlc_access_check(rule);
+
+	/* A document that was detached meanwhile may have shown no sources. */
+	if (get_rel_name(rule->relid) == NULL)
+		return false;
 	verdict->rule = id;
 	verdict->role = GetUserId();
 	verdict->generation = before;
 	return true;
+}
+
+MlcRule *
+mlc_match_require(const char *key, uint32 keylen)
+{
+	MlcRule    *rule;
+	uint64		changes;
+
+	do
+	{
+		changes = mlc_rule_changes;
+		rule = mlc_match_key(key, keylen);
+		if (rule && mlc_match_check(rule->id))
+			return rule;
+	} while (rule && changes != mlc_rule_changes);
+	ereport(ERROR,
+			(errcode(ERRCODE_UNDEFINED_OBJECT),
+			 errmsg("no cache rule gives the key \"%s\"",
+					pnstrdup(key, pg_mbcliplen(key, keylen, 100))),
+			 errhint("SELECT mlcache.attach('table', key => 'prefix:{column}'); keys that mlcache.set() wrote are for members of mlcache_reader.")));
 }

@@ -40,4 +40,7 @@ extern MlcRule *mlc_match_relation(Oid relid, int ncolumns);
  */
 extern bool mlc_match_check(int32 rule);
 
+/* The rule that loads this key, checked like that.  Raises 42704 if there is none. */
+extern MlcRule *mlc_match_require(const char *key, uint32 keylen);
+
 #endif							/* MLC_RULE_MATCH_H */

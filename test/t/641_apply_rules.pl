@@ -127,6 +127,22 @@ is($app->run(deploy([], 'prune')) . exported(), join(' ', ('detach') x 6) . '[]'
 $app->run(deploy(decode_json($export)));
 is(exported(), $export, 'the export brings all back');
 
+# ---------- rules that a migration has dropped ----------
+
+my $lost = "SELECT string_agg(subject, ' ' ORDER BY subject) FROM mlcache.health() WHERE finding ~ 'rule lost|query dropped'";
+
+$t->sql(<<"SQL") for qw(app none);
+SET ROLE $_; CREATE TABLE z (id int PRIMARY KEY); CREATE TABLE z_$_ (id int PRIMARY KEY, c int);
+CREATE FUNCTION is_kept(int) RETURNS bool IMMUTABLE RETURN true;
+SELECT mlcache.attach('z', '$_:t:{id}', action => 'delete'), mlcache.attach('z_$_', '$_:c:{c}', action => 'delete', filter => 'is_kept(c)');
+SELECT mlcache.attach_query('$_:q:{id}', 'SELECT id FROM z WHERE id = {id}', 'delete');
+DROP VIEW "$_:q:{id}_document" CASCADE; RESET ROLE; DROP TABLE z; DROP FUNCTION is_kept CASCADE
+SQL
+$app->run($_) for deploy([]), deploy([], 'prune', 'dry_run');
+like($t->sql($lost), qr/^app:c.* app:q.* app:t/, 'lost rules are reported');
+$app->run(deploy([], 'prune'));
+is($t->sql($lost), 'none:c:{c} none:q:{id} none:t:{id}', '...until their own role prunes');
+
 # ---------- a shared key ----------
 
 my @sharers = ({ relation => 'a', key => 's:{id}' }, { relation => 'parted', key => 's:{n}' });
@@ -146,6 +162,38 @@ for my $options ([ consistency => 'strong' ], [ consistency => 'strong', on_unre
 	like($app->run(deploy([ map { +{ %$_, @$options } } @sharers ])), qr/^detach alter\S+ attach$/, "both get @$options");
 }
 like($t->messages(deploy(\@sharers)), qr/WARNING:  entry 1 .* from delete to invalidate/, 'a warning if the action is lost');
+
+# ---------- a read beside a deploy ----------
+
+my $query = { key => 'r:{i}', query => 'SELECT 7 FROM a WHERE id = {i}', shape => 'value' };
+
+for ([ [ { relation => 'a', key => 'r:{id}', loader => 'SELECT $1 + 7' } ], qr/^8$/ ], [ [], qr/no cache rule gives/ ],
+	[ [ { key => 'r:{id}', query => 'SELECT n FROM parted WHERE id = {id}' } ], qr/permission denied/ ])
+{
+	my ($entries, $expected) = @$_;
+
+	$app->run('GRANT SELECT ON a TO nobody; ' . deploy([$query], 'prune'));
+	$app->run('BEGIN; ' . deploy($entries, 'prune'));
+	ok($writer->start("SET LOCAL ROLE nobody; SELECT txid_current(); SELECT set_config('test.got', mlcache.get('r:1'), false)"),
+		'a read waits for the deploy that detaches its query');
+	$app->run('COMMIT');
+	like($writer->finish || $writer->run('SHOW test.got'), $expected, '...and goes by the new rules');
+}
+
+# ---------- another search_path ----------
+
+$t->sql('CREATE SCHEMA "Te, nant" AUTHORIZATION app CREATE TABLE a (id int)');
+$app->run(deploy([$query], 'prune'));
+$app->run('SET LOCAL search_path = "Te, nant", public; ' . deploy([ +{ %$query, key => 't:{i}' } ]));
+$export = exported();
+for my $path ('public', "''")
+{
+	$app->run(deploy([], 'prune'));
+	is($app->error_of("SET LOCAL search_path = $path; " . deploy(decode_json($export))), '', "an export applies under the path $path");
+	is($app->run("SELECT string_agg(relation::text, ' ' ORDER BY key) FROM mlcache.document_sources"), 'a "Te, nant".a', '...to the same tables');
+}
+like($t->sql(deploy([ +{ %$query, search_path => $_->[0] } ])), qr/ $_->[1]$/, "the search_path $_->[0]")
+  for [ 'missing,PUBLIC', 'keep' ], [ '"Te, nant"', 'alter.search_path.' ], [ '"Te, nant"', 'keep' ];
 
 # ---------- waiting ----------
 
