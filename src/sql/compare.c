@@ -97,7 +97,7 @@ choose_columns(MlcRule *rule, const MlcRowColumns *columns)
 	rule->columns = palloc(sizeof(char *) * columns->count);
 	for (int i = 0; i < columns->count; i++)
 	{
-		if (columns->sorted[i].comparator && may_read(rule->relid, columns->sorted[i].name))
+		if ((columns->sorted[i].comparator || columns->sorted[i].is_nested) && may_read(rule->relid, columns->sorted[i].name))
 			rule->columns[rule->ncolumns++] = columns->sorted[i].name;
 	}
 }

@@ -13,6 +13,7 @@
 
 #include "audit/compare/comparison.h"
 #include "audit/compare/fields.h"
+#include "audit/compare/nested.h"
 #include "audit/compare/values.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -79,10 +80,10 @@ value_of(const MlcComparison *comparison, const MlcCopy *copy)
 	JsonbValue	value;
 
 	if (comparison->given == NULL)
-		return copy->entry && copy->entrylen <= MLC_VALUE_MAX_BYTES ? mlc_object_parse(copy->entry, copy->entrylen) : NULL;
+		return copy->entry && copy->entrylen <= MLC_VALUE_MAX_BYTES ? mlc_nested_parse(copy->entry, copy->entrylen) : NULL;
 	(void) getKeyJsonValueFromContainer(&comparison->given->root, copy->key, (int) copy->keylen, &value);
 	if (value.type == jbvString && value.val.string.len <= MLC_VALUE_MAX_BYTES)
-		return mlc_object_parse(value.val.string.val, value.val.string.len);
+		return mlc_nested_parse(value.val.string.val, value.val.string.len);
 	return value.type == jbvBinary && value.val.binary.len <= MLC_VALUE_MAX_BYTES ? JsonbValueToJsonb(&value) : NULL;
 }
 
@@ -92,7 +93,7 @@ judge(const MlcComparison *comparison, const MlcCopy *copy)
 {
 	MlcOutcome	outcome = {.copy = copy,.class = MLC_VALUE_INCOMPARABLE};
 	Jsonb	   *value = copy->row.state == MLC_ROW_FOUND ? value_of(comparison, copy) : NULL;
-	Jsonb	   *row = value ? mlc_object_parse(copy->row.payload, copy->row.len) : NULL;
+	Jsonb	   *row = value ? mlc_nested_parse(copy->row.payload, copy->row.len) : NULL;
 	MlcRowObject object = {0};
 	MlcVerdict	plain = MLC_VERDICT_NOTHING;
 

@@ -13,13 +13,13 @@
 
 #include "access/relation.h"
 #include "access/sysattr.h"
+#include "audit/compare/nested.h"
 #include "audit/compare/object.h"
-#include "audit/copy.h"
 #include "base/list.h"
-#include "base/subxact.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
 #include "rule/rule.h"
+#include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/relcache.h"
 
@@ -40,13 +40,6 @@ typedef struct NamedField
 	MlcRowColumn *column;
 	JsonbValue	value;
 } NamedField;
-
-typedef struct ParsedText
-{
-	const char *text;
-	size_t		len;
-	Jsonb	   *json;
-} ParsedText;
 
 /* ---- names ---- */
 
@@ -88,7 +81,10 @@ mlc_object_columns(const MlcRule *rule)
 		column = &columns->sorted[columns->count++];
 		column->name = pstrdup(NameStr(attribute->attname));
 		column->folded = fold(column->name, strlen(column->name));
-		column->comparator = mlc_scalar_comparator(attribute->atttypid);
+		column->typmod = attribute->atttypmod;
+		column->type = getBaseTypeAndTypmod(attribute->atttypid, &column->typmod);
+		column->is_nested = mlc_nested_is_type(column->type);
+		column->comparator = mlc_scalar_comparator(column->type);
 		column->identifies = primary ? bms_is_member(attribute->attnum - FirstLowInvalidHeapAttributeNumber, primary) :
 			mlc_rule_key_has_column(rule, column->name);
 	}
@@ -124,34 +120,6 @@ column_of(const MlcRowColumns *columns, JsonbContainer *object, const JsonbValue
 
 /* ---- the search ---- */
 
-static void
-parse_text(void *arg)
-{
-	ParsedText *parsed = arg;
-
-	parsed->json = mlc_copy_parse_json(parsed->text, parsed->len);
-}
-
-Jsonb *
-mlc_object_parse(const char *text, size_t len)
-{
-	ParsedText	parsed = {text, len, NULL};
-	size_t		first = 0;
-	ErrorData  *error;
-
-	while (first < len && isspace((unsigned char) text[first]))
-		first++;
-	if (first == len || strchr("{[\"", text[first]) == NULL || !mlc_copy_is_json(text, len))
-		return NULL;
-
-	/* jsonb refuses some valid JSON.  Its message would quote the value. */
-	error = mlc_subxact_try_pure(parse_text, &parsed);
-	if (error && ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_DATA_EXCEPTION &&
-		ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_PROGRAM_LIMIT_EXCEEDED && error->sqlerrcode != ERRCODE_FEATURE_NOT_SUPPORTED)
-		ReThrowError(error);
-	return parsed.json;
-}
-
 /* Returns a NamedField for each column that an object names. */
 static List *
 fields_of(const MlcRowColumns *columns, JsonbContainer *object)
@@ -178,7 +146,7 @@ fields_of(const MlcRowColumns *columns, JsonbContainer *object)
 static JsonbContainer *
 container_in(const JsonbValue *value)
 {
-	Jsonb	   *parsed = value->type == jbvString ? mlc_object_parse(value->val.string.val, value->val.string.len) : NULL;
+	Jsonb	   *parsed = value->type == jbvString ? mlc_nested_parse(value->val.string.val, value->val.string.len) : NULL;
 
 	if (value->type == jbvBinary)
 		return value->val.binary.data;
@@ -218,6 +186,14 @@ add_inner_parts(List *queue, const ValuePart *outer)
 	return queue;
 }
 
+static MlcAgreement
+compare_field(const MlcRowColumn *column, const JsonbValue *cached, const JsonbValue *stored)
+{
+	if (column->is_nested)
+		return mlc_nested_compare(column->type, *cached, *stored);
+	return column->comparator ? mlc_scalar_compare(column->comparator, column->typmod, cached, stored) : MLC_AGREE_UNKNOWN;
+}
+
 /* Finds nothing if the object is of another row.  One in a list must show that it is not. */
 static MlcRowObject
 compare_fields(const ValuePart *part, List *fields, Jsonb *row, bool is_whole)
@@ -236,7 +212,7 @@ compare_fields(const ValuePart *part, List *fields, Jsonb *row, bool is_whole)
 
 		if (!getKeyJsonValueFromContainer(&row->root, column->name, len, &stored))
 			continue;
-		agreement = column->comparator ? mlc_scalar_compare(column->comparator, &field->value, &stored) : MLC_AGREE_UNKNOWN;
+		agreement = compare_field(column, &field->value, &stored);
 		if (column->identifies && agreement == MLC_AGREE_UNEQUAL)
 			return nothing;
 		is_ours |= column->identifies && (agreement == MLC_AGREE_EQUAL || agreement == MLC_AGREE_SHIFTED);

@@ -20,7 +20,10 @@ typedef struct MlcRowColumn
 {
 	char	   *name;
 	char	   *folded;			/* in lower case, without underscores */
-	MlcComparator comparator;	/* NULL: its type is not compared */
+	Oid			type;			/* beneath any domain */
+	int32		typmod;
+	bool		is_nested;		/* nested.c compares it */
+	MlcComparator comparator;	/* NULL: scalar.c does not */
 	bool		identifies;		/* of the primary key, or without one of the
 								 * template */
 	bool		was_compared;
@@ -53,9 +56,6 @@ typedef struct MlcRowObject
 
 /* Of the rule's table, which is locked. */
 extern MlcRowColumns *mlc_object_columns(const MlcRule *rule);
-
-/* Returns the JSON object, array or string in a text, or NULL if there is none or jsonb refuses it. */
-extern Jsonb *mlc_object_parse(const char *text, size_t len);
 
 /* The row is an object, and may lack columns. */
 extern MlcRowObject mlc_object_compare(const MlcRowColumns *columns, Jsonb *value, Jsonb *row);

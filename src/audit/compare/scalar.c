@@ -31,6 +31,9 @@
 #define UUID_DIGITS 32
 #define ELLIPSIS "\xe2\x80\xa6" /* in UTF-8 */
 
+/* The scale of a numeric is in the low 11 bits, with a sign. */
+#define TYPMOD_SCALE(typmod) (((((typmod) - VARHDRSZ) & 0x7ff) ^ 1024) - 1024)
+
 /* A date, a time of day, or both. */
 typedef struct Moment
 {
@@ -144,6 +147,13 @@ compare_text(const char *cached, const char *stored)
 }
 
 static MlcAgreement
+compare_padded(const char *cached, const char *stored)
+{
+	return compare_text(pnstrdup(cached, bpchartruelen(unconstify(char *, cached), (int) strlen(cached))),
+						pnstrdup(stored, bpchartruelen(unconstify(char *, stored), (int) strlen(stored))));
+}
+
+static MlcAgreement
 compare_uuid(const char *cached, const char *stored)
 {
 	char	   *digits = letters_of(cached);
@@ -226,7 +236,7 @@ read_moment(const char *at, Moment *moment)
 
 /* A driver may turn a date into its local midnight, and give a time of day some date. */
 static MlcAgreement
-compare_moment(const char *cached, const char *stored)
+compare_moment_within(const char *cached, const char *stored, int64 microseconds)
 {
 	const int64 step = (int64) ZONE_STEP * USECS_PER_SEC;
 	Moment		a;
@@ -235,6 +245,7 @@ compare_moment(const char *cached, const char *stored)
 
 	if (!read_moment(cached, &a) || !read_moment(stored, &b) || (b.has_date && !a.has_date) || (b.has_time && !a.has_time))
 		return MLC_AGREE_UNKNOWN;
+	a.unit = Max(a.unit, microseconds);
 	apart = llabs(a.time - b.time + (b.has_date ? (a.day - b.day) * USECS_PER_DAY : 0));
 	if (!b.has_date || (a.has_offset && b.has_offset))
 		return agreement(apart < a.unit);
@@ -245,6 +256,12 @@ compare_moment(const char *cached, const char *stored)
 
 	/* On an old date of birth, a zone may have had any offset. */
 	return b.has_time ? MLC_AGREE_UNEQUAL : MLC_AGREE_SIMILAR;
+}
+
+static MlcAgreement
+compare_moment(const char *cached, const char *stored)
+{
+	return compare_moment_within(cached, stored, 0);
 }
 
 /* ---- any type ---- */
@@ -269,6 +286,8 @@ mlc_scalar_comparator(Oid type)
 			return compare_float;
 		case BOOLOID:
 			return compare_boolean;
+		case BPCHAROID:
+			return compare_padded;
 		case UUIDOID:
 			return compare_uuid;
 		case DATEOID:
@@ -299,18 +318,39 @@ may_become_null(MlcComparator comparator, const char *stored)
 	return stored[0] == '\0' || comparator(stored, stored) == MLC_AGREE_UNKNOWN;
 }
 
-MlcAgreement
-mlc_scalar_compare(MlcComparator comparator, const JsonbValue *cached, const JsonbValue *stored)
+/* A program that caches what it has written may keep more digits than the column. */
+static bool
+may_be_unrounded(MlcComparator comparator, int32 typmod, const char *cached, const char *stored)
 {
+	double		a;
+	double		b;
+
+	if (comparator == compare_moment && typmod >= 0)
+		return compare_moment_within(cached, stored, (int64) (USECS_PER_SEC / pow(10, typmod))) != MLC_AGREE_UNEQUAL;
+	if (!read_number(cached, &a) || !read_number(stored, &b))
+		return false;
+	if (comparator == compare_numeric && typmod >= VARHDRSZ)
+		return fabs(a - b) <= pow(10, -TYPMOD_SCALE(typmod)) / 2 + fabs(a) * DOUBLE_ERROR;
+	return comparator == compare_integer && fabs(a - b) < 1;
+}
+
+MlcAgreement
+mlc_scalar_compare(MlcComparator comparator, int32 typmod, const JsonbValue *cached, const JsonbValue *stored)
+{
+	MlcAgreement result;
+
 	if (cached->type == jbvBinary || stored->type == jbvBinary)
 		return MLC_AGREE_UNKNOWN;
 	if (cached->type == jbvNull && stored->type != jbvNull && may_become_null(comparator, text_of(stored)))
 		return MLC_AGREE_SIMILAR;
 	if (cached->type == jbvNull || stored->type == jbvNull)
 		return agreement(cached->type == stored->type);
-	if (comparator == compare_text && cached->type != jbvString)
+	if ((comparator == compare_text || comparator == compare_padded) && cached->type != jbvString)
 		return MLC_AGREE_UNKNOWN;
-	return comparator(text_of(cached), text_of(stored));
+	result = comparator(text_of(cached), text_of(stored));
+	if (result == MLC_AGREE_UNEQUAL && may_be_unrounded(comparator, typmod, text_of(cached), text_of(stored)))
+		return MLC_AGREE_SIMILAR;
+	return result;
 }
 
 bool

@@ -1,0 +1,24 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/compare/nested.h
+ *	  Compares one field of a cached value with a column of JSON or an array.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_AUDIT_NESTED_H
+#define MLC_AUDIT_NESTED_H
+
+#include "postgres.h"
+
+#include "audit/compare/scalar.h"
+
+/* Is it json, jsonb or an array? */
+extern bool mlc_nested_is_type(Oid type);
+
+/* Returns the JSON object, array or string in a text, or NULL if there is none or jsonb refuses it. */
+extern Jsonb *mlc_nested_parse(const char *text, size_t len);
+
+/* Either side may be JSON or the type's text.  Returns EQUAL or SIMILAR. */
+extern MlcAgreement mlc_nested_compare(Oid type, JsonbValue cached, JsonbValue stored);
+
+#endif							/* MLC_AUDIT_NESTED_H */
