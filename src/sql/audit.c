@@ -384,7 +384,7 @@ mlc_sql_audit(PG_FUNCTION_ARGS)
 	if (has_results)
 		statements_skipped = mlc_audit_statements(&audit, relid, PG_GETARG_BOOL(2));
 	of_statements = audit.compared;
-	report.repair = PG_GETARG_BOOL(2);
+	report.repair = audit.repair = PG_GETARG_BOOL(2);
 	foreach(lc, rules)
 		mlc_audit_rule(&audit, lfirst(lc));
 	of_rules = audit.compared;

@@ -34,7 +34,8 @@ typedef struct MlcOutcome
 	MlcValueClass class;
 	List	   *matches;		/* of MlcFieldMatch */
 	bool		has_unread;		/* a field that is not among them may be old */
-	const char *stale_field;
+	const char *stale_field;	/* under DIFFERS, a plain one that may be
+								 * stale */
 } MlcOutcome;
 
 typedef struct MlcComparison
@@ -45,6 +46,7 @@ typedef struct MlcComparison
 	Jsonb	   *given;			/* an object of keys and values; NULL: they
 								 * are in Redis */
 	bool		by_vote;		/* use object.c and vote.c */
+	bool		may_search;		/* see mlc_fields_compare() */
 	List	   *plain_fields;	/* for fields.c, which needs no vote; or NIL */
 
 	/* If set, it gets each page with its rows, and may change their states. */

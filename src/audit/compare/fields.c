@@ -12,6 +12,7 @@
 
 #include "access/relation.h"
 #include "audit/compare/fields.h"
+#include "audit/compare/scalar.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
 #include "model/printed.h"
@@ -102,8 +103,30 @@ has_value(Jsonb *object, const MlcField *field, bool if_null)
 		(value.type != jbvNull || if_null);
 }
 
+/* Is the column's text in the cached one, with no letter or digit next to it? */
+static bool
+is_decorated(const char *cached, const char *stored)
+{
+	size_t		len = strlen(stored);
+
+	for (const char *at = cached; len > 0 && (at = strstr(at, stored)) != NULL; at += len)
+	{
+		if ((at == cached || !isalnum((unsigned char) at[-1])) && !isalnum((unsigned char) at[len]))
+			return true;
+	}
+	return false;
+}
+
+static bool
+may_be_formatted(const char *cached, const char *stored, bool may_search)
+{
+	MlcComparator compare_text = mlc_scalar_comparator(TEXTOID);
+
+	return compare_text(cached, stored) == MLC_AGREE_SIMILAR || (may_search && is_decorated(cached, stored));
+}
+
 MlcVerdict
-mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, const char **differs)
+mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, bool may_search, const char **differs)
 {
 	MlcVerdict	verdict = MLC_VERDICT_NOTHING;
 	bool		has_unread = false;
@@ -124,7 +147,9 @@ mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, const char **differs)
 		if (strcmp(cached, stored) != 0)
 		{
 			*differs = field->name;
-			return MLC_VERDICT_STALE;
+			if (field->type != TEXTOID || !may_be_formatted(cached, stored, may_search))
+				return MLC_VERDICT_STALE;
+			has_unread = true;
 		}
 		verdict = MLC_VERDICT_FRESH;
 	}

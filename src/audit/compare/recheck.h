@@ -49,6 +49,7 @@ typedef struct MlcAudit
 	double		sample;			/* share of the keys, 0 to 1 */
 	uint64		seed;			/* which of them */
 	int			timeout;		/* ms to wait for the relay */
+	bool		repair;			/* also remove what is too doubtful to report */
 	void		(*report) (void *arg, const MlcFinding *finding);
 	void	   *arg;
 

@@ -19,10 +19,12 @@
 #include "base/compat.h"
 #include "base/list.h"
 #include "base/wal.h"
+#include "commit/xact.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "rule/access.h"
 #include "shm/progress.h"
+#include "utils/builtins.h"
 #include "utils/memutils.h"
 
 #define OTHER_RULE_TIMEOUT 2000 /* ms for the rows of a page */
@@ -45,6 +47,8 @@ report(void *arg, const MlcOutcome *outcome)
 	if (outcome->class == MLC_VALUE_CHANGED)
 		return;
 	audit->compared++;
+	if (audit->repair && outcome->class == MLC_VALUE_DIFFERS && outcome->stale_field)
+		mlc_xact_add(self->walk->rule, MLC_OP_INVALIDATE, outcome->copy->key, outcome->copy->keylen, NULL, 0);
 
 	/* Unlike compare(), an audit does not name the columns that it left out. */
 	if (outcome->class == MLC_VALUE_INCOMPARABLE || outcome->class == MLC_VALUE_DIFFERS ||
@@ -154,8 +158,19 @@ mlc_verbatim_names(MlcWalk *walk, MlcReply **names, size_t n)
 		return;
 	mlc_seen_begin(&walk->seen);
 	self = begin(walk, walk->remote->serverid);
+	self->comparison.may_search = true;
 	mlc_sources_names(&self->comparison, walk, walk->remote, names, n);
 	finish(self);
+}
+
+static void
+tell_missing_rights(const MlcRule *rule, Oid serverid)
+{
+	ereport(NOTICE,
+			(errmsg("only top-level integers, booleans and texts were compared for '%s'", rule->key),
+			 errdetail("For more you must own the table, and own the server or have the role mlcache_admin."),
+			 mlc_keyspace_shows_names(serverid) ? 0 :
+			 errhint("GRANT mlcache_admin TO %s;", quote_identifier(GetUserNameFromId(GetUserId(), false)))));
 }
 
 void
@@ -174,6 +189,7 @@ mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 	else
 	{
 		VerbatimAudit *self = begin(&walk, server->serverid);
+		int64		incomparable = audit->incomparable;
 
 		/*
 		 * The vote confirms guesses about any value, so it takes the rights
@@ -181,9 +197,12 @@ mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 		 */
 		self->comparison.by_vote = rule->loader == NULL && mlc_is_table_owner(rule->relid, GetUserId()) &&
 			mlc_keyspace_shows_names(server->serverid);
+		self->comparison.may_search = self->comparison.by_vote;
 		mlc_sources_scan(&self->comparison, &walk, server, "audit");
 		finish(self);
 		mlc_progress_end();
+		if (rule->loader == NULL && !self->comparison.by_vote && audit->incomparable > incomparable)
+			tell_missing_rights(rule, server->serverid);
 	}
 	mlc_rows_close(walk.rows);
 	MemoryContextSwitchTo(old);
