@@ -29,6 +29,12 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.compare
 IS 'compares the values that an application has cached with their rows, and needs no rule';
 
+CREATE FUNCTION mlcache.last_comparison() RETURNS text
+AS 'MODULE_PATHNAME', 'mlc_sql_last_comparison'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.last_comparison()
+IS 'returns the totals of this session''s last compare(), for drivers that drop notices';
+
 CREATE FUNCTION mlcache.health(
 	OUT severity text, OUT subject text, OUT finding text, OUT detail text,
 	OUT advice text)

@@ -10,6 +10,7 @@ namespace App\Console\Commands;
 use DateTimeInterface;
 use Illuminate\Cache\RedisStore;
 use Illuminate\Console\Command;
+use Illuminate\Database\Connection;
 use Illuminate\Database\Eloquent\Model;
 use Illuminate\Support\Collection;
 use Illuminate\Support\LazyCollection;
@@ -26,6 +27,7 @@ class MlcacheCompare extends Command
     protected $description = 'Print the cached keys of a template whose values differ from their rows';
 
     private RedisStore $store;
+    private string $totals;
 
     public function handle(): void
     {
@@ -38,7 +40,7 @@ class MlcacheCompare extends Command
                 sleep(1); // A deletion may be on its way.
                 $this->output->writeln(array_intersect_key($this->look($keys), $found), $this->output::OUTPUT_RAW);
             }
-            fprintf(STDERR, "%d keys read\n", $total += count($keys));
+            fprintf(STDERR, "%s\n%d keys read\n", $this->totals, $total += count($keys));
         }
         if ($total === 0) {
             fwrite(STDERR, "No key matches. The template needs the prefix that keys have in Redis.\n");
@@ -92,13 +94,23 @@ class MlcacheCompare extends Command
         return $copies;
     }
 
+    // PDO drops the notice with the totals.  Behind a pooler, the transaction keeps us in one session.
+    private function compare(array $arguments): array
+    {
+        return $this->laravel['db']->transaction(function (Connection $database) use ($arguments): array {
+            $rows = $database->select(self::COMPARE, $arguments);
+            $this->totals = $database->selectOne('SELECT mlcache.last_comparison() AS totals')->totals;
+            return $rows;
+        });
+    }
+
     // Returns a line for each finding, by its key, field and cached value.
     private function look(array $keys): array
     {
         $copies = $this->read($keys);
         $arguments = [$this->argument('table'), $this->argument('template'), json_encode((object) $copies)];
         $lines = [];
-        foreach ($this->laravel['db']->selectFromWriteConnection(self::COMPARE, $arguments) as $row) {
+        foreach ($this->compare($arguments) as $row) {
             $lines[serialize([$row->key, $row->field, $copies[$row->key]])] = rtrim(implode(' ', (array) $row));
         }
         return $lines;

@@ -39,7 +39,9 @@ class MlcacheCompare
   def plain(value)
     case value
     when ActiveRecord::Base
-      value.attribute_names.to_h { |name| [name, value.instance_variable_get(:@attributes)[name].value_for_database] }
+      attributes = value.instance_variable_get(:@attributes)
+      value.attribute_names.to_h { |name| [name, plain(attributes[name].value_for_database)] }
+    when ActiveRecord::ConnectionAdapters::PostgreSQL::OID::Array::Data then value.values
     when Hash then value.transform_values { |inner| plain(inner) }
     when Array then value.map { |inner| plain(inner) }
     else value
@@ -47,9 +49,15 @@ class MlcacheCompare
   end
 
   # Unlike read, read_entry takes the whole key, ignores versions, and deletes no expired entry.
+  # JSON that was written with `raw: true` has no envelope.
+  def entry_of(key)
+    raw = Rails.cache.send(:read_entry, key, raw: true)
+    raw && raw.value.b.start_with?('{', '[') ? raw : Rails.cache.send(:read_entry, key)
+  end
+
   # @return [Array, nil] the key and its JSON, which is nil for a value that cannot be handed over
   def read(key)
-    entry = Rails.cache.send(:read_entry, key)
+    entry = entry_of(key)
     return if entry.nil? || entry.expired?
 
     json = plain(entry.value).to_json

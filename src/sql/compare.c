@@ -32,11 +32,13 @@
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 
 #define COMPARE_COLUMNS 6
 #define PAUSE 1000				/* ms for the application's own deletions */
 
 PG_FUNCTION_INFO_V1(mlc_sql_compare);
+PG_FUNCTION_INFO_V1(mlc_sql_last_comparison);
 
 typedef struct CompareCall
 {
@@ -50,6 +52,9 @@ typedef struct CompareCall
 static const char *const class_names[MLC_VALUE_CLASSES] = {
 	"fresh", "stale", "differs", "orphan", "not comparable", "changed meanwhile"
 };
+
+/* In TopMemoryContext. */
+static char *last_totals = NULL;
 
 /* ---- privileges ---- */
 
@@ -147,6 +152,9 @@ say_totals(const CompareCall *call)
 	StringInfo	counts = makeStringInfo();
 	StringInfo	never = makeStringInfo();
 	int64		total = 0;
+	char	   *former = last_totals;
+	char	   *message;
+	char	   *detail;
 
 	for (int i = 0; i < MLC_VALUE_CLASSES; i++)
 	{
@@ -159,9 +167,24 @@ say_totals(const CompareCall *call)
 		if (!columns->sorted[i].was_compared && !columns->sorted[i].identifies)
 			appendStringInfo(never, "%s%s", never->len > 0 ? ", " : "", quote_identifier(columns->sorted[i].name));
 	}
+	message = psprintf("comparison with \"%s\": " INT64_FORMAT " keys%s", get_rel_name(call->walk.rule->relid), total, counts->data);
+	detail = never->len > 0 ? psprintf("Columns that were never compared: %s.", never->data) : NULL;
+	last_totals = MemoryContextStrdup(TopMemoryContext, detail ? psprintf("%s\n%s", message, detail) : message);
+	if (former)
+		pfree(former);
 	ereport(NOTICE,
-			(errmsg("comparison with \"%s\": " INT64_FORMAT " keys%s", get_rel_name(call->walk.rule->relid), total, counts->data),
-			 never->len > 0 ? errdetail("Columns that were never compared: %s.", never->data) : 0));
+			(errmsg("%s", message),
+			 detail ? errdetail("%s", detail) : 0,
+			 total == 0 && call->server && call->walk.audit->sample == 1 ?
+			 errhint("A template has the prefix that keys have in Redis, and columns in braces: 'shop:product:{id}'.") : 0));
+}
+
+Datum
+mlc_sql_last_comparison(PG_FUNCTION_ARGS)
+{
+	if (last_totals == NULL)
+		PG_RETURN_NULL();
+	PG_RETURN_TEXT_P(cstring_to_text(last_totals));
 }
 
 /* ---- the call ---- */

@@ -37,6 +37,17 @@ $t->sql("CREATE TYPE mood AS ENUM ('glad', 'sad'); CREATE DOMAIN amount AS numer
 for my $case (
 	[ 'amount', '1.50', fresh => '1.5', fresh => '"1.500"', stale => '1.51', stale => 'null', 'not comparable' => '"$1.50"', 'not comparable' => '1e9999' ],
 	[ 'bigint', '9007199254740993', fresh => '"9007199254740993"', differs => '9007199254740992', stale => '7' ],
+	[ 'numeric(8,2)', '2.00', differs => '1.999', differs => '"1.995"', stale => '1.99' ],
+	[ 'int', '2', differs => '2.7', stale => '3' ],
+	[ 'timestamptz(0)', '2024-03-01 10:00:01Z', differs => '"2024-03-01T10:00:00.6Z"', stale => '"2024-03-01T10:00:00Z"' ],
+	[ 'char(5)', 'ab', fresh => '"ab"', stale => '"abc"' ],
+	[ 'json', '{"b": [1.0], "a": "x"}', fresh => '{"a": "x", "b": [1]}', fresh => '"{\"a\":\"x\",\"b\":[1]}"',
+		differs => '{"a": "y", "b": [1]}', differs => '{"a": "x", "c": [1]}', differs => '{"a": "x", "b": ["1"]}', differs => '{}', differs => 'null' ],
+	[ 'jsonb', '"x"', fresh => '"x"', differs => '["x"]' ],
+	[ 'jsonb', 'null', fresh => 'null', differs => '0' ],
+	[ 'numeric[]', '{{1.50,NULL}}', fresh => '[[1.5, null]]', fresh => '"{{1.5,NULL}}"', differs => '[[1.5, 0]]', differs => '[1.5]', differs => '"{"' ],
+	[ 'inet[]', '{::1}', fresh => '["::1"]', differs => '["::2"]', differs => '[]' ],
+	[ 'jsonb[]', '{[1]}', fresh => '[[1]]', differs => '[[2]]' ],
 	[ 'real', '0.1', fresh => '0.10000000149011612', stale => '0.11' ],
 	[ 'float8', '52.520008', fresh => '52.520008', differs => '52.520009' ],
 	[ 'bool', 'true', fresh => '1', fresh => '"True"', stale => 'false' ],
@@ -115,7 +126,7 @@ for my $case (
 	[ 'GRANT SELECT ON car TO app; GRANT mlcache_admin TO app', $in_redis, qr/permission denied to compare/ ],
 	[ 'ALTER TABLE car OWNER TO app', $in_redis, qr/permission denied to compare/ ],
 	[ "ALTER TABLE car OWNER TO app; GRANT mlcache_admin TO app; $policy", $in_redis, qr/permission denied to compare/ ],
-	[ 'ALTER TABLE car OWNER TO app; GRANT mlcache_admin TO app', $in_redis, qr/: 0 keys$/ ])
+	[ 'ALTER TABLE car OWNER TO app; GRANT mlcache_admin TO app', $in_redis, qr/: 0 keys\nHINT: .*prefix/ ])
 {
 	like($t->messages("BEGIN; $case->[0]; SET ROLE app; $case->[1]"), $case->[2], "rights after '$case->[0]'");
 }
@@ -163,10 +174,15 @@ $t->apply("UPDATE car SET seats = 4; ALTER TABLE car OWNER TO app; $attach");
 fill();
 $t->redis->command('SET', 'car:2', '{"model": "Model 2", "day_rate": 1}');
 like($t->messages($audit), qr/18 fresh, 1 stale, 1 not comparable/, 'an audit votes too, and calls no old price fresh');
-like($t->messages("SET ROLE app; $audit"), qr/: 20 not comparable/, '...nor does it for a role that may not look inside');
+like($t->messages("SET ROLE app; $audit"), qr/GRANT mlcache_admin TO app.*: 20 not comparable/s, '...nor does it for a role that may not look inside');
 for my $case (
 	[ '{"model": "shop.car", "pk": 2, "fields": {"model": "Model 2", "day_rate": 2.5, "seats": 4, "tags": null}}', qr/19 fresh, 1 stale$/ ],
 	[ '{"model": "Old", "maker": {"day_rate": 2.5, "seats": 4}}', qr/18 fresh, 2 stale$/ ],
+	[ '{"model": "MODEL 2", "seats": 4}', qr/18 fresh, 1 stale, 1 not comparable/ ],
+	[ '{"model": "The Model 2 (new)", "seats": 4}', qr/18 fresh, 1 stale, 1 not comparable/ ],
+	[ '{"model": "MODEL 2", "seats": 5}', qr/18 fresh, 2 stale$/ ],
+	[ '{"model": "Model 21", "seats": 4}', qr/18 fresh, 2 stale$/ ],
+	[ '{"model": "Model 2", "tags": null}', qr/19 fresh, 1 stale$/ ],
 	[ '{"model": "Model 2", "day_rate": "$1.00"}', qr/18 fresh, 1 stale, 1 not comparable/ ],
 	[ '{"model": "Model 2", "day_rate": "2.50 EUR"}', qr/19 fresh, 1 stale$/ ],
 	[ '{"value": {"model": "Model 2", "tags": [1]}}', qr/18 fresh, 1 stale, 1 not comparable/ ])
@@ -174,6 +190,10 @@ for my $case (
 	$t->redis->command('SET', 'car:2', $case->[0]);
 	like($t->messages($audit), $case->[1], "the audit of $case->[0]");
 }
+$t->redis->command('MSET', 'car:2', '{"model": "MODEL 2"}', 'car:3', '{"model": "The Model 3"}');
+is($t->sql("SET ROLE app; $audit"), 'car:3|stale', 'such a role cannot guess a value word by word');
+$t->apply("SELECT mlcache.audit('car', repair => true)");
+is($t->present(qw(car:2 car:3 car:4)), 'car:4', 'a repair removes a text that may only be formatted');
 unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/Model \d/, 'no value is logged');
 $t->stop;
 

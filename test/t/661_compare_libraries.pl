@@ -10,6 +10,7 @@ use Test::More;
 my $port = MlcRedis::free_port();
 my $url = "redis://127.0.0.1:$port/0";
 my $t = MlcKeys->new('compare_libraries', redis => [ '--port', $port, '--bind', '127.0.0.1' ], url => $url);
+my $remarks;
 my %programs = (
 	':1:' => [ $ENV{MLC_PYTHON} // '/usr/bin/python3', 'compare_django.py' ],
 	'shop:' => [ 'ruby', 'compare_rails.rb' ],
@@ -27,7 +28,7 @@ sub start
 	my ($out, $err);
 	my $run = IPC::Run::start([ $interpreter, "$FindBin::RealBin/libraries/$file", @arguments ], '>', \$out, '2>', \$err);
 
-	return sub { $run->finish or die "$file: $out $err"; note $err; $out || $err };
+	return sub { $run->finish or die "$file: $out $err"; note $err; $remarks = $err; $out || $err };
 }
 
 # The key of booking 11 is deleted between the two looks.
@@ -53,7 +54,8 @@ sub findings
 }
 
 $t->sql(<<'SQL');
-CREATE TABLE bookings (id int PRIMARY KEY, guest text, fare numeric(8, 2), paid bool, state int, code uuid, day date, made_at timestamptz, wish text);
+CREATE TABLE bookings (id int PRIMARY KEY, guest text, fare numeric(8, 2), paid bool, state int, code uuid, day date, made_at timestamptz, wish text,
+	extras jsonb DEFAULT '{"bed": [1, "é"]}', rooms int[] DEFAULT '{1,2}');
 INSERT INTO bookings SELECT g, 'Zoë ' || g, g * 1.1, g % 2 = 0, g % 2, md5(g::text)::uuid, date '2024-03-01' + g,
 	timestamptz '2024-01-01' + g * interval '7 days 1.234567 s', CASE WHEN g <= 20 THEN repeat('quiet ', 50 * g) END FROM generate_series(1, 40) g
 SQL
@@ -68,17 +70,21 @@ UPDATE bookings SET day = day + 1 WHERE id = 6;
 UPDATE bookings SET made_at = made_at + '1 hour' WHERE id = 7;
 UPDATE bookings SET wish = NULL WHERE id = 8;
 DELETE FROM bookings WHERE id = 9;
+UPDATE bookings SET extras = '{}', rooms = '{1,3}' WHERE id = 10;
 UPDATE bookings SET id = id
 SQL
 for my $prefix (sort keys %programs)
 {
 	$t->redis->command('SET', "${prefix}booking:40", "\x80\x04 garbage");
 	is(join(', ', @{ findings($prefix, 'booking') }),
-		'1 stale guest, 2 stale fare, 3 stale paid, 4 stale state, 5 stale code, 6 stale day, 7 stale made_at, 8 stale wish, 9 orphan',
+		'1 stale guest, 10 differs extras, 10 differs rooms, 2 stale fare, '
+		  . '3 stale paid, 4 stale state, 5 stale code, 6 stale day, 7 stale made_at, 8 stale wish, 9 orphan',
 		"$programs{$prefix}[1]: the changed rows are found, and no others");
 	is(join(', ', grep { !/differs guest/ } @{ findings($prefix, 'summary') }), '2 differs fare, 9 orphan', '...and a formatted value is never stale');
+	like($remarks, qr/39 keys: .*1 orphan.*never compared: code/s, '...the totals are printed') if $prefix !~ /keyv/;
 }
 like(start(':1:', 'bookings', ':1:query:{id}')->(), qr/query:2 stale fare/, 'a QuerySet is compared');
+like(start('shop:', 'bookings', 'shop:raw:{id}')->(), qr/raw:2 stale fare/, 'so is a raw value of Rails');
 like(start($_, 'bookings', 'booking:{id}')->(), qr/No key matches/, "$programs{$_}[1]: a missing prefix is pointed out")
   for grep { !/keyv/ } sort keys %programs;
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import django
 from django.conf import settings
+from django.contrib.postgres.fields import ArrayField
 from django.core.cache import cache
 from django.core.management import call_command
 from django.db import models
@@ -27,6 +28,8 @@ class Booking(models.Model):
     day = models.DateField()
     made_at = models.DateTimeField()
     wish = models.TextField(null=True)
+    extras = models.JSONField()
+    rooms = ArrayField(models.IntegerField())
 
     class Meta:
         app_label = "__main__"

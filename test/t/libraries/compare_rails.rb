@@ -18,6 +18,7 @@ if ARGV.any?
 else
   Booking.find_each do |each|
     Rails.cache.write("booking:#{each.id}", { booking: each })
+    Rails.cache.write("raw:#{each.id}", each.to_json, raw: true)
     Rails.cache.write("summary:#{each.id}", { guest: "Dear #{each.guest}", fare: each.fare })
   end
 end
