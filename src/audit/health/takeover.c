@@ -145,7 +145,7 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 	if (2 * without_row > matching)
 	{
 		sample->message = psprintf("most keys that match '%s' have no row", key);
-		sample->reason = psprintf("Of %d such keys on server \"%s\", %d have none.", matching, server, without_row);
+		sample->reason = psprintf("Of %d keys on server \"%s\" that should have a row, %d have none.", matching, server, without_row);
 		sample->lacks_rows = true;
 
 		/* Applications also cache that a query has found nothing. */
