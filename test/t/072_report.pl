@@ -47,6 +47,8 @@ like($page, qr/^<!DOCTYPE html>.*<\/html>\s*$/s, 'one page');
 unlike($page, qr/https?:|\bsrc=|<link|\@import|url\(/i, 'that names nothing outside it');
 my ($json) = $page =~ /<script id="data" type="application\/json">(.*?)<\/script>/s;
 my $data = decode_json($json);
+like($t->sql('SELECT last_error FROM mlcache.stat_servers'), qr/\w/, 'the server has an error, which could quote a key');
+ok($json !~ /"last_error"|The last error/, '...so the page leaves it out');
 cmp_ok(scalar @{ $data->{history} }, '>', 70, 'it has the history');
 is($t->node->psql('postgres', 'CREATE ROLE nobody; SET ROLE nobody; SELECT mlcache.report()'),
 	3, 'not everybody may have it');
