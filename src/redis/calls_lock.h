@@ -61,6 +61,12 @@ mlc_call_lock_sweep(const char *ns)
 }
 
 static inline MlcCall *
+mlc_call_lock_slot_open(const char *ns)
+{
+	return mlc_call("mlc_lock_slot_open", "+", "s", ns);
+}
+
+static inline MlcCall *
 mlc_call_holders(const char *ns, const char *name)
 {
 	return mlc_call("mlc_holders", "[", "ss", ns, name);

@@ -31,6 +31,7 @@
 #include "delivery/deliver/joining.h"
 #include "delivery/deliver/pipeline.h"
 #include "miscadmin.h"
+#include "redis/calls_lock.h"
 #include "redis/calls_state.h"
 #include "redis/visit.h"
 #include "shm/trouble.h"
@@ -283,6 +284,27 @@ is_in_doubt(const MlcGroup *group)
 	return losses > 1 || (losses == 1 && has_moved) || have_strays_returned(group);
 }
 
+/* A promoted replica may not know that the locks are moving (lua/lock.lua). */
+static void
+warn_of_moving_locks(MlcGroup *group)
+{
+	char	   *locks = psprintf("{%s}", group->destination.server->ns);
+	int			hash_slot = mlc_cluster_slot(locks, strlen(locks));
+	bool		is_open = false;
+
+	foreach_ptr(MlcNodeStatus, node, list_concat_copy(group->record.nodes, group->survey.nodes))
+		is_open |= node->open_slot == hash_slot;
+	foreach_ptr(MlcMaster, master, is_open ? group->destination.targets : NIL)
+	{
+		bool		may_be_new = master->standing == MLC_MASTER_LOST || group->record.number == ERASED;
+
+		if (!may_be_new || !mlc_target_is_live(&master->target) || !mlc_map_owns(&master->target, hash_slot))
+			continue;
+		mlc_pipeline_ask(&master->target, mlc_call_lock_slot_open(locks), NULL, NULL);
+		(void) mlc_pipeline_push(&master->target);
+	}
+}
+
 static void
 report_unrest(MlcGroup *group)
 {
@@ -354,6 +376,7 @@ mlc_record_review(MlcDestination *destination)
 	if (!mlc_survey_collect(group) || !survey->is_new)
 		return;
 	survey->is_new = false;
+	warn_of_moving_locks(group);
 	if ((record->number == NO_RECORD ? survey->restless != NULL : record->number > 0 && is_in_doubt(group)) &&
 		!MLC_FAULT_SKIP("record-doubt"))
 		erase(group, ERASED);

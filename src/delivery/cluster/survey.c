@@ -214,6 +214,10 @@ mlc_survey_collect(MlcGroup *group)
 		if (!master->is_surveyed || master->status.slots == 0)
 		{
 			survey->is_whole &= master->target.state == MLC_TARGET_GIVEN_UP && group->record.withholds;
+
+			/* A receiver whose giver is replaced answers only the greeting. */
+			if (!survey->is_whole && !master->is_restricted && master->status.slots != 0 && master->status.open_slot != MLC_NO_SLOT)
+				add_status(survey, &master->status);
 			continue;
 		}
 		add_status(survey, &master->status);

@@ -224,6 +224,9 @@ register('mlc_record_number', function(keys, args)
 	if number ~= 0 then
 		redis.call('HSET', state_key(ns), 'record', args[2])
 	end
+	if number > 0 then
+		keyspace.end_split_locks('{' .. ns .. '}')
+	end
 	return tonumber(old) or 0
 end, 'allow-oom')
 

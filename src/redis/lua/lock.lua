@@ -29,7 +29,13 @@
 -- That key never exists.  So while the slot moves key by key, both masters refuse
 -- to look for it among others, which is how a request ends before it has written.
 -- A call with that key is sent on to the receiving master.  It must create no key there
--- that has yet to arrive, since MIGRATE would then fail.
+-- that has yet to arrive, since MIGRATE would then fail.  A lock that is missing from
+-- the list of holders is lost.
+--
+-- Redis does not tell a replica of a move.  Once promoted, it grants the locks that have left, and
+-- "redis-cli --cluster fix" later brings their records back.  So the relay has it create
+-- "mlc:lock:<ns>:split".  While that exists, no lock is granted or held.  It goes together with the
+-- list of holders when the cluster is calm again.
 --
 -- "mlc:waits:<ns>", owner -> "mode|deadline|since|kind asked|name", is the
 -- wait-for graph; asked is when the waiter last asked.
@@ -41,8 +47,8 @@
 
 -- By namespace.  swept: the time of the last sweep, and the pause until the next one.
 -- awaited: see held.is_awaited().  programs: has a program used a lock?
--- unfinished: see held.finish_releases().
-local held = {swept = {}, awaited = {}, programs = {}, unfinished = {}}
+-- unfinished: see held.defer().  whole_at: when a request last found the locks not split.
+local held = {swept = {}, awaited = {}, programs = {}, unfinished = {}, whole_at = {}}
 
 do
 
@@ -155,19 +161,22 @@ function held.persist(key)
 end
 
 -- call is redis.call or redis.pcall.  The intents go first, so that a release can be
--- repeated if one of them has left for another master.
+-- repeated if one of them has left for another master.  -> was the holder listed?
 function held.remove(call, ns, name, owner)
 	local field = name .. '|' .. owner
 	for _, path in ipairs(paths_above(name)) do
 		call('HDEL', intent_key(ns, path), field)
 	end
 	call('HDEL', lock_key(ns, name), owner)
-	call('HDEL', intent_key(ns, ''), field)
+	return call('HDEL', intent_key(ns, ''), field) == 1
 end
 
 -- Removes holders whose time is over.  They block nobody, so the sweeps get rarer
 -- as the list gets longer.
 function held.sweep(ns, now)
+	if held.unfinished[ns] and held.is_settled(ns) then
+		held.finish(ns, now)
+	end
 	local last = held.swept[ns]
 	if last and math.abs(now - last.at) < last.pause then
 		return
@@ -182,6 +191,9 @@ function held.sweep(ns, now)
 	for i = 1, #list, 2 do
 		local name, owner = match(list[i], '^(.*)|([^|]*)$')
 		if name and (tonumber(list[i + 1]) or 0) <= now then
+			if removed == 0 and not held.is_settled(ns) then
+				break		-- the other master may have renewed it
+			end
 			held.remove(redis.pcall, ns, name, owner)
 			removed = removed + 1
 		end
@@ -226,6 +238,10 @@ function held.absent_key(ns)
 	return byte(ns) == 123 and 'mlc:lock:' .. ns or nil		-- 123 is {
 end
 
+function held.split_key(ns)
+	return 'mlc:lock:' .. ns .. ':split'
+end
+
 -- -> does anybody hold name, or a path above or below it?  Does anybody wait for any
 -- lock?  One command tells most callers all there is to know.  Or nil, nil and Redis' refusal.
 local function look_around(ns, name, above, key, waits)
@@ -233,14 +249,21 @@ local function look_around(ns, name, above, key, waits)
 	for _, path in ipairs(above) do
 		keys[#keys + 1] = lock_key(ns, path)
 	end
-	keys[#keys + 1] = held.absent_key(ns)
+	local absent = held.absent_key(ns)
+	local split = absent and held.split_key(ns)
+	keys[#keys + 1], keys[#keys + 2] = absent, split
 	local found = redis.pcall('EXISTS', unpack(keys))
 	if found == 0 then
 		return false, false
 	elseif type(found) == 'table' then
 		return nil, nil, found
 	end
-	local graphs = redis.call('EXISTS', waits)
+
+	-- A key that is named twice counts twice, which saves a command.
+	local graphs = split and redis.call('EXISTS', waits, split, split) or redis.call('EXISTS', waits)
+	if graphs > 1 then
+		return nil, nil, {err = 'non local key'}
+	end
 	return found > graphs, graphs > 0
 end
 
@@ -443,17 +466,27 @@ local function enter_wait(ns, name, owner, mode, kind, wait, now)
 	return cycle
 end
 
--- Writes the records of a holder.
+-- Writes the records of a holder.  -> how many of them are new.
 function held.enter(ns, name, above, owner, mode, deadline, serial)
-	local side = serial ~= '' and 'i' or 'o'
+	local side, added = serial ~= '' and 'i' or 'o', 0
 	for _, path in ipairs(above) do
 		local intent = intent_key(ns, path)
-		redis.call('HSET', intent, name .. '|' .. owner,
+		added = added + redis.call('HSET', intent, name .. '|' .. owner,
 			holder_text(INTENT[mode], deadline, serial, side))
 		held.persist(intent)
 	end
-	redis.call('HSET', lock_key(ns, name), owner, holder_text(mode, deadline, serial, side))
-	redis.call('HSET', intent_key(ns, ''), name .. '|' .. owner, deadline)
+	added = added + redis.call('HSET', lock_key(ns, name), owner, holder_text(mode, deadline, serial, side))
+	return added + redis.call('HSET', intent_key(ns, ''), name .. '|' .. owner, deadline)
+end
+
+-- Gives all records of a holder this deadline.  -> false if a cluster has lost one, which ends the lock.
+function held.prolong(ns, name, owner, holder, deadline)
+	local added = held.enter(ns, name, paths_above(name), owner, holder.mode, deadline, holder.serial)
+	if added > 0 and held.absent_key(ns) then
+		held.remove(redis.call, ns, name, owner)
+		return false
+	end
+	return true
 end
 
 -- The live record of a holder, or nil.
@@ -478,28 +511,76 @@ function held.is_moving(refusal)
 	return find(refusal.err, 'non local key', 1, true) or find(refusal.err, 'during rehashing', 1, true)
 end
 
--- -> an error if the slot is moving and one of a lock's hashes is not here, or else nil.  Only a call
--- with a key can reach the receiving master.  Most drivers repeat it by themselves after TRYAGAIN.
-function held.refuse_split(keys, ns, name)
+-- Are all locks on this node, and not moving?
+function held.is_settled(ns)
+	local absent = held.absent_key(ns)
+	return not absent or type(redis.pcall('EXISTS', absent, intent_key(ns, ''))) == 'number'
+end
+
+-- A brief lock saves the command, since no failover and repair fit into a second.
+function held.is_split(ns, now)
+	if not held.absent_key(ns) or math.abs(now - (held.whole_at[ns] or 0)) < 1000 then
+		return false
+	end
+	return redis.pcall('EXISTS', held.split_key(ns)) == 1
+end
+
+-- 0 keys; ns: the slot of the locks is open.  They are split if their master does not know that.
+function held.note_open_slot(keys, args)
+	need_keys(keys, 0, 0)
+	need_args(args, 1, 1)
+	local ns = need_name('namespace', args[1])
+	if held.is_settled(ns) then
+		redis.call('SET', held.split_key(ns), '')
+		held.whole_at[ns] = nil
+	end
+	return redis.status_reply('OK')
+end
+
+-- The cluster is calm.
+function keyspace.end_split_locks(ns)
+	if try_in_slot('EXISTS', held.split_key(ns)) == 1 then
+		redis.call('UNLINK', held.split_key(ns), intent_key(ns, ''))
+	end
+end
+
+-- Has one of a lock's hashes yet to arrive?  Only a call with a key can reach the receiving master.
+function held.is_arriving(keys, ns, name)
 	if #keys == 0 or not held.absent_key(ns) then
-		return nil
+		return false
 	end
 	local hashes = {lock_key(ns, name), intent_key(ns, '')}
 	for _, path in ipairs(paths_above(name)) do
 		hashes[#hashes + 1] = intent_key(ns, path)
 	end
 	local found = redis.pcall('EXISTS', unpack(hashes))
-	if type(found) ~= 'table' then
-		return nil
+	if type(found) == 'table' and not held.is_moving(found) then
+		error(found)
 	end
-	return held.is_moving(found) and redis.error_reply('TRYAGAIN the hash slot of the locks is moving') or found
+	return type(found) == 'table'
 end
 
--- After a move, removes the intents of the locks that were released before those had arrived.
-function held.finish_releases(ns, now)
-	for _, release in ipairs(held.unfinished[ns]) do
-		if not held.find(ns, release.name, release.owner, now) then
-			held.remove(redis.call, ns, release.name, release.owner)
+-- -> TRYAGAIN for a caller whose key asks for it, or else nil.  The clients of 1.7 expect no error.
+function held.ask_to_retry(keys, ns)
+	if keys[1] == held.absent_key(ns) .. ':retry' then
+		return redis.error_reply('TRYAGAIN the hash slot of the locks is moving')
+	end
+end
+
+-- Notes a lock that was released or renewed before its intents had arrived.
+function held.defer(ns, name, owner)
+	held.unfinished[ns] = held.unfinished[ns] or {}
+	held.unfinished[ns][name .. '|' .. owner] = {name = name, owner = owner}
+end
+
+-- After the move, and before any request is judged, makes those intents agree with their locks.
+function held.finish(ns, now)
+	for _, lock in pairs(held.unfinished[ns]) do
+		local holder = held.find(ns, lock.name, lock.owner, now)
+		if holder then
+			held.prolong(ns, lock.name, lock.owner, holder, holder.deadline)
+		else
+			held.remove(redis.call, ns, lock.name, lock.owner)
 		end
 	end
 	held.unfinished[ns] = nil
@@ -539,9 +620,7 @@ local function mlc_lock(keys, args)
 	if refusal then
 		return held.answer_refusal(refusal, #keys > 0, wait)
 	end
-	if held.unfinished[ns] then
-		held.finish_releases(ns, now)
-	end
+	held.whole_at[ns] = now
 	held.sweep(ns, now)
 	if inside and held.is_late(ns, name, owner, serial, has_holders, now) then
 		return {'busy', 0}
@@ -595,11 +674,14 @@ function held.copy(keys, args)
 	return 1
 end
 
--- The live record of this very acquisition, or nil.
+-- The live record of this very acquisition, or nil.  Removes it if the locks are split.
 local function find_holder(ns, name, owner, serial, now)
 	local holder = held.find(ns, name, owner, now)
 	if holder and holder.serial == serial then
-		return holder
+		if not held.is_split(ns, now) then
+			return holder
+		end
+		held.remove(redis.pcall, ns, name, owner)
 	end
 end
 
@@ -610,15 +692,15 @@ local function mlc_unlock(keys, args)
 	local ns, owner = need_name('namespace', args[1]), need_name('owner', args[3])
 	local name, serial = need_lock_name(args[2]), need_serial(args[4])
 	local holder = find_holder(ns, name, owner, serial, now_ms())
-	local refusal = held.refuse_split(keys, ns, name)
-	if refusal and not holder then
-		return refusal
-	elseif refusal then
-		held.unfinished[ns] = held.unfinished[ns] or {}
-		table.insert(held.unfinished[ns], {name = name, owner = owner})
+	local is_arriving = held.is_arriving(keys, ns, name)
+	if is_arriving and not holder then
+		return held.ask_to_retry(keys, ns) or 0
 	end
-	if holder then
-		held.remove(redis.call, ns, name, owner)
+	local was_listed = holder and held.remove(redis.call, ns, name, owner)
+	if is_arriving then
+		held.defer(ns, name, owner)
+	elseif held.absent_key(ns) and not was_listed then
+		holder = nil
 	end
 	if serial == '' then
 		held.programs[ns] = true
@@ -632,23 +714,27 @@ end
 
 -- 0 keys; ns, name, owner, ttl (ms) [, serial] -> 1, or 0 when owner does not
 -- hold it any more: it is not given back.
--- A lock that has not wholly arrived with its slot gets 0 too, unless the key ends in ":retry".  Clients
--- of 1.7 confirm a new lock with this call: after 0 they go on waiting, but an error ends their request.
 local function mlc_renew(keys, args)
 	need_keys(keys, 0, 1)
 	need_args(args, 4, 5)
 	local ns, owner = need_name('namespace', args[1]), need_name('owner', args[3])
 	local name, ttl = need_lock_name(args[2]), need_ms('ttl', args[4], 1)
 	local serial, now = need_serial(args[5]), now_ms()
-	local refusal = held.refuse_split(keys, ns, name)
+	local is_arriving = held.is_arriving(keys, ns, name)
+	local refusal = is_arriving and held.ask_to_retry(keys, ns)
 	if refusal then
-		return keys[1] == held.absent_key(ns) .. ':retry' and refusal or 0
+		return refusal
 	end
 	local holder = find_holder(ns, name, owner, serial, now)
 	if not holder then
 		return 0
 	end
-	held.enter(ns, name, paths_above(name), owner, holder.mode, now + ttl, serial)
+	if is_arriving then
+		redis.call('HSET', lock_key(ns, name), owner, holder_text(holder.mode, now + ttl, serial, holder.side))
+		held.defer(ns, name, owner)
+	elseif not held.prolong(ns, name, owner, holder, now + ttl) then
+		return 0
+	end
 	held.persist(lock_key(ns, name))
 	return 1
 end
@@ -726,6 +812,7 @@ end
 
 register('mlc_locked', held.names, 'no-writes')
 register('mlc_lock_sweep', held.tidy, 'allow-oom')
+register('mlc_lock_slot_open', held.note_open_slot, 'allow-oom')
 register('mlc_lock', mlc_lock)
 register('mlc_lock_copy', held.copy, 'allow-oom')
 register('mlc_unlock', mlc_unlock, 'allow-oom')
