@@ -139,9 +139,9 @@ mlc_call_place(const char *ns, const char *tag)
 }
 
 static inline MlcCall *
-mlc_call_record_number(const char *ns, int64 number)
+mlc_call_record_number(const char *ns, int64 number, MlcVersion floor)
 {
-	return mlc_call("mlc_record_number", "i", "ss", ns, psprintf(INT64_FORMAT, number));
+	return mlc_call("mlc_record_number", "i", "ssv", ns, psprintf(INT64_FORMAT, number), floor);
 }
 
 static inline MlcCall *

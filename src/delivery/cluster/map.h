@@ -43,7 +43,7 @@ typedef struct MlcSurvey
 	bool		is_whole;		/* all targets have answered */
 	bool		is_counted;		/* they all count their commands */
 	bool		is_restricted;	/* one of them is */
-	bool		may_miss_strays;	/* so only later counts show their return */
+	bool		may_miss_strays;	/* that no purge reaches */
 	bool		is_steady;		/* whole, calm, and equal to the one before */
 	uint64		disturbances;	/* how many were not */
 } MlcSurvey;
@@ -52,6 +52,7 @@ typedef struct MlcRecord
 {
 	bool		is_loaded;
 	int64		number;			/* positive if there is a record */
+	MlcVersion	floor;			/* older entries may be strays; zero: none */
 	List	   *nodes;			/* of MlcNodeStatus */
 	bool		withholds;		/* no master may be armed */
 	int64		due;			/* the next survey, by mlc_clock_ms() */

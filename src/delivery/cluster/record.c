@@ -15,6 +15,9 @@
  * A catch-up or purge counts only if a calm survey afterwards finds the master as it was before.
  * No master is armed until then.
  *
+ * A purge may miss stray keys (survey.c).  Then a floor hides all entries from before the erasure,
+ * and each move is another doubt, since it may bring them back for a plain GET.
+ *
  * A new url or an upgrade begins without a record.  The masters are then trusted if all can be
  * caught up, and the cluster is calm.  So an erasure is also noted in their states.
  *
@@ -22,6 +25,7 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -35,6 +39,7 @@
 #include "redis/calls_state.h"
 #include "redis/visit.h"
 #include "shm/trouble.h"
+#include "storage/standby.h"
 #include "utils/memutils.h"
 
 /* In place of a number. */
@@ -50,7 +55,7 @@
 static const char *const in_doubt = "A master may have lost changes while keys moved, or beside another master.";
 static const char *const unchecked = "Keys may have missed changes, and a master refuses CLUSTER NODES or COUNTKEYSINSLOT.";
 
-/* The text is the number, and a line for each node.  One that is damaged counts as erased. */
+/* The text is the number, the floor, and a line for each node.  One that is damaged counts as erased. */
 static void
 take_text(MlcGroup *group, const char *text)
 {
@@ -62,6 +67,8 @@ take_text(MlcGroup *group, const char *text)
 	record->nodes = NIL;
 	record->is_loaded = true;
 	record->number = strtoi64(rest, &rest, 10);
+	record->floor.tli = (TimeLineID) strtou64(rest, &rest, 10);
+	record->floor.lsn = strtou64(rest, &rest, 10);
 	for (char *line = strtok_r(rest, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest))
 	{
 		MlcNodeStatus *node = mlc_node_parse(line);
@@ -74,16 +81,23 @@ take_text(MlcGroup *group, const char *text)
 	MemoryContextSwitchTo(old);
 }
 
+static MlcCall *
+number_call(const MlcGroup *group, int64 number)
+{
+	return mlc_call_record_number(group->destination.server->ns, number, group->record.floor);
+}
+
 static void
 store(MlcGroup *group, int64 number, List *nodes)
 {
-	char	   *text = psprintf(INT64_FORMAT "%s", number, mlc_node_print(nodes));
+	MlcVersion	floor = group->record.floor;
+	char	   *text = psprintf(INT64_FORMAT " %u " UINT64_FORMAT "%s", number, floor.tli, floor.lsn, mlc_node_print(nodes));
 
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
 		if (!mlc_target_is_live(target))
 			continue;
-		mlc_pipeline_ask(target, mlc_call_record_number(target->server->ns, number), NULL, NULL);
+		mlc_pipeline_ask(target, number_call(group, number), NULL, NULL);
 		(void) mlc_pipeline_push(target);
 	}
 	mlc_visit_set_note(group->destination.server, MLC_NOTE_CLUSTER, text);
@@ -102,6 +116,10 @@ withhold(MlcGroup *group, MlcWithholding how)
 static void
 erase(MlcGroup *group, int64 number)
 {
+	/* A record in WAL parts old entries from new ones on an idle server too. */
+	group->record.floor.tli = GetWALInsertionTimeLine();
+	group->record.floor.lsn = LogStandbySnapshot();
+	XLogFlush(group->record.floor.lsn);
 	store(group, number, NIL);
 	withhold(group, MLC_WITHHELD_BRIEFLY);
 	foreach_ptr(MlcTarget, target, group->destination.targets)
@@ -140,7 +158,7 @@ mlc_record_examine(MlcMaster *master, bool replaced)
 {
 	MlcRecord  *record = &master->group->record;
 	MlcNodeStatus *was = mlc_node_find(record->nodes, master->status.process);
-	MlcReply   *number = mlc_target_call(&master->target, mlc_call_record_number(master->target.server->ns, NO_RECORD));
+	MlcReply   *number = mlc_target_call(&master->target, number_call(master->group, NO_RECORD));
 
 	if (number == NULL)
 		return false;
@@ -149,7 +167,7 @@ mlc_record_examine(MlcMaster *master, bool replaced)
 	if (record->number <= 0 || (master->standing != MLC_MASTER_KNOWN && master->first.process == master->status.process))
 		return true;
 	if (!master->is_added && was && was->is_target && (replaced || number->integer > 0))
-		return !replaced || mlc_target_call(&master->target, mlc_call_record_number(master->target.server->ns, record->number)) != NULL;
+		return !replaced || mlc_target_call(&master->target, number_call(master->group, record->number)) != NULL;
 	master->standing = master->is_added ? MLC_MASTER_ADDED : MLC_MASTER_LOST;
 	master->first = master->status;
 	master->is_purged = false;
@@ -185,29 +203,12 @@ mlc_record_join(MlcMaster *master, MlcPurgeKind purged)
 	else if (record->number == FIRST_PURGE && purged == MLC_PURGED_AGAIN)
 		erase(group, ERASED);
 	else if (record->number < 0 || master->standing == MLC_MASTER_KNOWN)
-		mlc_pipeline_ask(target, mlc_call_record_number(target->server->ns, record->number), NULL, NULL);
+		mlc_pipeline_ask(target, number_call(group, record->number), NULL, NULL);
 	(void) mlc_pipeline_drain(target);
 	record->due = 0;
 }
 
 /* ---- judging a survey ---- */
-
-/* May another node of the record have sent the keys that this one has received? */
-static bool
-has_known_giver(const MlcGroup *group, const MlcNodeStatus *receiver)
-{
-	foreach_ptr(MlcNodeStatus, was, group->record.nodes)
-	{
-		MlcNodeStatus *is = mlc_node_find(group->survey.nodes, was->process);
-
-		if (is == receiver)
-			continue;
-		if (is == NULL ? was->is_target :
-			was->open_slot != MLC_NO_SLOT || is->open_slot != MLC_NO_SLOT || is->departures != was->departures)
-			return true;
-	}
-	return !group->survey.is_whole;
-}
 
 /* May keys have come out of hiding, or from a node that is no target?  They have missed their changes. */
 static bool
@@ -217,15 +218,13 @@ have_strays_returned(const MlcGroup *group)
 	{
 		MlcNodeStatus *was = mlc_node_find(group->record.nodes, is->process);
 
-		if (was == NULL)
-			continue;
-		if (was->is_target ? was->foreign_keys > 0 && !mlc_node_is_unchanged(was, is) : is->departures > was->departures)
+		if (!is->is_target && (was == NULL || !was->is_target) && is->departures > (was ? was->departures : 0))
+			return true;
+		if (was && was->foreign_keys > 0 && !mlc_node_is_unchanged(was, is))
 			return true;
 
-		/* A whole migration may fall between the answers of two masters. */
-		if (is->moves != was->moves && !group->survey.is_restricted)
-			continue;
-		if (is->is_target && is->arrivals > was->arrivals && !has_known_giver(group, is))
+		/* A restricted master does not tell of masters without hash slots. */
+		if (was && group->survey.is_restricted && is->arrivals != was->arrivals)
 			return true;
 	}
 	return false;
@@ -353,6 +352,8 @@ accept_survey(MlcGroup *group)
 	MlcRecord  *record = &group->record;
 	int64		now = GetCurrentTimestamp();
 
+	if (!group->survey.may_miss_strays)
+		memset(&record->floor, 0, sizeof(MlcVersion));
 	if (record->withholds || strcmp(mlc_node_print(record->nodes), mlc_node_print(group->survey.nodes)) != 0)
 		store(group, Max(record->number + 1, now), group->survey.nodes);
 	foreach_ptr(MlcMaster, master, group->destination.targets)
@@ -387,7 +388,7 @@ mlc_record_review(MlcDestination *destination)
 
 	if (record->withholds && survey->is_whole && !survey->restless)
 		pause = SHORT_PAUSE;
-	else if (survey->is_steady && !survey->may_miss_strays)
+	else if (survey->is_steady && !survey->may_miss_strays && !survey->is_restricted)
 		pause = LONG_PAUSE;
 	due = mlc_clock_ms() + pause;
 	record->due = Min(record->due, due);

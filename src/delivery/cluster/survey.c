@@ -7,9 +7,8 @@
  * such keys takes a command for each hash slot, so it is done only after a loss.
  *
  * A restricted master refuses CLUSTER NODES or COUNTKEYSINSLOT.  It is asked for a key that does
- * not exist instead.  It refuses that in a hash slot which it is giving away, and after ASKING takes
- * it in one which it is receiving.  That shows neither stray keys nor masters without hash slots,
- * so after a loss it counts as having stray keys, which any move may bring back.
+ * not exist instead, which it refuses in a hash slot that it is giving away.  That shows neither stray
+ * keys nor masters without hash slots, so after any doubt it counts as having stray keys.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,8 +17,8 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "common/hashfn.h"
-#include "delivery/cluster/asking.h"
 #include "delivery/cluster/survey.h"
+#include "delivery/deliver/pipeline.h"
 #include "redis/endpoint.h"
 #include "utils/memutils.h"
 
@@ -101,13 +100,9 @@ read_own_slot(MlcTarget *target, MlcReply *reply, void *hash_slot)
 static bool
 read_foreign_slot(MlcTarget *target, MlcReply *reply, void *hash_slot)
 {
-	MlcMaster  *master = mlc_master(target);
-
-	if (reply->type == MLC_REPLY_ERROR)
-		return master->is_restricted;
-	if (master->is_restricted || reply->integer > 0)
-		master->status.stray_slot = (int) (intptr_t) hash_slot;
-	return true;
+	if (reply->type == MLC_REPLY_INTEGER && reply->integer > 0)
+		mlc_master(target)->status.stray_slot = (int) (intptr_t) hash_slot;
+	return reply->type == MLC_REPLY_INTEGER;
 }
 
 static bool
@@ -135,11 +130,7 @@ ask_master(MlcMaster *master)
 
 		if (is_own && probes)
 			mlc_pipeline_ask(target, mlc_node_probe_call(hash_slot), read_own_slot, arg);
-		if (is_own || !master->seeks_strays)
-			continue;
-		if (master->is_restricted)
-			mlc_asking_ask(target, mlc_node_probe_call(hash_slot), read_foreign_slot, arg);
-		else
+		else if (!is_own && !master->is_restricted)
 			mlc_pipeline_ask(target, mlc_node_count_call(hash_slot), read_foreign_slot, arg);
 	}
 	if (master->seeks_strays && master->is_restricted)
@@ -222,7 +213,7 @@ mlc_survey_collect(MlcGroup *group)
 		}
 		add_status(survey, &master->status);
 		survey->is_restricted |= master->is_restricted;
-		survey->may_miss_strays |= master->is_restricted || master->status.foreign_keys > 0;
+		survey->may_miss_strays |= master->status.foreign_keys > 0;
 		survey->is_counted &= master->status.fcalls > 0;
 	}
 	foreach_ptr(MlcNode, node, survey->is_whole && survey->nodes_text ? mlc_node_slotless_masters(survey->nodes_text) : NIL)

@@ -208,11 +208,11 @@ local function mlc_remove(keys, args)
 	return result
 end
 
--- 0 keys; ns, number (0 = only ask) -> the number of the cluster's record that the state had, or 0
--- (delivery/cluster/record.c).  A negative one says that the record is erased, and disarms.
+-- 0 keys; ns, number (0 = only ask) [, floor] -> the number of the cluster's record that the state had,
+-- or 0 (delivery/cluster/record.c).  A negative one says that the record is erased, and disarms.
 register('mlc_record_number', function(keys, args)
 	need_keys(keys, 0, 0)
-	need_args(args, 2, 2)
+	need_args(args, 2, 3)
 	local ns, number = args[1], tonumber(args[2]) or arg_error('expected a number')
 	if number < 0 then
 		armed[ns] = nil
@@ -223,6 +223,9 @@ register('mlc_record_number', function(keys, args)
 	local old = redis.call('HGET', state_key(ns), 'record')
 	if number ~= 0 then
 		redis.call('HSET', state_key(ns), 'record', args[2])
+	end
+	if args[3] then
+		voids.hide_strays(ns, need_version('floor', args[3]))
 	end
 	if number > 0 then
 		keyspace.end_split_locks('{' .. ns .. '}')

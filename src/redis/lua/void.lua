@@ -14,12 +14,16 @@
 -- Floors stand in the state, so whichever copy of the data says that a purge is
 -- applied has its floor, too.  Readers go by a copy in memory, which is read
 -- when the relay connects and again with the arming.
+--
+-- A cluster that may have stray keys has one more floor, for all keys (delivery/cluster/record.c).
+-- It is in memory only, and no pass removes what it hides.
 -- ======================================================================
 
 do
 	local FIELD = 'void '		-- and the name; the value is floor, since, pattern
 	local TOTAL = 'ffffffffffffffffffffffff'
 	local floors = voids.floors
+	local stray_floors = {}		-- versions, by namespace
 
 	-- What stands in a key for a column, by the letter of its type (model/keytype.c).
 	local ANY_TEXT, INTEGER = '[0-9A-Za-z_.~@+=,%%\128-\255-]*', '%-?%d+'
@@ -116,11 +120,20 @@ do
 
 	function voids.load(ns)
 		local fields = redis.call('HGETALL', state_key(ns))
-		floors[ns] = nil
+		floors[ns] = stray_floors[ns] and {values = {}, heads = {}}
 		for i = 1, #fields, 2 do
 			if sub(fields[i], 1, #FIELD) == FIELD then
 				enter(ns, sub(fields[i], #FIELD + 1), fields[i + 1])
 			end
+		end
+	end
+
+	-- A version of zeros stands for none.
+	function voids.hide_strays(ns, version)
+		version = find(version, '[^0]') and version
+		if version ~= stray_floors[ns] then
+			stray_floors[ns] = version
+			voids.load(ns)
 		end
 	end
 
@@ -133,7 +146,7 @@ do
 	function voids.forget(ns)
 		voids.load(ns)
 		each(ns, function(name) redis.call('HDEL', state_key(ns), FIELD .. name) end)
-		floors[ns] = nil
+		floors[ns], stray_floors[ns] = nil, nil
 	end
 
 	local function is_older(text, floor)
@@ -193,6 +206,9 @@ do
 	-- Marks always count.
 	function voids.judge(ns, key, text)
 		local counts, highest, total = judge_key(ns, key, text)
+		if counts and stray_floors[ns] and byte(counts) ~= BAR and is_older(counts, stray_floors[ns]) then
+			counts = false
+		end
 		local of_tags = floors[ns].tags
 		if of_tags then
 			highest = latest(highest or '', of_tags.version)
