@@ -533,6 +533,18 @@ mlc_detour_add_streamed(MlcTarget *target, MlcParcel *parcel, const MlcReply *re
 	return true;
 }
 
+bool
+mlc_detour_check_stream(MlcMaster *master)
+{
+	MlcTarget  *target = &master->target;
+	MlcReply   *reply = mlc_command_simple(target->conn, "EXISTS", MLC_STREAM, NULL);
+	bool		may_repeat = mlc_version_compare(target->frontier->applied, master->streamed) < 0;
+
+	if (reply && mlc_cluster_is_redirect(reply) && (may_repeat || mlc_map_holds(target, MLC_STREAM, strlen(MLC_STREAM))))
+		master->group->owes_gap = true;
+	return reply != NULL || mlc_target_good(target, NULL, NULL);
+}
+
 /* Returns NULL, or why not all were appended. */
 static const char *
 append_streamed(MlcDetours *detours, MlcConn *conn)
@@ -567,6 +579,7 @@ mlc_detour_stream(MlcGroup *group)
 	if (detours == NULL || detours->streamed == NIL)
 		return;
 	error = append_streamed(detours, group->side);
+	MLC_FAULT("relay-stream-appended");
 	if (error)
 	{
 		/* The node may have appended some, and the batch comes again. */

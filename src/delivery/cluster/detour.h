@@ -16,6 +16,9 @@
 /* Notes an event of the stream that was refused.  False: the redirection names no node. */
 extern bool mlc_detour_add_streamed(MlcTarget *target, MlcParcel *parcel, const MlcReply *redirection);
 
+/* A master that connects has no record of such events, so a gap may be owed.  Waits.  False: it has failed. */
+extern bool mlc_detour_check_stream(MlcMaster *master);
+
 /* Appends those events where the stream is now, or fails their master.  Waits. */
 extern void mlc_detour_stream(MlcGroup *group);
 

@@ -452,6 +452,8 @@ make_live(MlcMaster *master, MlcPurgeKind *purged)
 
 	if (is_new && !mlc_survey_greet(master))
 		return false;
+	if (target->server->stream > 0 && !mlc_detour_check_stream(master))
+		return false;
 	master->is_added |= mlc_record_is_added(master);
 	if (!mlc_place_state(target, &replaced) || !mlc_listing_connect(target) ||
 		(is_new && !mlc_record_examine(master, replaced)))
