@@ -131,9 +131,7 @@ $t->is_soon(sub { scalar map { @{ $_->command('KEYS', 'mlc:state:{*}' . $t->ns) 
 		SELECT mlcache.attach('thing', 'thing:{id}')");
 	$t->wait_for('a copy', sub { $t->sql("SELECT mlcache.get('thing:$id')"); scalar $cluster->copies("thing:$id") });
 	$cluster->move_slot($of_state, $to, between => sub {
-		# A relay that starts later could not tell this master from a promoted replica.
-		return $t->is_soon(sub { scalar @{ $to->command('KEYS', 'mlc:state:{*}' . $t->ns) } }, 0,
-			'a state is removed from a master that no map has yet') if $steps++;
+		return if $steps++;
 		$from->command('MIGRATE', '127.0.0.1', $to->{port}, '', 0, 60_000, 'KEYS', "thing:$id", "mlc:{thing:$id}");
 		my $version = $t->sql('DELETE FROM thing; SELECT mlcache.last_commit_version()');
 		$t->wait_for('the state to say so', sub { $from->command('FCALL', 'mlc_state', 0, $t->ns)->[1] ge $version });

@@ -495,8 +495,9 @@ mlc_detour_hang_up(MlcGroup *group)
 	group->side = NULL;
 }
 
-MlcConn *
-mlc_detour_follow(MlcTarget *from, const MlcReply *redirection)
+/* Points the side connection at the node that a redirection names, which need not be in the map. */
+static MlcConn *
+follow(MlcTarget *from, const MlcReply *redirection)
 {
 	MlcGroup   *group = mlc_master(from)->group;
 	bool		asking;
@@ -524,7 +525,7 @@ mlc_detour_add_streamed(MlcTarget *target, MlcParcel *parcel, const MlcReply *re
 	MemoryContext old;
 	MlcDetours *detours;
 
-	if (mlc_detour_follow(target, redirection) == NULL)
+	if (follow(target, redirection) == NULL)
 		return false;
 	detours = mlc_notes_open(target, &old);
 	detours->streamed = lappend(detours->streamed, parcel);

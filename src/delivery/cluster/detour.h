@@ -22,11 +22,7 @@ extern bool mlc_detour_check_stream(MlcMaster *master);
 /* Appends those events where the stream is now, or fails their master.  Waits. */
 extern void mlc_detour_stream(MlcGroup *group);
 
-/*
- * Returns the group's side connection, pointed at the node that a redirection names, or NULL
- * if it names none.  That node need not be in the map.  The caller opens the connection.
- */
-extern MlcConn *mlc_detour_follow(MlcTarget *from, const MlcReply *redirection);
+/* Closes the connection over which they went. */
 extern void mlc_detour_hang_up(MlcGroup *group);
 
 /* For a purge: removes the keys that were noted from all masters.  Waits. */

@@ -89,7 +89,7 @@ typedef struct MlcGroup
 
 	/* detour.c */
 	struct MlcDetours *detours; /* NULL: none */
-	MlcConn    *side;			/* see mlc_detour_follow(); or NULL */
+	MlcConn    *side;			/* to where the stream is going; or NULL */
 
 	/* group.c */
 	MlcBatch   *batch;			/* in flight, or NULL */

@@ -14,14 +14,11 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
-#include "base/list.h"
-#include "delivery/cluster/detour.h"
 #include "delivery/cluster/map.h"
 #include "delivery/cluster/place.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/pipeline.h"
 #include "redis/calls_state.h"
-#include "redis/open.h"
 
 #define STRIDE 1009				/* between tries, since neighbors move
 								 * together */
@@ -67,7 +64,7 @@ typedef enum Whereabouts
 
 /* Is the state still where we, or the node itself, remember it?  False: down. */
 static bool
-look_for_state(MlcTarget *target, Whereabouts *result, MlcReply **redirection)
+look_for_state(MlcTarget *target, Whereabouts *result)
 {
 	MlcMaster  *master = mlc_master(target);
 	MlcReply   *reply;
@@ -86,7 +83,6 @@ look_for_state(MlcTarget *target, Whereabouts *result, MlcReply **redirection)
 	if (reply && mlc_cluster_is_redirect(reply))
 	{
 		*result = ELSEWHERE;
-		*redirection = reply;
 		return true;
 	}
 	if (!mlc_target_good(target, reply, "EXISTS"))
@@ -141,28 +137,6 @@ find_state(MlcTarget *target)
 	return true;
 }
 
-/*
- * Removes a state that has left with its hash slot.  It may be at a master that is in no
- * map yet and has missed changes, which a later relay would take for a promoted replica.
- */
-static void
-remove_state(MlcTarget *from, const char *key, const MlcReply *redirection)
-{
-	MlcGroup   *group = mlc_master(from)->group;
-	MlcConn    *conn;
-
-	/* The new owner of the hash slot may have its own state there by now. */
-	foreach_ptr(MlcTarget, other, group->destination.targets)
-	{
-		if (other != from && strcmp(state_key(other), key) == 0)
-			return;
-	}
-	conn = mlc_detour_follow(from, redirection);
-	if (conn && mlc_conn_open(conn) && mlc_command_simple(conn, "ASKING", NULL))
-		(void) mlc_command_simple(conn, "UNLINK", key, NULL);
-	mlc_detour_hang_up(group);
-}
-
 static bool
 read_removal(MlcTarget *target, MlcReply *reply, void *tidied)
 {
@@ -209,11 +183,10 @@ has_only_lost_nonce(MlcTarget *target)
 
 /* Goes on in another hash slot, if this very process still serves for us. */
 static bool
-replace_state(MlcTarget *target, const MlcReply *redirection, bool *replaced)
+replace_state(MlcTarget *target, bool *replaced)
 {
 	MlcMaster  *master = mlc_master(target);
 	char	   *nonce = mlc_frontier_new_nonce();
-	char	   *old = state_key(target);
 	char	   *sysid = psprintf(UINT64_FORMAT, GetSystemIdentifier());
 	MlcReply   *reply;
 
@@ -223,12 +196,6 @@ replace_state(MlcTarget *target, const MlcReply *redirection, bool *replaced)
 											 master->tag, sysid, target->frontier->applied));
 	if (reply == NULL)
 		return false;
-
-	/*
-	 * Only now, since a demoted master redirects too, to a state that is
-	 * good.
-	 */
-	remove_state(target, old, redirection);
 	*replaced = reply->integer == 1;
 	if (!*replaced && has_only_lost_nonce(target))
 	{
@@ -262,12 +229,11 @@ place(MlcTarget *target, bool *replaced)
 {
 	MlcMaster  *master = mlc_master(target);
 	Whereabouts state;
-	MlcReply   *redirection = NULL;
 
-	if (!look_for_state(target, &state, &redirection))
+	if (!look_for_state(target, &state))
 		return false;
 	if (state == ELSEWHERE && target->frontier->nonce[0] != '\0' &&
-		!replace_state(target, redirection, replaced))
+		!replace_state(target, replaced))
 		return false;
 	if (*replaced)
 		return true;
