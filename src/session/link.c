@@ -291,16 +291,14 @@ missing_masters(const MlcLinkCluster *cluster)
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 	{
 		const MlcTargetStat *stat = &relay->targets[i];
-		const char *colon = strrchr(stat->node, ':');
 		MlcNode    *node;
 		bool		is_known = false;
 
-		/* A long address has been cut. */
-		if (stat->serverid != cluster->whole->serverid || colon == NULL || strlen(stat->node) == MLC_NODE_LEN - 1)
+		if (stat->serverid != cluster->whole->serverid || stat->port == 0)
 			continue;
 		node = palloc0(sizeof(MlcNode));
-		node->host = pnstrdup(stat->node, colon - stat->node);
-		node->port = atoi(colon + 1);
+		node->host = pnstrdup(stat->node, stat->host_len);
+		node->port = stat->port;
 		for (int j = 0; cluster->map && j < cluster->map->nnodes; j++)
 			is_known |= mlc_cluster_same_node(node, &cluster->map->nodes[j]);
 		if (!is_known)

@@ -28,7 +28,7 @@
 #define MLC_RELAY_IDLE 200		/* ms between the turns of a relay that nobody
 								 * wakes */
 #define MLC_ERROR_LEN 256
-#define MLC_NODE_LEN 72			/* "host:port" of a master of a cluster */
+#define MLC_NODE_LEN 264		/* "host:port" of a master of a cluster */
 
 typedef enum MlcTargetState
 {
@@ -46,6 +46,8 @@ typedef struct MlcTargetStat
 	Oid			serverid;
 	MlcTargetState state;
 	char		node[MLC_NODE_LEN]; /* "": no cluster, or not known yet */
+	int			host_len;		/* node begins with the host */
+	int			port;
 	uint64		process;		/* see redis/endpoint.h; 0: not asked */
 	TimeLineID	applied_tli;
 	XLogRecPtr	applied_lsn;

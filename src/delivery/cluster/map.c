@@ -279,6 +279,8 @@ assign(MlcGroup *group, MlcTarget *target, int node)
 	MemoryContextSwitchTo(old);
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	snprintf(target->stat->node, MLC_NODE_LEN, "%s:%d", address->host, address->port);
+	target->stat->host_len = (int) strlen(address->host);
+	target->stat->port = address->port;
 	LWLockRelease(mlc_shared->lock);
 	mlc_grants_raise_map_generation(target->server->place);
 }
