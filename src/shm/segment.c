@@ -387,12 +387,52 @@ fold_nodes(MlcTargetStat *stats, int i)
 	}
 }
 
+static void
+add_former_counts(MlcTargetStat *stat)
+{
+	stat->invalidated += stat->former.invalidated;
+	stat->updated += stat->former.updated;
+	stat->skipped += stat->former.skipped;
+	stat->purges += stat->former.purges;
+	stat->errors += stat->former.errors;
+	stat->reconnects += stat->former.reconnects;
+	stat->batches += stat->former.batches;
+}
+
+void
+mlc_segment_drop_target(MlcRelayShared *relay, MlcTargetStat *stat)
+{
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	add_former_counts(stat);
+	for (int i = 0; i < MLC_MAX_TARGETS; i++)
+	{
+		MlcTargetStat *heir = &relay->targets[i];
+
+		if (heir == stat || heir->serverid != stat->serverid || heir->node[0] == '\0')
+			continue;
+		heir->former.invalidated += stat->invalidated;
+		heir->former.updated += stat->updated;
+		heir->former.skipped += stat->skipped;
+		heir->former.purges += stat->purges;
+		heir->former.errors += stat->errors;
+		heir->former.reconnects += stat->reconnects;
+
+		/* All masters count the same batches. */
+		heir->former.batches = Max(heir->former.batches, stat->batches - heir->batches);
+		break;
+	}
+	memset(stat, 0, sizeof(MlcTargetStat));
+	LWLockRelease(mlc_shared->lock);
+}
+
 void
 mlc_segment_read_servers(MlcRelayShared *relay, MlcTargetStat *servers)
 {
 	LWLockAcquire(mlc_shared->lock, LW_SHARED);
 	memcpy(servers, relay->targets, sizeof(relay->targets));
 	LWLockRelease(mlc_shared->lock);
+	for (int i = 0; i < MLC_MAX_TARGETS; i++)
+		add_former_counts(&servers[i]);
 
 	/* A server is called armed only while all its rules are served. */
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)

@@ -40,6 +40,18 @@ typedef enum MlcTargetState
 	MLC_TARGET_GIVEN_UP			/* held too much WAL; purged on return */
 } MlcTargetState;
 
+/* Counters of the former masters of a cluster, which still count for the server. */
+typedef struct MlcFormerCounts
+{
+	int64		invalidated;
+	int64		updated;
+	int64		skipped;
+	int64		batches;
+	int64		purges;
+	int64		errors;
+	int64		reconnects;
+} MlcFormerCounts;
+
 /* One server of one database.  Written by its relay only, under the lock. */
 typedef struct MlcTargetStat
 {
@@ -62,6 +74,7 @@ typedef struct MlcTargetStat
 	int64		purges;
 	int64		errors;
 	int64		reconnects;
+	MlcFormerCounts former;
 	uint64		closings;		/* so many of the relay's are over here */
 	int64		repeat_due;		/* mlc_clock_ms() for the next repeated
 								 * deletion; 0: none */
@@ -338,5 +351,8 @@ extern MlcRuleStat *mlc_segment_rule_stat(Oid dbid, int32 rule);
  */
 extern void mlc_segment_read_servers(MlcRelayShared *relay,
 									 MlcTargetStat *servers);
+
+/* Frees a target's entry.  Another master of its cluster, if there is one, keeps its counters. */
+extern void mlc_segment_drop_target(MlcRelayShared *relay, MlcTargetStat *stat);
 
 #endif							/* MLC_SHM_SEGMENT_H */

@@ -356,6 +356,7 @@ reset_counters(MlcTargetStat *stat)
 	stat->events = stat->invalidated = stat->updated = stat->skipped = 0;
 	stat->batches = stat->purges = stat->errors = stat->reconnects = 0;
 	stat->lag_ms_max = 0;
+	memset(&stat->former, 0, sizeof(stat->former));
 }
 
 /* mlcache.reset_stats() */

@@ -99,9 +99,7 @@ void
 mlc_target_destroy(MlcTarget *target)
 {
 	disconnect(target);
-	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
-	memset(target->stat, 0, sizeof(MlcTargetStat));
-	LWLockRelease(mlc_shared->lock);
+	mlc_segment_drop_target(mlc_relay, target->stat);
 	mlc_targets = list_delete_ptr(mlc_targets, target);
 	MemoryContextDelete(target->context);
 }
