@@ -147,24 +147,51 @@ redirected_to(MlcTarget *from, const MlcReply *reply, bool *asking)
 	return psprintf("%s%s", host ? host : "", port);
 }
 
+/*
+ * The node to ask for a key, which may be on its way there: then with ASKING,
+ * which is sent.  NULL: none, or down.
+ */
+static MlcTarget *
+find(MlcGroup *group, int hash_slot, const char *key)
+{
+	const char *address = NULL;
+	bool		asking = false;
+
+	for (int attempt = 0; attempt < 3; attempt++)
+	{
+		MlcTarget  *target = master_at(group, hash_slot, address);
+		MlcReply   *reply;
+
+		if (target == NULL ||
+			(asking && !mlc_asking_send(target)))
+			return NULL;
+		reply = mlc_command_simple(target->conn, "EXISTS", key, NULL);
+		if (reply == NULL)
+		{
+			mlc_target_fail(target, mlc_conn_error(target->conn));
+			return NULL;
+		}
+		if (!mlc_cluster_is_redirect(reply))
+			return asking && !mlc_asking_send(target) ? NULL : target;
+		address = redirected_to(target, reply, &asking);
+	}
+	return NULL;
+}
+
 /* Sets one entry, wherever its hash slot is going. */
 static bool
 set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 		  const char *payload, uint32 payloadlen)
 {
 	char		version[MLC_VERSION_LEN + 1];
-	const char *address = NULL;
-	bool		asking = false;
 
 	mlc_version_print(event->version, version);
 	for (int attempt = 0; attempt < 3; attempt++)
 	{
-		MlcTarget  *target = master_at(group, mlc_map_hash_slot(event), address);
+		MlcTarget  *target = find(group, mlc_map_hash_slot(event), event->key);
 		MlcReply   *reply;
 
 		if (target == NULL)
-			return false;
-		if (asking && !mlc_asking_send(target))
 			return false;
 		reply = mlc_call_ask(target->conn,
 							 mlc_call_apply(true, mlc_call_args(event->key, event->keylen),
@@ -177,16 +204,13 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 		if (reply->type == MLC_REPLY_ARRAY && reply->nelements == 3)
 			return true;
 
-		/* a command with the key tells where it is */
+		/* a command with the key tells why it was refused */
 		reply = mlc_command_simple(target->conn, "EXISTS",
 								   event->key, NULL);
 		if (reply == NULL)
 			return mlc_target_good(target, reply, "EXISTS");
 		if (reply->error == MLC_REDIS_NOPERM)
 			return true;		/* so nothing can be there */
-		if (!mlc_cluster_is_redirect(reply))
-			continue;
-		address = redirected_to(target, reply, &asking);
 	}
 	return false;
 }
@@ -223,37 +247,6 @@ is_overtaken(MlcGroup *group, MlcBatchEvent *event, MlcBody body)
 				return true;
 	}
 	return false;
-}
-
-/*
- * The node to ask for a key, which may be on its way there: then with ASKING,
- * which is sent.  NULL: none, or down.
- */
-static MlcTarget *
-find(MlcGroup *group, int hash_slot, const char *key)
-{
-	const char *address = NULL;
-	bool		asking = false;
-
-	for (int attempt = 0; attempt < 3; attempt++)
-	{
-		MlcTarget  *target = master_at(group, hash_slot, address);
-		MlcReply   *reply;
-
-		if (target == NULL ||
-			(asking && !mlc_asking_send(target)))
-			return NULL;
-		reply = mlc_command_simple(target->conn, "EXISTS", key, NULL);
-		if (reply == NULL)
-		{
-			mlc_target_fail(target, mlc_conn_error(target->conn));
-			return NULL;
-		}
-		if (!mlc_cluster_is_redirect(reply))
-			return asking && !mlc_asking_send(target) ? NULL : target;
-		address = redirected_to(target, reply, &asking);
-	}
-	return NULL;
 }
 
 /* Enters the key into one index, wherever that is. */

@@ -338,17 +338,11 @@ poll_batch(MlcDestination *destination)
 }
 
 static bool
-is_complete(MlcDestination *destination)
-{
-	return reaches_all(destination) && !destination->unsure;
-}
-
-static bool
 is_applied(MlcDestination *destination)
 {
 	MlcGroup   *group = (MlcGroup *) destination;
 
-	return (!group->failed && !destination->needs_rewind && is_complete(destination)) ||
+	return (!group->failed && !destination->needs_rewind && !destination->unsure && reaches_all(destination)) ||
 		MLC_FAULT_SKIP("relay-together");
 }
 

@@ -268,21 +268,11 @@ bool
 mlc_place_recall(MlcTarget *target)
 {
 	MlcMaster  *master = mlc_master(target);
-	char	   *glob = state_key_with(target, "*");
-	MlcScan		scan = {0};
-	bool		good = true;
-	bool		found = false;
 	MlcReply   *reply = mlc_call_ask(target->conn, mlc_call_placed(target->server->ns));
 
 	if (reply && reply->type == MLC_REPLY_STRING && reply->len > 0)
 		return true;
-	while (mlc_cursor_loop(&scan, good && !found))
-	{
-		MlcReply   *names = mlc_target_scan(target, &scan.cursor, glob);
-
-		good = names != NULL;
-		found = good && names->nelements > 0 &&
-			sscanf(names->elements[0]->str, "mlc:state:{%11[0-9]", master->tag) == 1;
-	}
-	return found ? mlc_target_call(target, mlc_call_place(target->server->ns, master->tag)) != NULL : good;
+	if (!find_state(target))
+		return false;
+	return master->tag[0] == '\0' || mlc_target_call(target, mlc_call_place(target->server->ns, master->tag)) != NULL;
 }
