@@ -33,6 +33,7 @@
 #include "model/glob.h"
 #include "redis/index.h"
 #include "redis/open.h"
+#include "redis/script.h"
 #include "utils/memutils.h"
 
 #define REMOVE_KEYS 256			/* a call */
@@ -544,9 +545,10 @@ static const char *
 append_streamed(MlcDetours *detours, MlcConn *conn)
 {
 	MlcAddress	to = mlc_send_address(detours->streamer);
+	char	   *error = NULL;
 
-	if (mlc_conn_check_closed(conn) && !mlc_conn_open(conn))
-		return mlc_conn_error(conn);
+	if (mlc_conn_check_closed(conn) && (!mlc_conn_open(conn) || !mlc_script_ensure(conn, &error)))
+		return error ? error : mlc_conn_error(conn);
 	foreach_ptr(MlcParcel, parcel, detours->streamed)
 	{
 		mlc_call_append(conn, mlc_call_plain("ASKING", "+"));
