@@ -115,7 +115,7 @@ spares_others('when a master is added');
 $t->loses_late_set('when its master is removed', fault => sub { $cluster->move_slot($slot, $cluster->other_master('page:a')) });
 spares_others('when a master is removed');
 
-# A promoted replica would go by the oldest state that it finds, and be purged.
+# A promoted replica might go by a state that is left over, and be purged.
 $t->is_soon(sub { scalar map { @{ $_->command('KEYS', 'mlc:state:{*}' . $t->ns) } } $cluster->masters }, 3,
 	'no state is left over');
 

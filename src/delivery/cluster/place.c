@@ -94,14 +94,13 @@ look_for_state(MlcTarget *target, Whereabouts *result)
 
 /*
  * The node has forgotten where its state is (a promoted replica has): looks
- * into all of its hash slots.  Of several the oldest counts, since a state that
- * came with a hash slot from another master is no newer than what came with it.
+ * into all of its hash slots.  Any state will do.  One that came with a hash slot
+ * lacks the record's number, or else the record shows the move.
  */
 static bool
 find_state(MlcTarget *target)
 {
 	const char *argv[] = {"HGET", NULL, "applied"};
-	char		best[MLC_VERSION_LEN + 1] = "";
 	int			found = -1;
 
 	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
@@ -123,13 +122,8 @@ find_state(MlcTarget *target)
 			continue;
 		if (!mlc_target_good(target, reply, "HGET"))
 			return false;
-		if (reply->type != MLC_REPLY_STRING || reply->len != MLC_VERSION_LEN)
-			continue;
-		if (best[0] == '\0' || strcmp(reply->str, best) < 0)
-		{
-			strlcpy(best, reply->str, sizeof(best));
+		if (reply->type == MLC_REPLY_STRING && reply->len == MLC_VERSION_LEN)
 			found = hash_slot;
-		}
 	}
 	mlc_master(target)->tag[0] = '\0';
 	if (found >= 0)

@@ -20,7 +20,7 @@ extern bool mlc_place_state(MlcTarget *target, bool *replaced);
 
 /*
  * Queues the removal of states that have come to an armed master with their hash slots.
- * Its replica would go by the oldest one after a promotion, and be purged.
+ * Its replica might go by such a state after a promotion, and be purged.
  */
 extern void mlc_place_tidy(MlcTarget *target);
 
