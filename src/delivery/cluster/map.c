@@ -320,6 +320,10 @@ mlc_map_discover(MlcDestination *destination)
 			continue;
 		ereport(LOG, (errmsg("mlcache: server \"%s\" is no master any more", master->target.label)));
 
+		/* One that seemed added may be its replica, if a map has had both. */
+		foreach_ptr(MlcMaster, other, destination->targets)
+			other->standing = other->standing == MLC_MASTER_ADDED ? MLC_MASTER_LOST : other->standing;
+
 		/* What it has missed may concern keys that are with the others now. */
 		if (has_shrunk && !mlc_target_is_reached(&master->target))
 			group->failed = destination->needs_rewind = true;

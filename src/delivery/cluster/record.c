@@ -296,8 +296,9 @@ warn_of_moving_locks(MlcGroup *group)
 	foreach_ptr(MlcMaster, master, is_open ? group->destination.targets : NIL)
 	{
 		bool		may_be_new = master->standing == MLC_MASTER_LOST || group->record.number == ERASED;
+		bool		may_own = group->map->owner[hash_slot] == MLC_NO_NODE || mlc_map_owns(&master->target, hash_slot);
 
-		if (!may_be_new || !mlc_target_is_live(&master->target) || !mlc_map_owns(&master->target, hash_slot))
+		if (!may_be_new || !may_own || !mlc_target_is_live(&master->target))
 			continue;
 		mlc_pipeline_ask(&master->target, mlc_call_lock_slot_open(locks), NULL, NULL);
 		(void) mlc_pipeline_push(&master->target);
