@@ -46,6 +46,9 @@ $t->attach_pages;
 
 # ---------- one of the two ----------
 
+$t->wait_recorded;
+my $purges = $t->stat('purges');
+
 is(survivors(sub {
 	for my $master (masters())
 	{
@@ -54,6 +57,7 @@ is(survivors(sub {
 		$t->wait_recorded;
 	}
 }), 2, 'a rolling restart purges nothing');
+is($t->stat('purges'), $purges, 'and the count of purges stays');
 is(survivors(sub {
 	$cluster->move_range(8100, 8110, (masters())[1]);
 	$t->wait_recorded;
@@ -173,8 +177,11 @@ lose_receiver('all rights');
 		$t->wait_recorded;
 	}
 	change($key);
-	(masters())[1]->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', $from->{id});
-	$cluster->settle;
+	$t->behind_relay(sub {
+		(masters())[1]->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', $from->{id});
+		$cluster->settle;
+		is(shown($key), 1, 'stray keys are not served before the relay knows that they are back');
+	});
 	$t->wait_recorded;
 	is(shown($key), 1, 'stray keys are purged when they are back');
 }
@@ -190,6 +197,19 @@ lose_receiver('all rights');
 	$cluster->settle;
 	$t->wait_recorded;
 	is(shown($key), 1, 'and its keys are purged');
+}
+
+# A new master gets an entry, misses its change, and then gets the state that calls this change applied.
+{
+	my ($key, $slot) = cached_item();
+	my ($from, $to) = ((masters())[0], $cluster->add_node);
+	my $of_state = $cluster->slot($from->command('FCALL', 'mlc_placed', 0, $t->ns));
+
+	$cluster->move_keys($slot, $to);
+	change($key);
+	$t->without_relay(sub { $cluster->move_slot($_, $to) for $slot, $of_state });
+	$t->wait_recorded;
+	is(shown($key), 1, 'the next relay does not take a new master with a state for a promoted replica');
 }
 
 # ---------- without the rights that 1.8 has added ----------
@@ -214,16 +234,17 @@ $_->command(qw(ACL SETUSER old on >secret ~mlc:* ~item:* ~page:* +ping +select +
 	+zrangebyscore +zrandmember +scan +dbsize +type +xadd +time +info +multi +exec +role +config|get +asking +cluster|slots
 	+zcard), '~#*') for $cluster->running;
 $t->without_relay("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'old', password 'secret')");
-is(survivors(sub { $cluster->move_slot((cached_item())[1], (masters())[1]) }), 2, 'old rights: a move purges nothing');
+is(survivors(sub { $t->without_relay('SELECT') }), 2, 'old rights: a new relay purges nothing');
 {
+	my $other_slot = (cached_item())[1];
 	my ($key, $slot) = cached_item();
 
 	$cluster->move_keys($slot, $outsider);
 	change($key);
 	$t->quiesce;
-	$t->behind_relay(sub { take_back($slot) });
+	$t->behind_relay(sub { take_back($slot); $cluster->move_slot($other_slot, $_) for reverse masters() });
 	$t->wait_recorded;
-	is(shown($key), 1, 'old rights: keys that return from an unknown master are purged');
+	is(shown($key), 1, 'old rights: keys that return from an unknown master amid other moves are purged');
 }
 is(survivors(sub { $cluster->hand_over((masters())[0]) }), 0, 'old rights: any loss purges all');
 ok($t->count_log(qr/DETAIL: .*refuses CLUSTER NODES/, 0), 'old rights: and the log says why');
@@ -233,15 +254,22 @@ lose_receiver('old rights');
 
 	$cluster->move_keys($slot, $outsider);
 	$cluster->hand_over((masters())[0])->command('CLUSTER', 'SETSLOT', $slot, 'STABLE');
+
+	# It does not learn of a new owner while it imports the hash slot.
+	$outsider->command('CLUSTER', 'SETSLOT', $slot, 'STABLE');
+	$outsider->command('CLUSTER', 'SETSLOT', $slot, 'NODE', (masters())[0]{id});
+	$outsider->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', (masters())[0]{id});
+	$cluster->wait_ok(2);
 	$t->wait_recorded;
 	change($key);
 	$t->quiesce;
-	$t->behind_relay(sub {
-		$cluster->settle;
-		$cluster->move_slot($slot, $_) for reverse masters();
-	});
+	$t->without_relay(sub { $_->command('FUNCTION', 'FLUSH') for masters() });
 	$t->wait_recorded;
-	is(shown($key), 1, 'old rights: after a loss, so are keys that return amid other moves');
+	$t->behind_relay(sub {
+		take_back($slot);
+		is($cluster->command('FCALL', 'mlc_peek', 1, $key, $t->ns)->[0], 'miss', 'old rights: a key that returns after a loss is no hit');
+		is(shown($key), 1, 'old rights: nor for a session');
+	});
 }
 
 $t->stop;
