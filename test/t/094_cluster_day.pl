@@ -30,7 +30,7 @@ sub for_locks
 	my ($function, @args) = @_;
 	my $owner = $cluster->owner($cluster->slot($locks));
 
-	for my $call (map { [ 'FCALL', $function, 1, "mlc:lock:$locks", $locks, "job:$_", 'program', @args ] } 1 .. 3)
+	for my $call (map { [ 'FCALL', $function, 1, "mlc:lock:$locks:retry", $locks, "job:$_", 'program', @args ] } 1 .. 3)
 	{
 		my $reply = $owner->try(@$call);
 
