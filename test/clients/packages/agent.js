@@ -37,7 +37,7 @@ const agent = {
     database = pool ? new pg.Pool({ ...postgres, max: 1 }) : new pg.Client(postgres);
     // A pool's end() does not wait for its backends, and one that is terminated then ends this process.
     if (pool) database.on('connect', (client) => endings.push(new Promise((ended) => client.once('end', ended))));
-    else await database.connect();
+    else await database.on('error', () => {}).connect(); // Its queries fail after a failover.
     redis = address && await connect(address, user);
     cache = new Cache(redis, database, { ...options, onWarning: (text) => warnings.push(text) });
   },
