@@ -35,7 +35,7 @@
 #define LONGEST_LEASE 300000	/* ms that slow loads can raise it to */
 #define BRIEF_WAIT 100			/* ms after which we see whom we hold up */
 #define SLACK 750				/* ms for stalls, and for a batch of mget */
-#define GROWTH 4				/* of a lease over the age of a live load */
+#define JOINT_LEASES 3			/* of a load and the one that joins it */
 
 /* The reads of this session that are in flight. */
 static dlist_head held = DLIST_STATIC_INIT(held);
@@ -88,11 +88,17 @@ kind_of(const MlcRead *read)
 	return hash_bytes_uint32_extended(read->rule ? (uint32) read->rule->id : read->query, MyDatabaseId);
 }
 
-/* The ms that the key's loads have taken, or else those of its kind. */
+/* The ms that the key's loads have taken, or else those of its kind.  May be unknown. */
+static int32
+recent_time(const MlcRead *read, const MlcFlight *flight)
+{
+	return flight->took != MLC_FLIGHT_UNKNOWN ? flight->took : mlc_flight_kind_took(kind_of(read));
+}
+
 static int64
 usual_time(const MlcRead *read, const MlcFlight *flight)
 {
-	int32		took = flight->took != MLC_FLIGHT_UNKNOWN ? flight->took : mlc_flight_kind_took(kind_of(read));
+	int32		took = recent_time(read, flight);
 
 	return Max(took, 0);
 }
@@ -101,17 +107,24 @@ int
 mlc_lease_length(const MlcRead *read)
 {
 	MlcFlight	flight;
+	int64		took;
 	int64		length;
-	int64		age = 0;
 
 	if (!mlc_lease_is_lasting())
 		return mlc_lease_timeout;
 	flight = mlc_flight_of(key_of(read));
+	took = recent_time(read, &flight);
+	length = took == MLC_FLIGHT_UNKNOWN ? mlc_lease_timeout : 2 * took + SLACK;
 	if (flight.loader && !flight.is_parked)
-		age = mlc_clock_coarse_ms() - flight.since;
-	length = 2 * usual_time(read, &flight);
-	length = Max(length, GROWTH * age);
-	return (int) Max(mlc_lease_timeout, Min(length, LONGEST_LEASE));
+	{
+		int64		age = mlc_clock_coarse_ms() - flight.since;
+		int64		joining = Max(2 * age, (int64) JOINT_LEASES * mlc_lease_timeout - age);
+
+		/* We may be about to join a live load that is slower than usual. */
+		if (2 * age > flight.due - flight.since)
+			length = Max(length, joining);
+	}
+	return (int) Min(length, LONGEST_LEASE);
 }
 
 /* FATAL does not unwind the stack, so the reads are still there. */

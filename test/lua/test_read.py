@@ -78,13 +78,24 @@ class Lasting(LibraryTest):
                              ["refused", "ok", "refused"])
             self.r.unlink("k", "mlc:{k}")
 
-    def renew(self, token, lease=30000):
-        return self.fcall("mlc_get", ["k"], token, lease, "db", "renew")[0]
+    def renew(self, token, lease=30000, word="renew"):
+        return self.fcall("mlc_get", ["k"], token, lease, "db", word)[0]
+
+    def test_the_first_holder_extends_without_a_rise_of_busy(self):
+        before = self.now()
+        self.get(token=self.A)
+        self.assertEqual([self.renew(self.A), self.renew(self.B, word="extend")], ["refused"] * 2)
+        for lease in 100000, 200000:
+            self.assertEqual(self.renew(self.A, lease, "extend"), "renewed")
+            self.assertGreaterEqual(int(self.guard()["deadline"]), before + lease)
+            self.assertEqual(self.get(token=self.B), ["busy", 50])
+        self.assertEqual([self.fill(token=self.A), self.renew(self.A, word="extend")],
+                         ["ok", "refused"])
 
     def test_the_successor_renews_up_to_a_limit(self):
         before = self.now()
         self.overtaken()
-        for asked, given in (30000, 30000), (200000, 80000):
+        for asked, given in (30000, 30000), (200000, 40000):
             self.assertEqual(self.renew(self.B, asked), "renewed")
             self.assertTrue(before + given <= int(self.guard()["deadline"]) <= self.now() + given)
         self.assertEqual([self.renew(self.A), self.fill(token=self.A)], ["refused", "ok"])
@@ -185,6 +196,17 @@ class Stale(LibraryTest):
         self.assertEqual(self.ask("k", "t1", 1)[0], "lease")
         self.fill(payload="new")
         self.assertEqual(self.ask("k", "t2", 1)[:2], ["hit", "new"])
+
+    def test_it_is_served_for_one_more_lease_behind_a_session(self):
+        for key, holder, lease, flag, word in (("a", "mlcache-1-lasting", 600000, 1, "busy"),
+                                               ("b", "mlcache-2-lasting", 2, 1, "lease"),
+                                               ("c", "mlcache-3-lasting", 600000, 0, "lease"),
+                                               ("d", "program-lasting", 600000, 1, "lease")):
+            self.removed(key)
+            self.fcall("mlc_give_back", [key], "t1")
+            self.get(key, holder, 2)
+            self.wait_past(self.now() + 4)
+            self.assertEqual(self.get(key, "t2", lease, "db", flag)[0], word, key)
 
     def test_a_newer_answer_ends_it(self):
         for key, end in (("a", lambda: self.fill("a")), ("b", lambda: self.keep("b", 0)),

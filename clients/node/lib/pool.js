@@ -45,6 +45,11 @@ async function withConnection(database, work) {
   return useAndRelease(await database.connect(), work);
 }
 
+/** Does nothing if it would have to wait for a connection. @param {any} database @param {(connection: any) => Promise<void>} work */
+async function withFreeConnection(database, work) {
+  if (isPool(database) ? hasRoom(database) : database.readyForQuery !== false) await withConnection(database, work);
+}
+
 /** As in pool.query(), an error closes the connection. @template T @param {any} connection @param {(connection: any) => Promise<T>} work */
 async function useAndRelease(connection, work) {
   const ignore = () => {}; // A lost connection fails its queries, and must not end the process.
@@ -77,4 +82,4 @@ async function callLoader(pool, connection, loader) {
   }
 }
 
-module.exports = { callLoader, currentLoan, hasRoom, isPool, mayBeInTransaction, useAndRelease, withConnection };
+module.exports = { callLoader, currentLoan, hasRoom, isPool, mayBeInTransaction, useAndRelease, withConnection, withFreeConnection };

@@ -11,7 +11,7 @@ const { InnerVaries } = require('./nested');
 const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 const { Sessions } = require('./sessions');
-const { GIVEN_BACK, Waiting, keepAlive, newToken, usualPatience } = require('./waiting');
+const { GIVEN_BACK, Waiting, isLasting, keepAlive, newToken, usualPatience } = require('./waiting');
 
 /** @import { Kept } from './copies' */
 /** @import { Gateway, Server } from './gateway' */
@@ -25,9 +25,10 @@ const { GIVEN_BACK, Waiting, keepAlive, newToken, usualPatience } = require('./w
  * @property {boolean} standby Whether it reads from one, and so cannot fill.
  * @property {boolean} [storesAtOnce] Whether a key is stored before it has repeated.
  * @property {() => boolean} mayWait Whether it may wait for the load of another caller.
+ * @property {import('./blockage').Lend} lend
  * @property {() => Promise<boolean>} [confirm] Has the last word on a hit.
  */
-/** @template T @typedef {Pick<Job<T>, 'serializer' | 'confirm' | 'mayWait'> & {fits: (entry: Kept) => boolean}} Search */
+/** @template T @typedef {Pick<Job<T>, 'serializer' | 'confirm' | 'mayWait' | 'lend'> & {fits: (entry: Kept) => boolean}} Search */
 
 const MAX_LABELS = 1000;
 const MAX_REASONS = 20; // of one label
@@ -119,7 +120,7 @@ class Recorder {
     const mayFill = !job.standby && (job.storesAtOnce || this.#hasRepeated(load));
     const mayWait = () => !outer.some(({ key }) => key === load.key) && job.mayWait();
     const fits = (/** @type {Kept} */ { borrowed }) => borrowed.length === 0 || this.innerVaries.areUnchanged(borrowed, outer);
-    const search = { serializer: job.serializer, confirm: job.confirm, mayWait, fits };
+    const search = { serializer: job.serializer, confirm: job.confirm, lend: job.lend, mayWait, fits };
     const isDoubted = request.kind === 'function' && isDrawn(this.settings);
     const { reply, entry } = await outside(() => this.#find(server, load, mayFill ? token : '', search, isDoubted));
     const verifies = isDoubted && reply[0] === 'hit';
@@ -149,7 +150,7 @@ class Recorder {
       return job.produce(null);
     }
     load.applied = reply[1];
-    const stopRenewing = outside(() => keepAlive(this.#gateway, server, load.key, token, reply));
+    const stopRenewing = outside(() => keepAlive(this.#gateway, server, load.key, token, reply, this.#servesStale(server, load)));
     try {
       const value = await job.produce(load);
       await outside(() => this.#fill(server, load, token, epoch, () => job.serializer.stringify(value)));
@@ -195,7 +196,7 @@ class Recorder {
    * Asks for the value or, with a token, a lease, and again for a while if somebody else is loading.
    * @template T @param {Server} server @param {Load} load @param {string} token @param {Search<T>} job
    */
-  async #ask(server, load, token, { serializer, mayWait, confirm, fits }) {
+  async #ask(server, load, token, { serializer, mayWait, lend, confirm, fits }) {
     const [{ lease, patience }, { floor }] = [this.settings, this.sessions];
     const waiting = new Waiting(patience ?? usualPatience(lease));
     let hasRemoved = false;
@@ -216,14 +217,30 @@ class Recorder {
       if (reply[0] !== 'busy') return { reply };
       const age = lease - reply[1]; // of the load, up to one lease
       if (load.stale && age <= load.stale) {
-        const epoch = (await this.#command(['mget', epochKey(server)]))?.[0];
-        const entry = epoch && unseal(load, (await this.#command(['mget', previousKey(load, epoch)]))?.[0], serializer);
+        const entry = unseal(load, await this.#previous(server, load), serializer);
         if (entry && fits(entry)) return { reply, entry };
       }
       if (!waiting.goesOn(reply[1])) return { reply };
-      if (reply[1] > GIVEN_BACK && (this.refusalOf(load.source) || !mayWait())) return { reply };
+      if (reply[1] > GIVEN_BACK && (this.refusalOf(load.source) || !mayWait() || await waiting.isBlocked(lend))) return { reply };
       await sleep(waiting.pause);
     }
+  }
+
+  /** @param {Server} server @param {Load} load */
+  async #previous(server, load) {
+    const epoch = (await this.#command(['mget', epochKey(server)]))?.[0];
+    return epoch && (await this.#command(['mget', previousKey(load, epoch)]))?.[0];
+  }
+
+  /**
+   * Where stale outlasts the lease, returns what tells whether other callers get the previous value.
+   * A load that hangs is joined in the end.
+   * @param {Server} server @param {Load} load
+   */
+  #servesStale(server, load) {
+    if (!load.stale || load.stale <= this.settings.lease || !isLasting(this.settings.lease)) return null;
+    const end = performance.now() + load.stale;
+    return async () => performance.now() < end && Boolean(await this.#previous(server, load));
   }
 
   /** Returns undefined if it fails. @param {[string, string, ...(string | number)[]]} command */

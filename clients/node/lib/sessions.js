@@ -84,6 +84,16 @@ class Sessions {
     return useAndRelease(client, async () => work(this.of(client)));
   }
 
+  /**
+   * Runs our own queries on the caller's session, or else on a spare one, unless that means waiting.
+   * @param {Session | undefined} held @param {(wire: Session['wire']) => Promise<void>} work
+   */
+  async withFreeWire(held, work) {
+    const use = (/** @type {Session | null} */ session) => session?.turn(this, () => work(session.wire));
+    if (held?.wire.isIdle) await use(held);
+    else if (hasRoom(this.pool)) await this.withSpare(use);
+  }
+
   /** A caller that holds a connection of a full pool might wait for itself. */
   get mayHaveSpare() {
     return heldSessions(this).length === 0 || hasRoom(this.pool);

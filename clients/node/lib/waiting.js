@@ -3,6 +3,7 @@
 
 const { randomUUID } = require('node:crypto');
 const { clearInterval, setInterval } = require('node:timers');
+const { Blockage } = require('./blockage');
 const { DEFAULTS } = require('./options');
 
 const GIVEN_BACK = 1; // ms that are left of a lease that is given back
@@ -15,20 +16,27 @@ const isLasting = (lease) => lease === DEFAULTS.lease;
 /** @param {number} lease */
 const newToken = (lease) => randomUUID() + (isLasting(lease) ? '-live-lasting' : '');
 
-/** A lasting lease is followed by one that can be renewed to four times its length. @param {number} lease */
-const usualPatience = (lease) => lease * (isLasting(lease) ? 5 : 1);
+/** A lasting lease is followed by one that can be renewed to twice its length. @param {number} lease */
+const usualPatience = (lease) => lease * (isLasting(lease) ? 3 : 1);
 
 /**
- * Renews a lease that has joined an overdue load, until the returned function is called.
+ * Renews a lease that has joined an overdue load, or whose readers get a stale value.
+ * The returned function stops that.
  * @param {import('./gateway').Gateway} gateway @param {import('./gateway').Server} server
  * @param {string} key @param {string} token @param {string[]} reply
+ * @param {(() => Promise<boolean>) | null} [servesStale]
  */
-function keepAlive(gateway, server, key, token, reply) {
-  if (!reply.includes('joined')) return null;
-  const timer = setInterval(() => {
-    gateway.fcall(server, 'mlc_get', [key], token, gateway.settings.lease, server.namespace, 'renew').then(
-      ([word]) => word === 'refused' && clearInterval(timer),
-      (error) => gateway.monitor.warn('a lease was not renewed', error));
+function keepAlive(gateway, server, key, token, reply, servesStale) {
+  if (!reply.includes('joined') && !servesStale) return null;
+  const timer = setInterval(async () => {
+    try {
+      const word = await servesStale?.() ? 'extend' : 'renew';
+      const [answer] = await gateway.fcall(server, 'mlc_get', [key], token, gateway.settings.lease, server.namespace, word);
+      if (answer === 'refused') clearInterval(timer);
+    } catch (error) {
+      if (error instanceof RangeError) clearInterval(timer); // from a server before 1.8
+      else gateway.monitor.warn('a lease was not renewed', error);
+    }
   }, RENEW_EVERY).unref();
   return () => clearInterval(timer);
 }
@@ -36,10 +44,17 @@ function keepAlive(gateway, server, key, token, reply) {
 class Waiting {
   pause = 0;
   #left = Infinity;
+  /** @type {Blockage | undefined} */
+  #blockage;
 
   /** @param {number} patience */
   constructor(patience) {
     this.giveUp = performance.now() + patience;
+  }
+
+  /** @param {import('./blockage').Lend} lend */
+  isBlocked(lend, holdsLocks = false) {
+    return (this.#blockage ??= new Blockage()).isFound(lend, holdsLocks);
   }
 
   /** Takes the ms of the answer 'busy', and sets the next pause. @param {number} left */

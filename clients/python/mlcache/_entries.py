@@ -3,7 +3,7 @@ import asyncio
 import base64
 import json
 import zlib
-from typing import Any, Callable
+from typing import Any, Awaitable, Callable
 
 from . import _clock as time
 from . import _codec
@@ -73,7 +73,7 @@ class Entries:
         return True
 
     async def find(self, load: Load, may_fill: bool, may_be_stale: bool,
-                   may_wait: Callable[[], bool]) -> None:
+                   may_wait: Callable[[Waiting], Awaitable[bool]]) -> None:
         """Gives the load a value, or a lease, or else only an outcome."""
         token = new_token(self.options)
         try:
@@ -87,7 +87,7 @@ class Entries:
             look_again()
 
     async def _find(self, load: Load, token: str, may_fill: bool, may_be_stale: bool,
-                    may_wait: Callable[[], bool]) -> None:
+                    may_wait: Callable[[Waiting], Awaitable[bool]]) -> None:
         options, namespace = self.options, load.server.namespace
         waiting, dropped = None, False
         while True:
@@ -109,13 +109,11 @@ class Entries:
             age = max(options.lease - reply[1] / 1000, 0)   # of the load, up to one lease
             if may_be_stale and age < (load.request.stale or 0):
                 may_be_stale = False
-                copy = await self._command("GET", load.key + PREVIOUS) or ""
-                epoch, _, previous = copy.partition(" ")
-                if previous and epoch == await self._command("GET", _epoch_key(load)) and (
-                        self._take(load, previous, "stale")):
+                if (previous := await self._previous(load)) and self._take(load, previous, "stale"):
                     return
             waiting, load.busy_for = waiting or Waiting(self.patience), reply[1]
-            if not waiting.goes_on(reply[1]) or reply[1] > GIVEN_BACK and not may_wait():
+            if (not waiting.goes_on(reply[1])
+                    or reply[1] > GIVEN_BACK and not await may_wait(waiting)):
                 break
             await self.gateway.io.sleep(waiting.pause)
         if word == "lease":
@@ -123,11 +121,24 @@ class Entries:
             if load.request.stale:      # before it reads, so that a REVOKE meanwhile counts too
                 await self._command("SET", _epoch_key(load), token, "NX", "PX", ms(EPOCH_LIFE))
                 load.epoch = await self._command("GET", _epoch_key(load)) or token
-            load.stop_renewing = keep_alive(self.gateway, load.server, load.key, token, reply)
+            outlasts_lease = (load.request.stale or 0) > options.lease and is_lasting(options)
+            load.stop_renewing = keep_alive(
+                self.gateway, load.server, load.key, token, reply,
+                (lambda: self._serves_stale(load)) if outlasts_lease else None)
         elif word in ("hit", "absent", "miss"):
             load.outcome = "not_stored"
         else:
             load.outcome = word
+
+    async def _previous(self, load: Load) -> str:
+        copy: str = await self._command("GET", load.key + PREVIOUS) or ""
+        epoch, _, payload = copy.partition(" ")
+        return payload if payload and epoch == await self._command("GET", _epoch_key(load)) else ""
+
+    async def _serves_stale(self, load: Load) -> bool:
+        """Do other callers get the previous value?  A load that hangs is joined in the end."""
+        return (time.monotonic() - load.began < (load.request.stale or 0)
+                and bool(await self._previous(load)))
 
     async def is_still_there(self, load: Load) -> bool:
         """Would the entry that the load has found be a hit now too?"""

@@ -1,9 +1,10 @@
 """Leases, and one caller's wait for the load of another."""
 import math
 import os
-from typing import Any, Callable
+from typing import Any, Awaitable, Callable
 
 from . import _clock as time
+from ._blockage import Blockage
 from ._gateway import Gateway
 from ._options import Options, ms
 from ._postgres import Server
@@ -23,19 +24,27 @@ def new_token(options: Options) -> str:
 
 
 def usual_patience(options: Options) -> float:
-    """A lasting lease is followed by one that can be renewed to four times its length."""
-    return options.lease * (5 if is_lasting(options) else 1)
+    """A lasting lease is followed by one that can be renewed to twice its length."""
+    return options.lease * (3 if is_lasting(options) else 1)
 
 
-def keep_alive(gateway: Gateway, server: Server, key: str, token: str,
-               reply: Any) -> Callable[[], object] | None:
-    """Renews a lease that has joined an overdue load, until the returned function is called."""
-    if "joined" not in reply:
+def keep_alive(gateway: Gateway, server: Server, key: str, token: str, reply: Any,
+               serves_stale: Callable[[], Awaitable[bool]] | None = None
+               ) -> Callable[[], object] | None:
+    """Renews a lease that has joined an overdue load, or whose readers get a stale value.
+
+    The returned function stops that.
+    """
+    if "joined" not in reply and not serves_stale:
         return None
 
     async def renew() -> bool:
-        answer = await gateway.fcall(
-            server, "mlc_get", [key], token, ms(gateway.options.lease), server.namespace, "renew")
+        word = "extend" if serves_stale and await serves_stale() else "renew"
+        try:
+            answer = await gateway.fcall(
+                server, "mlc_get", [key], token, ms(gateway.options.lease), server.namespace, word)
+        except ValueError:      # from a server before 1.8
+            return False
         return bool(answer[0] != "refused")
 
     return gateway.io.repeat(renew, RENEW_EVERY)
@@ -46,6 +55,7 @@ class Waiting:
 
     def __init__(self, patience: float) -> None:
         self.give_up = time.monotonic() + patience
+        self.blockage = Blockage()
 
     def goes_on(self, left: int) -> bool:
         """Takes the ms of the answer "busy", and sets the next pause."""

@@ -322,12 +322,16 @@ class Reader:
         """Asks for a copy or a lease, and again for a while if somebody else is loading."""
         indexes = [tag_index(tag, key, server.namespace, server.cluster) for tag in tags]
         args = token, ms(self.options.lease), server.namespace
-        waiting = Waiting(self._patience())
+        waiting = None
         while True:
             reply = await (
                 self.gateway.fcall(server, "mlc_get_tagged", [key, *indexes], *args, ttl_ms) if tags
                 else self.gateway.fcall(server, "mlc_get", [key], *args))
-            if reply[0] != "busy" or not waiting.goes_on(reply[1]):
+            if reply[0] != "busy":
+                return reply
+            waiting = waiting or Waiting(self._patience())
+            if not waiting.goes_on(reply[1]) or await waiting.blockage.is_found(
+                    lambda blockage: blockage.ask_database(self.io)):
                 return reply
             await self.io.sleep(waiting.pause)
 

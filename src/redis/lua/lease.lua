@@ -10,6 +10,7 @@
 -- So a loader that hangs or dies holds nobody up beyond its deadline.  A reader that joins an overdue
 -- one may renew its lease, which keeps the loads of a slow key few.  It could hang too, so there is
 -- a limit, which grows with each holder.  That time follows the tokens, as in "b,a,~TIME".
+-- A loader whose readers get a stale value holds nobody up, and may extend its lease without a limit.
 --
 -- To parse the guard and read the clock again would be a tenth of a miss.  So reading.leases has,
 -- by token, the texts of recent leases and what they say.  That counts only while Redis has the
@@ -19,7 +20,7 @@
 do
 	local LIFE = '600000'		-- ms of the guard; as text, which Redis takes faster
 	local LONGEST = 300000		-- ms that a lease can grow to
-	local GROWTH = 4
+	local GROWTH = 2
 	local OVERDUE = 50			-- ms that waiters are told once the first deadline is near or past
 	local GIVEN_BACK = 0		-- in place of a deadline
 	local MAX_HOLDERS = 120		-- one every five seconds of LIFE
@@ -102,14 +103,24 @@ do
 		return math.max(guard.deadline - now, is_lasting(guard.token) and OVERDUE or 0)
 	end
 
+	-- May a reader that takes a stale copy leave an overdue load alone?  It does so for a session's,
+	-- by the length of its own lease, which grows for as long as it sees that session alive.
+	function keyspace.has_grace(guard, lease_ms, now)
+		return sub(guard.token, 1, 8) == 'mlcache-' and guard.deadline + lease_ms > now
+	end
+
 	-- Never gives a new lease, since a change may have ended this one during the load.
-	function keyspace.renew_lease(name, token, lease_ms)
+	function keyspace.renew_lease(name, token, lease_ms, extends)
 		local guard, now = parse_guard(redis.call('MGET', name)[1]), now_ms()
-		local limit = guard and guard.standing == 0 and match(guard.token, '^[^,]*') == token and renewal_limit(guard)
+		if not guard or guard.standing > 0 or match(guard.token, '^[^,]*') ~= token or not is_lasting(token) then
+			return {'refused'}
+		end
+		local limit = extends and now + LONGEST or renewal_limit(guard)
 		if not limit or limit <= now then
 			return {'refused'}
 		end
-		write(name, guard.floor, guard.tags, guard.token, math.min(now + lease_ms, limit), guard.nonce, true)
+		local holders = guard.token .. (renewal_limit(guard) and '' or ',~0')		-- for busy_for()
+		write(name, guard.floor, guard.tags, holders, math.min(now + lease_ms, limit), guard.nonce, true)
 		return {'renewed'}
 	end
 

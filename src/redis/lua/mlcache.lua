@@ -1086,6 +1086,12 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 		return {'busy', keyspace.busy_for(guard, now),
 			stale and redis.call('MGET', kept_name(name))[1] or nil}
 	end
+	if stale and guard and guard.nonce == nonce and not keyspace.holds(guard, token) then
+		local kept = keyspace.has_grace(guard, lease_ms, now) and redis.call('MGET', kept_name(name))[1]
+		if kept then
+			return {'busy', keyspace.busy_for(guard, now), kept}
+		end
+	end
 	if keyspace.needs_loader(ns, key, token) then
 		return {'quarantined'}
 	end
@@ -1107,8 +1113,8 @@ end
 --									   stale: what was removed a short while ago
 --	 {'quarantined'}				   load the row, do not fill
 --	 {'unarmed'}					   the same
--- The holder of a lease that asks again is given it again.  With 'renew' for stale, the answer
--- is {'renewed'} or {'refused'}.  That is no function of its own, which existing ACLs would refuse.
+-- The holder of a lease that asks again is given it again.  With 'renew' or 'extend' for stale, the
+-- answer is {'renewed'} or {'refused'}.  Existing ACLs would refuse a function of its own.
 local function mlc_get(keys, args)
 	need_keys(keys, 1, 1)
 	need_args(args, 2, 4)
@@ -1118,6 +1124,8 @@ local function mlc_get(keys, args)
 	local lease_ms = need_ms('lease', args[2], 1)
 	if args[4] == 'renew' then
 		return keyspace.renew_lease(name, token, lease_ms)
+	elseif args[4] == 'extend' then
+		return keyspace.renew_lease(name, token, lease_ms, true)
 	end
 	local stale = args[4] and need_flag('stale', args[4])
 	local ns = args[3] or default_namespace()

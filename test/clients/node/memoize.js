@@ -302,7 +302,7 @@ test('a load that outlasts the default lease is cached', async () => {
   assert.deepEqual([await name(), app.outcomes.at(-1)], ['boot', 'miss']);
 });
 
-test('a load that joins an overdue one is renewed, and stale serves meanwhile', async () => {
+async function renewsWhileStaleServes(joins) {
   const app = application({ lease: undefined });
   const name = app.cache.memoize(async (pause) => {
     await pause?.();
@@ -312,15 +312,20 @@ test('a load that joins an overdue one is renewed, and stale serves meanwhile', 
   const key = (await entries()).find((each) => !/(previous|0{32})$/.test(each));
   await rename(1, 'boot');
   const [began, gate, guard] = [signal(), signal(), `mlc:{${key}}`];
-  await redis.call('FCALL', 'mlc_get', 1, key, 'dead-lasting', 5000, database);
-  await redis.set(guard, (await redis.get(guard)).replace(/\|\d{13}\|/, '|1|'));
+  if (joins) {
+    await redis.call('FCALL', 'mlc_get', 1, key, 'dead-lasting', 5000, database);
+    await redis.set(guard, (await redis.get(guard)).replace(/\|\d{13}\|/, '|1|'));
+  }
   const loading = name(() => began.give() ?? gate);
   await began;
   const first = await redis.get(guard);
   await until(async () => await redis.get(guard) !== first);
   assert.equal(await name().finally(gate.give), 'shoe');
   assert.equal(await loading, 'boot');
-});
+}
+
+test('the first load is renewed, and stale serves meanwhile', () => renewsWhileStaleServes(false));
+test('a load that joins an overdue one is renewed, and stale serves meanwhile', () => renewsWhileStaleServes(true));
 
 test('a caller does not wait for one load after another', async () => {
   const app = application();

@@ -100,6 +100,7 @@ const agent = {
     const both = async () => [await cache.memoize(read)(query), await read(query)];
     return locked ? cache.lock(locked, { ttl: 600000 }).hold(both) : both();
   },
+  statement: async (query) => (await cache.pool().query(query)).rows,
   hold: (name, query) => cache.lock(name).hold(() => agent.sql(query)),
 };
 

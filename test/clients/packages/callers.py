@@ -503,6 +503,23 @@ class Tasks(Case):
         self.go.set()
         self.assertEqual(await loading, "pump")
 
+    async def test_the_first_load_is_renewed_while_stale_serves(self):
+        cache = await self.enterAsyncContext(mlcache.AsyncCache(
+            URL, self.connection, dataclasses.replace(OPTIONS, lease=mlcache.Options.lease)))
+        read = cache.memoize(stale=PATIENCE)(self.slow)
+        await self.assert_no_lease(read)
+        key, = entries()
+        applied("UPDATE item SET name = 'pump'")
+        self.go.clear()
+        self.loading.clear()
+        loading = asyncio.create_task(read())
+        await self.loading.wait()
+        first = REDIS.get(guard := f"mlc:{{{key}}}")
+        await asyncio.to_thread(until, lambda: REDIS.get(guard) != first)
+        self.assertEqual(await asyncio.wait_for(read(), PATIENCE), "shoe")
+        self.go.set()
+        self.assertEqual([await loading, *entries()], ["pump", key])
+
     async def test_a_task_leaves_its_parents_connection_alone(self):
         pool = await self.enterAsyncContext(asyncpg.create_pool(min_size=2, max_size=2))
         cache = await self.enterAsyncContext(mlcache.AsyncCache(URL, pool, OPTIONS))

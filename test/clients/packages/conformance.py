@@ -16,6 +16,7 @@ import redis
 from mlctest import TIMEOUTS, main, until
 from rig import REDIS, Failed, applied, configure, sql
 from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
+from waits import Waits
 
 DATABASE = {"blocking": "dbname", "asyncio": "dbname", "ioredis": "database",
             "node-redis": "database"}
@@ -754,6 +755,6 @@ class Locks(Scenario):
 
 
 open_shop()
-SUITES = (InCluster,) if CLUSTER else (Anywhere, Reads, NearCache, Locks)
+SUITES = (InCluster,) if CLUSTER else (Anywhere, Reads, Waits, NearCache, Locks)
 globals().update(for_each_client(*SUITES))
 main()

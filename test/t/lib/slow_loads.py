@@ -287,19 +287,39 @@ def lock_timeouts(way):
     loading.result()
 
 
+def await_age(session, seconds):
+    until(lambda: admin(f"SELECT now() - query_start > '{seconds} s' FROM pg_stat_activity"
+                        f" WHERE pid = {session.pid}"), f"a load of {seconds} s", pause=0.1)
+
+
 def first_slow_loads():
-    """All loads so far were quick."""
-    row, loader = new_row(1000), Session()
-    loader.start("fetch", row, "Timeout")
+    """The key's loads so far were quick."""
+    row, loader = new_row(), Session()
     waiters = [Session("SET lock_timeout = '3 s'") for _ in range(3)]
+    loader.read("fetch", row)
+    change(row, "seconds = 1000")
+    loader.start("fetch", row, "Timeout")
     for waiter in waiters:
         pool.submit(waiter.read, "fetch", row)
-    seen = until(lambda: loading_now(waiters), "a second load")
-    is_late = admin("SELECT now() - query_start > '4.9 s' FROM pg_stat_activity"
-                    f" WHERE pid = {loader.pid}")
-    check("a load that runs is waited for, and one reader joins it when it is overdue",
-          seen == 1 and is_late, (seen, is_late))
+    await_age(loader, 3.5)
+    seen = loading_now(waiters)
+    check("one reader joins a load that takes unusually long, and the others wait", seen == 1, seen)
     end_all([loader, *waiters])
+
+
+def stale_throughout():
+    admin(f"SELECT mlcache.attach('shop', 'kept:{{id}}', loader => '{QUERY}', stale => '1 h')")
+    row, loader, reader = new_row(), Session(), Session("SET mlcache.fault_points = "
+                                                        "'get-snapshot=error'")
+    read = f"SELECT mlcache.get('kept:{row}')"
+    until(lambda: admin(read) and admin("SELECT source FROM mlcache.last_read()") in HITS)
+    change(row, "seconds = 1000, sales = 1")
+    loader.await_state(pool.submit(loader, read), "Timeout")
+    await_age(loader, 5.2)
+    reading = pool.submit(reader, read)
+    seen = reading.exception() or reading.result()
+    check("stale serves every reader while a session's load is overdue", seen == "0", seen)
+    end_all([loader])
 
 
 def other_keys_of_a_batch():
@@ -415,4 +435,5 @@ if CACHE == "l1":
     lease_is_kept()
 if CACHE == "redis":
     deadlines()
+    stale_throughout()
     crash()
