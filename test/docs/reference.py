@@ -12,9 +12,9 @@ from index import TOP
 
 HEAD = """# Functions and views
 
-Look up the arguments of a function, the columns of a view or the options of a server here. \
-[Settings](settings.md) have their own page, and the [glossary](glossary.md) \
-explains the terms.
+[Rules](#rules) make Redis follow every commit, and publish [events](events.md). \
+[Locks](#locks) and [audits](#health-and-audits) go with them. \
+[The result cache](#the-result-cache) is a separate feature.
 
 All functions and views are in the schema `mlcache`. \
 An argument in brackets is optional, and NULL by default. \
@@ -26,21 +26,21 @@ A column without a type is a `bigint`.
 """
 # For the files of interface/, in the order of the page: a heading, and the page that says more.
 TOPICS = {
-    "results": ("The result cache", "../result-cache.md"),
-    "reads": ("Reading", "keys.md"),
-    "read_sets": ("Read sets", "../read-sets.md"),
     "rules": ("Rules", "../rules.md"),
-    "documents": ("Documents", "../documents.md"),
-    "deploys": ("Deploying rules", "../run/deploy.md"),
+    "reads": ("Reading", "keys.md"),
     "writes": ("Writing to the cache", "keys.md"),
     "locks": ("Locks", "../locks.md"),
+    "health": ("Health and audits", "../run/monitoring.md"),
+    "servers": ("Servers", "../run/redis.md"),
+    "statistics": ("Statistics", "views.md"),
+    "deploys": ("Deploying rules", "../run/deploy.md"),
+    "documents": ("Documents", "../documents.md"),
+    "read_sets": ("Read sets", "../read-sets.md"),
+    "results": ("The result cache", "../result-cache.md"),
     "write_back": ("Write-back", "../write-back.md"),
     "sites": ("Sites", "../sites.md"),
     "site_audit": ("Comparing sites", "../sites.md"),
     "near_caches": ("Near caches", "near-caches.md"),
-    "servers": ("Servers", "../run/redis.md"),
-    "health": ("Health and audits", "../run/monitoring.md"),
-    "statistics": ("Statistics", "views.md"),
 }
 TABLES = ("site_audits", "detached")  # those that users read
 OBJECTS = f"""
