@@ -13,7 +13,7 @@ use Test::More;
 my $t = MlcKeys->new('deploy_tools');
 my $guide = slurp_file("$FindBin::RealBin/../../docs/run/deploy.md");
 my $dir = PostgreSQL::Test::Utils::tempdir_short();
-my $table = 'CREATE TABLE product (id int PRIMARY KEY, price int)';
+my $table = 'CREATE TABLE fare (id int PRIMARY KEY, price int)';
 my @django = ($ENV{MLC_PYTHON} // '/usr/bin/python3', qw(-m django migrate --settings settings));
 my ($rules) = $guide =~ /rules.json <<'END'\n(.*?)^END/ms;
 
@@ -45,7 +45,7 @@ save('deploy.sql', $guide =~ /deploy.sql <<'END'\n(.*?)^END/ms);
 save('lib/tasks/mlcache.rake', $guide =~ /^```ruby\n(.*?)^```/ms);
 save('config/database.yml', "production: {adapter: postgresql, database: postgres}\n");
 save('config/environment.rb', "Rails.application.initialize!\n");
-save('db/migrate/1_products.rb', "class Products < ActiveRecord::Migration[6.1]\n def up() execute('$table') end\nend\n");
+save('db/migrate/1_fares.rb', "class Fares < ActiveRecord::Migration[6.1]\n def up() execute('$table') end\nend\n");
 save('Rakefile', <<'RUBY');
 ENV["RAILS_ENV"] = "production"
 require "logger"
@@ -83,10 +83,10 @@ for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f de
 	my ($tool, @command) = @$_;
 	my $first = run_tool(\@command, $rules);
 
-	like($first, qr/^product:\{id\} \d+ pric\xc3\xa9d's%s\?:\{p\} \d+$/, "$tool migrates and attaches");
+	like($first, qr/^fare:\{id\} \d+ pric\xc3\xa9d's%s\?:\{p\} \d+$/, "$tool migrates and attaches");
 	is(run_tool(\@command, "\xef\xbb\xbf" . $rules =~ s/\n/\r\n/gr), $first, '...changes nothing for a BOM and CRLF');
 	like(run_tool(\@command, $rules =~ s/5 min/soon/r), qr/entry 1.*field "ttl"/, '...and fails on a bad file');
-	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); DROP TABLE IF EXISTS product, schema_migrations");
+	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); DROP TABLE IF EXISTS fare, schema_migrations");
 }
 
 is(run_tool($_, $rules), '', "no rules without all migrations: @$_") for [qw(rake db:migrate VERSION=0)], [ @django, qw(shop zero --fake) ];
@@ -94,7 +94,7 @@ is(run_tool($_, $rules), '', "no rules without all migrations: @$_") for [qw(rak
 run_tool([ qw(psql -X -c), $table, qw(-f deploy.sql) ], $rules);
 my ($dump) = $guide =~ /^(pg_dump .*) shop/m;
 my ($schema) = run_command([ 'sh', '-c', qq{$dump "\$0"}, $t->node->connstr('postgres') ]);
-like($schema, qr/CREATE TABLE public.product/, 'the dump for CI has the table');
+like($schema, qr/CREATE TABLE public.fare/, 'the dump for CI has the table');
 unlike($schema, qr/CREATE VIEW/, '...and no view that would hinder its migrations');
 
 $t->stop;

@@ -441,7 +441,7 @@ class Manual(Case):
 
     def test_memoize(self):
         self.assertEqual(self.follow(["memoize.md", "reference/memoize.md"], """
-print(repr(total(7)), purchases(1) == purchases(1), cache.stats()["reasons"])
+print(repr(total(7)), payments(1) == payments(1), cache.stats()["reasons"])
 pool.close()"""), "20.50\n{'miss': 1, 'redis': 1}\nDecimal('20.50') True {'miss': 2, 'redis': 3}\n")
 
     def test_sqlalchemy(self):

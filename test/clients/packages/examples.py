@@ -36,9 +36,9 @@ class Shop < Rails::Application
   config.log_level = :error
 end
 Shop.initialize!
-Shop.routes.draw { resources :products }
-class Product < ActiveRecord::Base; end
-load "./products_controller.rb"
+Shop.routes.draw { resources :items }
+class Item < ActiveRecord::Base; end
+load "./items_controller.rb"
 Rack::Handler::WEBrick.run(Rails.application, Host: "127.0.0.1", Port: 0, AccessLog: []) do |server|
   puts server.config[:Port]
   $stdout.flush
@@ -67,9 +67,9 @@ class Examples(unittest.TestCase):
             sql(statement)
 
     def setUp(self):
-        applied("UPDATE product SET name = 'shoe'")
+        applied("UPDATE item SET name = 'shoe'")
 
-    def serves_products(self, *command):
+    def serves_items(self, *command):
         server = self.enterContext(subprocess.Popen(command, stdout=subprocess.PIPE))
         self.addCleanup(server.kill)
         port = int(server.stdout.readline())
@@ -77,18 +77,18 @@ class Examples(unittest.TestCase):
         def get(number):
             connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
             self.addCleanup(connection.close)
-            connection.request("GET", f"/products/{number}")
+            connection.request("GET", f"/items/{number}")
             response = connection.getresponse()
             return response.status, json.load(response)
 
         self.assertEqual(get(7), (404, None))
         self.assertEqual(get(42), (200, {"id": 42, "name": "shoe"}))
-        until(lambda: get(42) and REDIS.set("product:42", '"from Redis"', xx=True)
+        until(lambda: get(42) and REDIS.set("item:42", '"from Redis"', xx=True)
               and get(42)[1] == "from Redis")
-        applied("UPDATE product SET name = 'boot'")
+        applied("UPDATE item SET name = 'boot'")
         self.assertEqual(get(42)[1]["name"], "boot")
         with WIRE.cut():
-            applied("UPDATE product SET name = 'clog'")
+            applied("UPDATE item SET name = 'clog'")
             self.assertEqual(get(42)[1]["name"], "clog")
 
     def test_django(self):
@@ -98,7 +98,7 @@ class Examples(unittest.TestCase):
             print("DATABASES =", {"default": {"ENGINE": "django.db.backends.postgresql",
                                               "NAME": "shop", "ATOMIC_REQUESTS": True}},
                   file=settings)
-        self.serves_products(sys.executable, "-c", DJANGO)
+        self.serves_items(sys.executable, "-c", DJANGO)
 
     def test_the_app_for_django_is_installed(self):
         pathlib.Path("two_lines.py").write_text(
@@ -108,12 +108,12 @@ class Examples(unittest.TestCase):
         self.assertIn("(mlcache.W002) The pattern 'shop.*'", found.stderr)
 
     def test_express(self):
-        self.serves_products("node", "-e", code("Express") + EXPRESS)
+        self.serves_items("node", "-e", code("Express") + EXPRESS)
 
     def test_rails(self):
-        pathlib.Path("products_controller.rb").write_text(code("Rails"))
+        pathlib.Path("items_controller.rb").write_text(code("Rails"))
         pathlib.Path("application.rb").write_text(RAILS)
-        self.serves_products("/usr/bin/ruby", "application.rb")
+        self.serves_items("/usr/bin/ruby", "application.rb")
 
     def test_the_readmes(self):
         for name, *command in (("Python", sys.executable, "-c"),
@@ -129,24 +129,25 @@ class Examples(unittest.TestCase):
             *(code(heading, REFERENCE, "python") for heading in ("Locks", "Merging")),
             code("Holding strong keys", "docs/reference/near-caches.md", "python")]))
         self.assertEqual(printed, """{"id":42,"name":"shoe"}\n1\n{'miss': 2, 'redis': 1}\n""")
-        self.assertEqual(sql("SELECT name FROM product"), "sandal")
+        self.assertEqual(sql("SELECT name FROM item"), "sandal")
 
     def test_the_mirror(self):
         def is_true():
-            rows = sql("SELECT json_object_agg('mirror:item:' || id, "
+            rows = sql("SELECT json_object_agg('mirror:gadget:' || id, "
                        "json_build_object('id', id::text, 'name', name, "
-                       "'added', '1970-01-01T00:00:00+00:00')) FROM item")
+                       "'added', '1970-01-01T00:00:00+00:00')) FROM gadget")
             return {name: REDIS.hgetall(name) for name in REDIS.keys("mirror:*")} == (rows or {})
 
-        sql("CREATE TABLE item (id int PRIMARY KEY, name text, added timestamptz DEFAULT 'epoch');"
-            "INSERT INTO item VALUES (1, 'a')")
-        applied("SELECT mlcache.attach('item', 'item:{id}', action => 'update')")
-        program = code("Keep a mirror", "docs/events.md").replace("product", "item")
+        sql("CREATE TABLE gadget (id int PRIMARY KEY, name text, "
+            "added timestamptz DEFAULT 'epoch');"
+            "INSERT INTO gadget VALUES (1, 'a')")
+        applied("SELECT mlcache.attach('gadget', 'gadget:{id}', action => 'update')")
+        program = code("Keep a mirror", "docs/events.md")
         command = ["env", "PGTZ=Europe/Berlin", sys.executable, "-c", program]
         self.addCleanup(self.enterContext(subprocess.Popen(command)).kill)
-        for change in ("SELECT", "INSERT INTO item VALUES (2, repeat('long', 99999))",
-                       "UPDATE item SET id = -id", "DELETE FROM item WHERE id = -1",
-                       "TRUNCATE item", "INSERT INTO item VALUES (3, 'c')"):
+        for change in ("SELECT", "INSERT INTO gadget VALUES (2, repeat('long', 99999))",
+                       "UPDATE gadget SET id = -id", "DELETE FROM gadget WHERE id = -1",
+                       "TRUNCATE gadget", "INSERT INTO gadget VALUES (3, 'c')"):
             sql(change)
             until(is_true, change)
 

@@ -164,7 +164,7 @@ class Mirrors(unittest.TestCase):
         server.flushall()
         self.churn()
         guide, = manual("events.md", "```python\n([^`]*)")
-        guide = guide.replace("product", "moved").replace("redis://127.0.0.1:6379", url)
+        guide = guide.replace("gadget", "moved").replace("redis://127.0.0.1:6379", url)
         self.addCleanup(spawn([sys.executable, "-c", guide]).kill)
         with self.lost_in_a_failover():
             self.churn()
