@@ -83,7 +83,7 @@ mlc_find_pg_config()
 
 	found=${PG_CONFIG:-$(command -v pg_config || true)}
 	# Debian's /usr/bin/pg_config falls back to libpq-dev's, which knows no server
-	if [ -z "$found" ] || [ ! -x "$("$found" --bindir)/initdb" ]; then
+	if [[ -z $found || (${PG_CONFIG:-pg_config} =~ ^(/usr/bin/)?pg_config$ && ! -x $("$found" --bindir)/initdb) ]]; then
 		found=$(ls -d /usr/lib/postgresql/*/bin/pg_config 2>/dev/null | sort -V | tail -n 1) || true
 	fi
 	printf '%s\n' "$found"

@@ -47,6 +47,16 @@ mlc_family()
 	done
 }
 
+# The RPMs of postgresql.org install into /usr/pgsql-N, and have that version in their names.
+mlc_pgdg_names()
+{
+	if [[ ${PG_CONFIG:-} =~ /pgsql-([0-9]+)/ ]]; then
+		sed -E "s/-server-devel$/-devel/; s/^postgresql-/postgresql${BASH_REMATCH[1]}-/"
+	else
+		cat
+	fi
+}
+
 # Prints this system's names on one line, as far as they are known.
 mlc_packages()					# DEBIAN-PACKAGE...
 {
@@ -60,7 +70,7 @@ mlc_packages()					# DEBIAN-PACKAGE...
 		awk -v family="$family" -v asked=" $* " '
 			$1 == "debian" { for (i = 2; i <= NF; i++) if ($i == family) column = i }
 			column && index(asked, " " $1 " ") { print $column }' <<<"$MLC_PACKAGES"
-	fi | sort -u | paste -sd ' '
+	fi | mlc_pgdg_names | sort -u | paste -sd ' '
 }
 
 mlc_install_advice()			# DEBIAN-PACKAGE...
