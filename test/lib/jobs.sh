@@ -26,11 +26,14 @@ declare -A MLC_COMMITS=(
 # The TAP files whose numbers begin with a pattern.
 mlc_tap_jobs() { (cd "$MLC_TOP/test/t" && { compgen -G "$1*.pl" || true; }) | sort | xargs -r printf 'tap:%.3s\n'; }
 
-mlc_tier_quick() { echo regress isolation lua tap:{030,001,011,022,272} layering format tree; }
+# The pattern of a file's name, or of a range of first letters such as "a-l".
+mlc_regress_files() { [[ $1 = ?-? ]] && echo "sql/[$1]*.sql" || echo "sql/$1.sql"; }
+
+mlc_tier_quick() { echo regress:{a-l,m-z} isolation lua tap:{030,001,011,022,272} layering format tree; }
 
 # The main job: delivery, events, locks and audits.  It has four minutes with a cold build, and
 # needs only packages that every Linux has.
-mlc_tier_first() { echo regress isolation tap:{030,039,050,060,001,053} lua story tap:{011,041}; }
+mlc_tier_first() { echo isolation regress:{a-l,m-z} lua tap:{039,050,060,030,001,053,011} story tap:041; }
 
 # The linters, and every other feature with its commonest faults, on the first tier's build.
 mlc_tier_features()
@@ -180,7 +183,7 @@ mlc_check_job()					# JOB
 	grep -q "^step_${1%%:*}()" "$MLC_TOP/test/lib/step" || mlc_die "no job $1; \"test/check -l all\" lists them"
 	case $1 in
 		tap:* | redis8:* | valkey9:*) file="test/t/${part}_*.pl" ;;
-		regress:*) file=sql/$part.sql ;;
+		regress:*) file=$(mlc_regress_files "$part") ;;
 		isolation:*) file=test/isolation/specs/$part.spec ;;
 		docs:*) file=docs/$part ;;
 		http:*) file=test/http/${part%%.*}.py ;;
