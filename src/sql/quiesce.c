@@ -35,26 +35,39 @@ new_position(void)
 	return end;
 }
 
-/* Waits until no work is left for the commits so far.  Returns false if the deadline comes first. */
-Datum
-mlc_quiesce(PG_FUNCTION_ARGS)
+static bool
+await_position(MlcRelayShared *relay, XLogRecPtr position, TimestampTz deadline)
 {
-	MlcRelayShared *relay = mlc_segment_my_relay();
-	XLogRecPtr	position;
-
-	if (relay == NULL)
-		PG_RETURN_BOOL(true);
-	position = new_position();
 	mlc_delivery_request(relay, position);
 	while (relay->wanted && pg_atomic_read_u64(&relay->quiet_lsn) < position)
 	{
-		if (GetCurrentTimestamp() > PG_GETARG_TIMESTAMPTZ(0))
-			PG_RETURN_BOOL(false);
+		if (GetCurrentTimestamp() > deadline)
+			return false;
 		pg_atomic_write_u32(&relay->quiescing, MyProcPid);
 		mlc_segment_wake(relay);
 		pg_usleep(POLL);
 		CHECK_FOR_INTERRUPTS();
 	}
-	pg_atomic_write_u32(&relay->quiescing, 0);
-	PG_RETURN_BOOL(true);
+	return true;
+}
+
+/* Waits until no work is left for the commits so far.  Returns false if the deadline comes first. */
+Datum
+mlc_quiesce(PG_FUNCTION_ARGS)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	bool		is_quiet;
+
+	if (relay == NULL)
+		PG_RETURN_BOOL(true);
+	PG_TRY();
+	{
+		is_quiet = await_position(relay, new_position(), PG_GETARG_TIMESTAMPTZ(0));
+	}
+	PG_FINALLY();
+	{
+		pg_atomic_write_u32(&relay->quiescing, 0);
+	}
+	PG_END_TRY();
+	PG_RETURN_BOOL(is_quiet);
 }
