@@ -86,9 +86,21 @@ $t->delays('');
 nothing_waits('without delays there is one deletion');
 $t->delays('20ms');
 
+$t->sql("ALTER SYSTEM SET max_slot_wal_keep_size = '2MB'; SELECT pg_reload_conf()");
+$t->apply($update);
+pass_delays();
+$t->put(@pages);
+$t->apply("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 1100000)); SELECT mlcache.invalidate('fence')");
+$t->is_soon(sub { $t->present(@pages) }, '', 'held keys go early before they cost the slot');
+$t->sql('ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf()');
+$t->apply($update);
+pass_delays();
+$t->put(@pages);
+
 # The names of these keys take over twice the memory.
 $t->sql("INSERT INTO page SELECT lpad(g::text, 250, '0') FROM generate_series(${_}000, ${_}999) g") for 1 .. 9;
-$t->is_soon(sub { found('deleted early') }, 'redis', 'held keys that fill their memory go early');
+$t->is_soon(sub { $t->present(@pages) }, '', '...and when they fill their memory');
+is(found('deleted early'), 'redis', '...which is a finding');
 $t->apply('DELETE FROM page WHERE length(name) = 250');
 limit('100ms');
 nothing_waits('a transaction beyond the limit holds nothing');
@@ -128,6 +140,25 @@ nothing_waits('a standby that keeps up holds nothing');
 replay('pause');
 $t->apply($update);
 is(stale_after(sub { replay('resume') }), '', 'what is filled from a standby that lags is deleted');
+
+sub stale_after_attach
+{
+	my ($before) = @_;
+
+	replay('pause');
+	$t->apply("BEGIN; $before; SELECT mlcache.attach('page', 'page:{name}', action => 'delete'); COMMIT");
+	return stale_after(sub { replay('resume') });
+}
+
+for my $case ([ "$update; COMMIT; BEGIN", 'after the change' ], [ $update, 'with the change, and before the slot' ])
+{
+	$t->sql("SELECT mlcache.detach('page')");
+	$t->wait_for('the relay to end', sub { $t->relay_pid eq '' });
+	is(stale_after_attach($case->[0]), '', "...also if the first rule came $case->[1]");
+}
+$t->apply("SELECT mlcache.attach('page', 'other:{name}'); SELECT mlcache.detach('page', 'page:{name}')");
+$t->quiesce;
+is(stale_after_attach($update), '', '...or a further rule');
 
 disconnect_standby();
 $t->apply($update);

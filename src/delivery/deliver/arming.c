@@ -33,6 +33,7 @@
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/shape.h"
+#include "delivery/deliver/standbys.h"
 #include "delivery/deliver/stream.h"
 #include "delivery/deliver/tenure.h"
 #include "delivery/deliver/term.h"
@@ -456,6 +457,9 @@ mlc_arming_connect(MlcTarget *target, const char *purge_reason, MlcPurgeKind *pu
 
 	/* Such a purge stands in for lost commits, and is repeated like them. */
 	target->frontier->has_lost_keys |= *purged == MLC_PURGED_AGAIN;
+
+	/* So does the first, for commits that a standby has yet to replay. */
+	target->frontier->has_lost_keys |= *purged == MLC_PURGED_FIRST && mlc_standbys_are_behind(mlc_intake_position().lsn);
 	target->frontier->was_outdated = reason == too_old || reason == too_slow;
 	if (reason && may_purge_in_slices(target))
 		begin_slices(target, mlc_intake_position());

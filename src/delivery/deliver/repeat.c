@@ -33,6 +33,7 @@
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/repeat.h"
 #include "delivery/deliver/settle.h"
+#include "delivery/deliver/standbys.h"
 #include "delivery/deliver/unlink.h"
 #include "delivery/deliver/void.h"
 #include "lib/ilist.h"
@@ -54,6 +55,7 @@ typedef struct Repetition
 	MlcVersion	before;			/* its commits come after this */
 	MlcSettling settling;
 	bool		is_purge;
+	bool		is_only_if_late;	/* it is not repeated after the last delay */
 	XLogRecPtr	floor;			/* of a purge that is being repeated */
 	int			len;
 	char		names[FLEXIBLE_ARRAY_MEMBER];	/* each ends with a zero */
@@ -266,7 +268,7 @@ need_repeats(MlcDestination *destination)
 }
 
 /* The commits lie between before and end. */
-static void
+static Repetition *
 enqueue(MlcDestination *destination, MlcVersion before, XLogRecPtr end, bool is_purge, const char *names, int len)
 {
 	Repetition *repetition = MemoryContextAlloc(destination->context, sizeof(Repetition) + len);
@@ -276,6 +278,7 @@ enqueue(MlcDestination *destination, MlcVersion before, XLogRecPtr end, bool is_
 	repetition->before = before;
 	repetition->settling = mlc_settle_begin(end);
 	repetition->is_purge = is_purge;
+	repetition->is_only_if_late = false;
 	repetition->len = len;
 	memcpy(repetition->names, names, len);
 	dlist_push_tail(&repeats->queues[0], &repetition->node);
@@ -284,20 +287,23 @@ enqueue(MlcDestination *destination, MlcVersion before, XLogRecPtr end, bool is_
 	foreach_ptr(MlcTarget, target, destination->targets)
 		tell(repeats, target, earlier(told_pending(repeats, target), before));
 	bring_deadline_forward(destination);
+	return repetition;
 }
 
-static void
+static Repetition *
 enqueue_purge(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const MlcRelayRule *rule,
 			  const StringInfoData *parts)
 {
 	StringInfoData text;
+	Repetition *purge;
 
 	initStringInfo(&text);
 	appendBinaryStringInfo(&text, rule->signature, (int) strlen(rule->signature) + 1);
 	if (parts)
 		appendBinaryStringInfo(&text, parts->data, parts->len);
-	enqueue(destination, before, end, true, text.data, text.len);
+	purge = enqueue(destination, before, end, true, text.data, text.len);
 	pfree(text.data);
+	return purge;
 }
 
 /* Where it is not known which keys to delete again, a purge of each rule stands in. */
@@ -313,7 +319,7 @@ make_up_for_lost_keys(MlcDestination *destination)
 		target->frontier->has_lost_keys = false;
 		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
 		{
-			mlc_purge_log(rule, "Redis has lost track of the deletions that were to be repeated.");
+			mlc_purge_log(rule, "It is not known which of its keys must be deleted again.");
 			enqueue_purge(destination, before, before.lsn, rule, NULL);
 		}
 	}
@@ -344,6 +350,19 @@ stays_attached(const MlcRelayRule *purged, List *deleting)
 	return false;
 }
 
+/*
+ * The purge with which a rule begins follows no change of its rows.  But a standby may lack
+ * changes from before the rule.
+ */
+static void
+note_purge(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const MlcBatchEvent *event)
+{
+	bool		is_attach = event->parts == NULL && event->version.lsn == event->rule->distrusted.lsn;
+
+	if (!is_attach || mlc_standbys_are_behind(end))
+		enqueue_purge(destination, before, end, event->rule, event->parts)->is_only_if_late = is_attach;
+}
+
 void
 mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
 {
@@ -364,14 +383,11 @@ mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
 	initStringInfo(&keys);
 	foreach_ptr(MlcBatchEvent, event, mlc_plan_select(batch, destination->server->serverid, before))
 	{
-		/* The purge with which a rule begins follows no change of its rows. */
-		bool		is_attach = event->parts == NULL && event->version.lsn == event->rule->distrusted.lsn;
-
 		if (deletes_key(event, deleting))
 			appendBinaryStringInfo(&keys, event->key, (int) event->keylen + 1);
-		else if (event->op == MLC_OP_TRUNCATE && !is_attach && stays_attached(event->rule, deleting) &&
+		else if (event->op == MLC_OP_TRUNCATE && stays_attached(event->rule, deleting) &&
 				 !mlc_purge_is_held(event, destination->server->serverid))
-			enqueue_purge(destination, before, batch->applying.lsn, event->rule, event->parts);
+			note_purge(destination, before, batch->applying.lsn, event);
 	}
 	if (keys.len > 0)
 		enqueue(destination, before, batch->applying.lsn, false, keys.data, keys.len);
@@ -406,6 +422,7 @@ hold_if_late(MlcDestination *destination, const Repetition *done)
 		return;
 	copy = MemoryContextAlloc(destination->context, sizeof(Repetition) + done->len);
 	memcpy(copy, done, sizeof(Repetition) + done->len);
+	copy->is_only_if_late = false;
 	dlist_push_tail(&repeats->queues[HELD], &copy->node);
 	repeats->held_bytes += GetMemoryChunkSpace(copy);
 }
@@ -506,7 +523,7 @@ run_queue(MlcDestination *destination, int queue, List *targets)
 		unlink_keys(destination, keys, owed);
 	foreach_ptr(Repetition, done, finished)
 	{
-		if (done->is_purge && targets != NIL)
+		if (done->is_purge && !done->is_only_if_late && targets != NIL)
 		{
 			purge_again(linitial(targets), done);
 			dlist_push_tail(&repeats->purging, &done->node);

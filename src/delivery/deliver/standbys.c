@@ -18,6 +18,7 @@
 #include "base/delays.h"
 #include "base/list.h"
 #include "common/ip.h"
+#include "delivery/decode/rulebook.h"
 #include "delivery/deliver/standbys.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -237,4 +238,10 @@ mlc_standbys_replayed(XLogRecPtr decoded)
 			lowest = Min(lowest, standby->replayed);
 	}
 	return lowest;
+}
+
+bool
+mlc_standbys_are_behind(XLogRecPtr decoded)
+{
+	return mlc_rulebook_any_deletes() && mlc_delays_await_readers() && mlc_standbys_replayed(decoded) < decoded;
 }

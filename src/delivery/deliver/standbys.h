@@ -19,4 +19,7 @@
  */
 extern XLogRecPtr mlc_standbys_replayed(XLogRecPtr decoded);
 
+/* Does the action "delete" wait for a standby that lacks this position? */
+extern bool mlc_standbys_are_behind(XLogRecPtr decoded);
+
 #endif							/* MLC_DELIVER_STANDBYS_H */
