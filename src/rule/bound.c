@@ -29,6 +29,7 @@
 #include "catalog/pg_proc.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
+#include "optimizer/optimizer.h"
 #include "parser/analyze.h"
 #include "parser/parse_coerce.h"
 #include "parser/parse_expr.h"
@@ -324,6 +325,20 @@ mlc_bound_deparse(const MlcRule *rule, Query *query)
 
 /* ---- using the tree ---- */
 
+/* Unlike AcquireRewriteLocks(), this does not mind a relation that is dropped while it waits. */
+static void
+lock_relations(Query *query)
+{
+	List	   *relations;
+	List	   *functions;
+	bool		has_policies;
+	ListCell   *lc;
+
+	extract_query_dependencies((Node *) query, &relations, &functions, &has_policies);
+	foreach(lc, relations)
+		LockRelationOid(lfirst_oid(lc), AccessShareLock);
+}
+
 static Query *
 query_of(const MlcBoundSource *source)
 {
@@ -336,10 +351,12 @@ query_of(const MlcBoundSource *source)
 		if (holder->kind == MLC_BOUND_FILTER)
 			return query;
 
-		/* An ALTER TABLE that we wait for here may bind the loader anew. */
+		/* A migration that we wait for here may bind the loader anew. */
+		lock_relations(query);
+		if (find(holder, NULL) != function)
+			continue;
 		AcquireRewriteLocks(query, true, false);
-		if (find(holder, NULL) == function)
-			return query;
+		return query;
 	}
 	if (!mlc_rule_exists(holder->rule))
 		ereport(ERROR,

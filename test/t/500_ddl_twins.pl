@@ -299,6 +299,12 @@ $observer->run("SET LOCAL search_path = busy; SELECT mlcache.$_" =~ s/TABLE/item
   for (map { "attach('item', 'busy_$_:{id}', $rules{$_})" } @kinds),
   map { "attach_query('busy_$_:{id}', '$documents{$_}', shape => 'row')" } sort keys %documents;
 
+$migration->run('BEGIN; REFRESH MATERIALIZED VIEW busy.summary');
+ok($blocker->start("SELECT mlcache.get('busy_loader:2')"), 'a first load waits for a relation of its loader');
+$migration->run('DROP MATERIALIZED VIEW busy.summary; CREATE MATERIALIZED VIEW busy.summary AS SELECT 1 AS points;'
+	  . ' CREATE UNIQUE INDEX ON busy.summary (points); COMMIT');
+is($blocker->finish, '', '...and goes on with the one that replaces it');
+
 # Keys without a row are misses every time.
 my @loads = map { "SELECT mlcache.get('busy_$_:101'), mlcache.get('busy_$_:' || (1000 + 1e8 * random())::int)" } @kinds, sort keys %documents;
 my @writes = map { "UPDATE busy.$_ WHERE id = 101" } 'item SET n = n + 1', 'sale SET n = n + 1', 'ranking SET place = place + 1';
