@@ -213,7 +213,7 @@ my @statements = (
 my @queries = ((map { ("SELECT * FROM $_ t WHERE id = 1 ORDER BY t::text", "SELECT sum(v) FROM $_") } qw(t0 t1 t2 r)),
 	'SELECT sum(v) FROM w', 'SELECT * FROM m', 'SELECT count(*), f() FROM t0 JOIN t1 USING (id)');
 
-$t->sql("CREATE FUNCTION mlctest.settle() RETURNS boolean RETURN $settle");
+$t->quiesce;	# This defines the barrier that the probes call.
 
 # A statement that does not fit the schema is rolled back to its savepoint.
 $t->sql(<<'SQL');
