@@ -128,6 +128,8 @@ def read_until_settled(name, counters):
     settled = False
     while not settled and multiprocessing.parent_process().is_alive():
         settled = os.path.exists(os.environ['MLC_WORK'] + '/settled')
+        if settled:
+            chooser.seed(name)      # so that the one branch is read in every run
         for prefix in chooser.choices(prefixes, weights, k=AFTER if settled else 50):
             reader.read(prefix, chooser.randint(1, limits[prefix]))
 
