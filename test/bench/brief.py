@@ -2,7 +2,7 @@
 import drain
 import near
 import write
-from harness import CACHE, PREFIX, REPETITIONS, Table, create_table, driver
+from harness import CACHE, PREFIX, REPETITIONS, Table, create_table, driver, redis_client, wait_for
 
 ROWS = 50_000
 
@@ -13,6 +13,10 @@ def time_drain(db, rows):
     driver(CACHE, 'fill', PREFIX, ROWS, write.BYTES, 1)
     seconds = drain.time_mlcache(db, version)
     drain.check_invalidated(ROWS)
+    # Repeated deletions must not run into the next figure.
+    cache = redis_client(CACHE)
+    state, = cache.keys('mlc:state:*')
+    wait_for(lambda: not cache.hexists(state, 'pending'))
     return seconds
 
 
@@ -34,6 +38,5 @@ def run(db):
     near.attach(db)
     for _ in range(REPETITIONS):
         rates.add('hits of a near cache in Python', near.blocking_rate())
-    # Last, since its repeated deletions go on after a turn.
     drains(db, rates, 'delete', 'delete')
     rates.print()
