@@ -154,7 +154,7 @@ $t->sql('UPDATE car SET seats = 2 WHERE id IN (2, 3, 4)');
 $session->ask("SET mlcache.fault_points = 'compare-second-look=wait';");
 $session->begin($in_redis);
 $t->wait_held('compare-second-look');
-is($t->sql("SELECT total - done, pg_cancel_backend(pid) FROM mlcache.stat_get_progress() WHERE activity = 'compare'"), '5|t', 'it shows its progress');
+is($t->sql("SELECT total - done, pg_cancel_backend(pid) FROM mlcache.stat_get_progress() JOIN pg_locks USING (pid) WHERE activity = 'compare' AND NOT granted"), '5|t', 'it shows its progress');
 like($session->ask('SELECT;'), qr/canceling statement/, '...and can be cancelled');
 $session->begin("SET client_min_messages = error; $in_redis \\gset\n");
 $t->wait_held('compare-second-look');
