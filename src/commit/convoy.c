@@ -59,7 +59,7 @@ route_of(MlcStrongCommit *commit)
 	uint64		route = 0;
 
 	if (!mlc_group_commit || commit->nservers > MLC_LANES_SERVERS ||
-		(commit->start - refused_at < SHY_FOR && !MLC_FAULT_SKIP("convoy-clock")))
+		(commit->start - refused_at < SHY_FOR && !MLC_FAULT_SKIP("convoy-admission")))
 		return 0;
 	for (int i = 0; i < commit->nservers; i++)
 	{
@@ -69,7 +69,7 @@ route_of(MlcStrongCommit *commit)
 		if (mlc_link_is_cluster(link) || server->close || server->prefixes != NIL ||
 			!have_same_marks(server, &commit->servers[0]) ||
 			!mlc_conn_is_open(link->conn) || !mlc_conn_is_current(link->conn) ||
-			(commit->start - link->served_at > PROVEN_FOR && !MLC_FAULT_SKIP("convoy-clock")))
+			(commit->start - link->served_at > PROVEN_FOR && !MLC_FAULT_SKIP("convoy-admission")))
 			return 0;
 		route = hash_combine64(route, link->identity);
 		route = hash_combine64(route, mlc_server_node(link->place, link->conn));

@@ -16,6 +16,7 @@
 #include "access/xact.h"
 #include "base/clock.h"
 #include "base/compat.h"
+#include "base/deadline.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/own_locks.h"
@@ -320,7 +321,7 @@ patience(MlcRead *read, const MlcFlight *flight, int64 since, int64 now)
 
 	if (!wait_follows_loads() || flight->loader == MyProc)
 		until = least;
-	else if (MLC_FAULT_SKIP("lease-clock"))
+	else if (!mlc_deadline_applies(flight->loader ? "slow-loader" : "unseen-loader"))
 		until = PG_INT64_MAX;
 	else if (flight->loader == NULL || now >= flight->due)
 		until = least + 2 * usual_time(read, flight);

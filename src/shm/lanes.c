@@ -32,6 +32,7 @@
 #include "base/area.h"
 #include "base/clock.h"
 #include "base/compat.h"
+#include "base/deadline.h"
 #include "base/fault.h"
 #include "lib/ilist.h"
 #include "miscadmin.h"
@@ -136,7 +137,7 @@ mlc_lanes_init(void)
 static bool
 is_long_ago(int64 then, int64 now)
 {
-	return now - then >= PATIENCE * 1000 && !MLC_FAULT_SKIP("convoy-clock");
+	return now - then >= PATIENCE * 1000 && mlc_deadline_applies("convoy-leader");
 }
 
 static bool

@@ -6,6 +6,7 @@
 # Under the profile a process that is slow changes no result: no deadline of mlcache runs
 # out before the test's own patience, and autovacuum neither takes locks nor changes plans.
 # A test of a deadline sets that deadline itself, or names it in mlctest.deadlines.
+# The profile names only those that also end the wait for somebody who has died.
 
 . "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 . "$MLC_TOP/test/lib/servers.sh"
@@ -18,7 +19,7 @@ mlc_never=$((2 * MLC_PATIENCE))
 MLC_PROFILE="
 autovacuum = off
 deadlock_timeout = 5s
-mlctest.deadlines = none
+mlctest.deadlines = 'unseen-loader'
 mlcache.refresh_timeout = 4s
 mlcache.read_set_timeout = 0
 mlcache.reconnect_max = 200ms

@@ -15,7 +15,8 @@ my %options = (redis => [ no_tables => 1 ], cluster => [ no_tables => 1, cluster
 
 for my $cache (qw(redis cluster l1 stamps))
 {
-	my $t = MlcTest->new("slow_$cache", @{ $options{$cache} }, conf => "mlcache.l1_size = 4MB\nmax_connections = 100\n");
+	my $t = MlcTest->new("slow_$cache", @{ $options{$cache} },
+		conf => "mlcache.l1_size = 4MB\nmax_connections = 100\nmlctest.deadlines = 'slow-loader, unseen-loader'");
 
 	# The profile sets it.
 	$t->node->adjust_conf('postgresql.conf', 'mlcache.lease_timeout', undef);

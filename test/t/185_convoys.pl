@@ -69,7 +69,7 @@ sub stands
 sub begin
 {
 	my ($i, %opt) = @_;
-	my $points = join ',', $opt{points} // (), 'convoy-clock=skip';
+	my $points = join ',', $opt{points} // (), 'convoy-admission=skip';
 	my $sql = sprintf $opt{sql} // '%s', 'UPDATE ' . ($opt{table} // 's') . " SET n = n + 1 WHERE id = $i";
 
 	$sessions[$i]->query_until(qr/begun\n/, "RESET ROLE; SET mlcache.fault_points = '$points';\n\\echo begun\n$sql;\n");
@@ -219,11 +219,11 @@ outcomes();
 ok($t->comes_true('the release', sub { marks('s:3') == 0 }), 'the last to leave the lane sends it');
 
 gather('convoy-before-call');
-$t->sql('UPDATE s SET n = n + 1 WHERE id = 9;' x 5);
+$t->sql("SET mlctest.deadlines = 'convoy-leader';" . 'UPDATE s SET n = n + 1 WHERE id = 9;' x 5);
 ok($t->is_held('convoy-before-call'), 'later commits pass a leader who stalls');
 
 # These would wait for ever, if they queued behind him.
-my $patient = "SET mlcache.fault_points = 'convoy-clock=skip'; SET statement_timeout = '3 min';";
+my $patient = "SET mlcache.fault_points = 'convoy-admission=skip'; SET statement_timeout = '3 min';";
 for (
 	[ 'another server', 'postgres', 'UPDATE far SET n = 1 WHERE id = 9;' ],
 	[ 'one more server', 'postgres', 'UPDATE twice SET n = 1 WHERE id = 9;' ],

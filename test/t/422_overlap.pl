@@ -24,7 +24,6 @@ INSERT INTO item SELECT generate_series(1, 8), 0;
 SELECT mlcache.attach('item', key => 'item:{id}');
 SQL
 $t->wait_applied;
-$t->set_relay_fault('overlap-clock=skip');
 
 my @writers = map { MlcSession->new($t) } 0 .. 1;
 
@@ -80,7 +79,7 @@ $t->set_synchronous_standbys('absent');
 send_batches(5);
 $writers[0]->begin('UPDATE item SET n = 1 WHERE id = 6');
 $t->is_soon("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'", 1, 'a commit waits for a standby');
-$t->set_relay_fault('overlap-clock=skip') for 1 .. 2;
+$t->set_relay_fault() for 1 .. 2;
 let_pass(5);
 is($writers[1]->ask('SELECT') . shown(5), 1, 'that does not hold up the commit before it');
 $t->set_synchronous_standbys('');
@@ -91,9 +90,9 @@ my $spare = MlcRedis->new('spare')->start;
 $t->sql("CREATE SERVER spare FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $spare->url ]}', $TIMEOUTS)");
 $t->wait_armed('spare');
 $t->wait_applied;
-$t->set_relay_fault('overlap-clock=skip,relay-aside=skip');
+$t->set_relay_fault('relay-aside=skip');
 send_batches(7, 8);
-$t->set_relay_fault('overlap-clock=skip');
+$t->set_relay_fault();
 $t->ok_soon(sub { $t->sql("SELECT mlcache.get('item:7'); SELECT source FROM mlcache.last_read()") =~ /"n":0.*L1/s },
 	'L1 copies an old row from a server that is set aside');
 let_pass(7, 8);

@@ -35,8 +35,8 @@ sub is_marked { return ($t->redis->command('GET', 'mlc:{item:2}') // '') =~ /=/ 
 $t->wait_held('relay-turn');
 
 # So many calls teach the lane its distance.
-$_->ask("SET mlcache.fault_points = 'convoy-clock=skip';" . 'UPDATE item SET n = 0;' x 150) for $leader, $other;
-$leader->ask("SET mlcache.fault_points = 'convoy-clock=skip,capture-before-message=wait'");
+$_->ask("SET mlcache.fault_points = 'convoy-admission=skip';" . 'UPDATE item SET n = 0;' x 150) for $leader, $other;
+$leader->ask("SET mlcache.fault_points = 'convoy-admission=skip,capture-before-message=wait'");
 
 for my $end (qw(commits aborts))
 {

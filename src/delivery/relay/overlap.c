@@ -16,7 +16,7 @@
 #include "postgres.h"
 
 #include "base/clock.h"
-#include "base/fault.h"
+#include "base/deadline.h"
 #include "base/list.h"
 #include "delivery/deliver/aside.h"
 #include "delivery/deliver/destination.h"
@@ -88,7 +88,7 @@ is_steady(MlcDestination *destination)
 static bool
 is_time_to_end(void)
 {
-	if (MLC_FAULT_SKIP("overlap-clock"))
+	if (!mlc_deadline_applies("overlap"))
 		return false;
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{

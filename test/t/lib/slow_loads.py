@@ -24,7 +24,7 @@ WAYS = {
 if CACHE == "stamps":
     del WAYS["get"], WAYS["mget"]
 GATES = "SET mlcache.fault_points = 'get-snapshot=wait, fetch-before-run=wait'"
-STOPPED_CLOCK = "SET mlcache.fault_points = 'lease-clock=skip'"
+STOPPED_CLOCK = "SET mlctest.deadlines = none"
 GATE_LOCKS = ("SELECT pg_advisory_lock(classid, objid) FROM unnest("
               "'{get-snapshot, fetch-before-run}'::text[]) name, mlcache.fault_lock(name)")
 pool = ThreadPoolExecutor(64)
