@@ -161,9 +161,9 @@ def without(safeguard):
     return f"{GATES[:-1]}, {safeguard}=skip'"
 
 
-def would_wait(call):
-    """Would a reader wait for the load of another?"""
-    reader = Session("SET mlcache.fault_points = 'get-busy=error'")
+def would_wait(reader, call):
+    """Would the reader wait for the load of another?"""
+    reader("SET mlcache.fault_points = 'get-busy=error'")
     error = pool.submit(reader, f"SELECT {call}").exception()
     assert error is None or "get-busy" in str(error), error
     return error is not None
@@ -200,9 +200,10 @@ def endings(way):
 def endings_without_safeguards():
     row, keeper, loader, _ = gated("fetch", without("lease-exit"),
                                    "SET mlcache.lease_timeout = '1 h'")
+    reader = Session()    # a later one could get the loader's PGPROC, and take the load for its own
     assert admin(f"SELECT pg_terminate_backend({loader.pid}, 100000)")
     keeper.connection.close()
-    seen = would_wait(WAYS["fetch"].format(row, QUERY))
+    seen = would_wait(reader, WAYS["fetch"].format(row, QUERY))
     check("without the callback at exit, a loader that has died is waited for", seen, seen)
     Session("SET mlcache.lease_wait = 0").read("fetch", row)    # uses up the ticket that is kept
 
