@@ -13,9 +13,11 @@
 #include "access/xloginsert.h"
 #include "catalog/pg_control.h"
 #include "fmgr.h"
+#include "launch/scout.h"
 #include "miscadmin.h"
 #include "shm/delivery.h"
 #include "shm/segment.h"
+#include "storage/ipc.h"
 
 #define POLL 2000				/* microseconds */
 
@@ -51,23 +53,33 @@ await_position(MlcRelayShared *relay, XLogRecPtr position, TimestampTz deadline)
 	return true;
 }
 
+static void
+end_wait(int code, Datum arg)
+{
+	MlcRelayShared *relay = (MlcRelayShared *) DatumGetPointer(arg);
+
+	pg_atomic_write_u32(&relay->quiescing, 0);
+	mlc_delivery_end_hurry(code, arg);
+}
+
 /* Waits until no work is left for the commits so far.  Returns false if the deadline comes first. */
 Datum
 mlc_quiesce(PG_FUNCTION_ARGS)
 {
-	MlcRelayShared *relay = mlc_segment_my_relay();
+	MlcRelayShared *relay;
 	bool		is_quiet;
 
+	/* Just after a start, nobody may have seen yet that this database needs a relay. */
+	mlc_scout_here();
+	relay = mlc_segment_my_relay();
 	if (relay == NULL)
 		PG_RETURN_BOOL(true);
-	PG_TRY();
+	pg_atomic_fetch_add_u32(&relay->hurry, 1);
+	PG_ENSURE_ERROR_CLEANUP(end_wait, PointerGetDatum(relay));
 	{
 		is_quiet = await_position(relay, new_position(), PG_GETARG_TIMESTAMPTZ(0));
 	}
-	PG_FINALLY();
-	{
-		pg_atomic_write_u32(&relay->quiescing, 0);
-	}
-	PG_END_TRY();
+	PG_END_ENSURE_ERROR_CLEANUP(end_wait, PointerGetDatum(relay));
+	end_wait(0, PointerGetDatum(relay));
 	PG_RETURN_BOOL(is_quiet);
 }

@@ -130,6 +130,10 @@ quiet_position(void)
 			continue;
 		if (target->state != MLC_TARGET_ARMED)
 			return InvalidXLogRecPtr;
+
+		/* A rule that a strong commit has closed is about to be opened. */
+		if (!target->stat->obstructed && target->stat->closings < pg_atomic_read_u64(&mlc_relay->closings))
+			return InvalidXLogRecPtr;
 		lowest = Min(lowest, target->frontier->known.lsn);
 		lowest = Min(lowest, mlc_frontier_shown(target));
 	}

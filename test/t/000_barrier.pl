@@ -1,0 +1,93 @@
+# The barrier that the other tests rely on waits for each kind of work, and for nothing else.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use MlcSession;
+use MlcTest;
+use Test::More;
+
+my $t;
+
+sub is_closed
+{
+	my ($name) = @_;
+
+	return like($t->messages("SELECT mlctest.quiesce('300 ms')"), qr/ERROR:  the \w+ has not/, "it waits for $name");
+}
+
+for my $kind (qw(cluster single))
+{
+	$t->stop if $t;
+	$t = MlcKeys->new("barrier_$kind", $kind eq 'cluster' ? (cluster => {}) : ());
+	my @masters = $kind eq 'cluster' ? $t->redis->masters : $t->redis;
+
+	$t->delays('1ms');
+	$t->attach_pages;
+	my $version = $t->quiesce;
+
+	is(scalar(grep { $_->command('FCALL', 'mlc_state', 0, $t->ns)->[1] lt $version } @masters),
+		0, "$kind: every master knows its position");
+
+	$t->delays('10min');
+	$t->apply('UPDATE page SET n = 1');
+	$t->put('page:a');
+	is_closed('a repeated deletion');
+	$_->command(qw(CLIENT KILL TYPE normal)) for @masters;
+	is_closed('one from before a lost connection');
+	$t->delays('1ms');
+	$t->quiesce;
+	is($t->present('page:a'), '', '...until it is done');
+}
+
+# ---------- the monitor ----------
+
+my $held = 'SELECT count(*) FROM mlcache.held_rule';
+
+$t->enlarge;
+is($t->sql(<<"SQL"), "1\nt\n0", 'it waits for a sample that is left to the monitor');
+BEGIN; LOCK page; SET client_min_messages = error; SET mlcache.fault_points = 'takeover-scan-time=skip';
+SELECT mlcache.attach('page', 'late:{name}', action => 'delete') \\gset
+$held; COMMIT;
+SELECT mlctest.quiesce('$PATIENCE s'); $held;
+SQL
+
+# ---------- a purge in steps ----------
+
+$t->put('page:a');
+$t->set_relay_fault('void-step=skip');
+$t->sql('TRUNCATE page');
+is_closed('a purge');
+$t->set_relay_fault;
+$t->quiesce;
+is($t->present('page:a'), '', '...until it is done');
+
+# ---------- a paused server ----------
+
+my $other = MlcRedis->new('barrier-other')->start;
+my $session = MlcSession->new($t);
+
+$t->sql(<<"SQL");
+CREATE SERVER other FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $other->url ]}', $TIMEOUTS);
+CREATE TABLE item (id int PRIMARY KEY);
+SELECT mlcache.attach('item', 'item:{id}', action => 'replicate', consistency => 'weak');
+SQL
+$t->quiesce;
+$t->set_relay_fault('relay-weak-clock=skip');
+my $holder = $t->hold('relay-turn');
+$t->wait_held('relay-turn');
+$t->sql("SELECT mlcache.pause('other')");
+$session->begin("SELECT mlctest.quiesce('$PATIENCE s')");
+is_closed('a relay that stands still');
+$holder->quit;
+is($session->ask('SELECT'), 't', 'it does not wait for a server whose pause the relay had yet to see');
+
+$t->sql('INSERT INTO item VALUES (1)');
+$t->quiesce;
+is($t->present('item:1'), 'item:1', 'nor for the window of a weak rule beside that server');
+
+$session->quit;
+$t->stop;
+$other->stop;
+done_testing();
