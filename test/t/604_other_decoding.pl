@@ -81,8 +81,17 @@ $t->set_relay_fault;
 
 is(left_by_long_record(), '', 'a long record purges its rule');
 
+for ([ ignored => 'large-stand-in=skip' ], [ queued => 'sieve-filter=skip' ])
+{
+	my ($fate, $fault) = @$_;
+
+	$t->set_relay_fault($fault, 'sieve-guard=skip');
+	is(left_by_long_record(), 'wide:0,wide:1', "without the guard, a stand-in that is $fate loses the change");
+	$t->set_relay_fault($fault);
+	is(left_by_long_record(), '', '...and with it, that is a purge');
+}
+
 $t->set_relay_fault('sieve-filter=skip', 'sieve-guard=skip');
-is(left_by_long_record(), '', '...also if its stand-in is queued');
 is(after_folded_rollback(), '{"id":1,"n":7}', 'without the filter and the guard, a row that was rolled back is cached');
 $t->set_relay_fault('sieve-filter=skip');
 is(after_folded_rollback(), undef, 'the guard makes a purge of that');

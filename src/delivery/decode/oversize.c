@@ -5,7 +5,7 @@
  *
  * Under REPLICA IDENTITY FULL, the record of an update or deletion holds the whole old row with
  * all its TOAST, up to a gigabyte.  PostgreSQL's reader would keep two copies of it.  So only its
- * headers are read here, and decoding gets an update without a row in its place, which cuts the
+ * headers are read here, and decoding gets an update to an empty row in its place, which cuts the
  * table off (large.c).  access/xlogrecord.h has the format.
  *
  *-------------------------------------------------------------------------
@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "access/heapam_xlog.h"
+#include "access/htup_details.h"
 #include "access/xlog_internal.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -126,28 +127,32 @@ read_head(const char *at, OversizeHead *head)
 	return (uint8) *at == XLR_BLOCK_ID_DATA_LONG;
 }
 
-/* The result is in the current context. */
+/* The result is in the current context.  PostgreSQL 19 ignores an update that has no new row. */
 static DecodedXLogRecord *
 make_stand_in(XLogReaderState *reader, const OversizeHead *head, XLogRecPtr start)
 {
-	static const char zeros[SizeOfHeapUpdate] = {0};
+	static const XLogRecordBlockHeader block = {.fork_flags = BKPBLOCK_HAS_DATA,.data_length = SizeOfHeapHeader};
+	static const BlockNumber number = 0;
+	static const xl_heap_header row = {.t_hoff = SizeofHeapTupleHeader};
+	static const xl_heap_update update = {.flags = XLH_UPDATE_CONTAINS_NEW_TUPLE};
 	StringInfo	bytes = makeStringInfo();
 	DecodedXLogRecord *decoded;
 	XLogRecord *record;
 	char	   *error;
 
 	appendBinaryStringInfo(bytes, (const char *) &head->record, SizeOfXLogRecord);
-	appendBinaryStringInfo(bytes, zeros, SizeOfXLogRecordBlockHeader);
+	appendBinaryStringInfo(bytes, (const char *) &block, SizeOfXLogRecordBlockHeader);
 	appendBinaryStringInfo(bytes, (const char *) &head->file, sizeof(MlcRelFile));
-	appendBinaryStringInfo(bytes, zeros, sizeof(BlockNumber));
+	appendBinaryStringInfo(bytes, (const char *) &number, sizeof(BlockNumber));
 	appendStringInfoChar(bytes, (char) XLR_BLOCK_ID_TOPLEVEL_XID);
 	appendBinaryStringInfo(bytes, (const char *) &head->top, sizeof(TransactionId));
 	appendStringInfoChar(bytes, (char) XLR_BLOCK_ID_DATA_SHORT);
 	appendStringInfoChar(bytes, SizeOfHeapUpdate);
-	appendBinaryStringInfo(bytes, zeros, SizeOfHeapUpdate);
+	appendBinaryStringInfo(bytes, (const char *) &row, SizeOfHeapHeader);
+	appendBinaryStringInfo(bytes, (const char *) &update, SizeOfHeapUpdate);
 	record = (XLogRecord *) bytes->data;
 	record->xl_tot_len = bytes->len;
-	record->xl_info = XLOG_HEAP_UPDATE;
+	record->xl_info = MLC_FAULT_SKIP("large-stand-in") ? XLOG_HEAP_LOCK : XLOG_HEAP_UPDATE;
 	decoded = palloc0(DecodeXLogRecordRequiredSpace(bytes->len));
 	if (!DecodeXLogRecord(reader, decoded, record, start, &error))
 		elog(ERROR, "could not make a stand-in for WAL at %X/%X: %s", LSN_FORMAT_ARGS(start), error);
