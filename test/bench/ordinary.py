@@ -1,15 +1,16 @@
-"""What an ordinary day costs: CPU time at a low rate, the times of single operations, writers."""
+"""What an ordinary day costs: CPU time at a low rate, and the times of single operations."""
 import os
 import random
 import time
 
 import latency
 import write
-from harness import (CACHE, PREFIX, QUICK, REPETITIONS, Database, Table, cpu, create_table, driver,
-                     in_turn, quantile, redis_pid)
+from harness import (CACHE, PREFIX, QUICK, REPETITIONS, Table, cpu, create_table, driver, in_turn,
+                     quantile, redis_client, redis_pid)
 
 SECONDS = 1 if QUICK else 4
 RATE = 200                      # a second
+LAST_SWEEP = 1.9                # seconds; just under SETTLE of delivery/relay/sweep.c
 RULES = {'eventual': f"'{PREFIX}{{id}}'", 'strong': "'strong:{id}', consistency => 'strong'"}
 
 
@@ -69,32 +70,36 @@ def times(db):
         table.print(digits=2)
 
 
-def writers(db):
-    """The bare server has neither mlcache nor logical WAL."""
-    hosts = {'bare server': os.environ['MLC_BARE_HOST'], 'eventual rule': os.environ['PGHOST']}
-    sessions = {name: Database(f'host={host}') for name, host in hosts.items()}
-    create_table(sessions['bare server'], 'eventual', write.ROWS)
-    for fsync in 'off', 'on':
-        rates = Table(f'16 writers, fsync {fsync}', 'commits/s')
-        for session in sessions.values():
-            session.set('fsync', fsync)
-        for _ in range(REPETITIONS):
-            for name in in_turn(hosts):
-                driver(CACHE, 'fill', PREFIX, write.ROWS, write.BYTES, 1)
-                rate = write.pgbench(sessions[name], 'eventual', 16)
-                db.wait_applied()
-                rates.add(name, rate)
-        rates.print(['bare server'])
+def sweep(_):
+    """The relay's scan for the marks that strong commits have left."""
+    cache = redis_client(CACHE)
+    figures = Table('a sweep', 'us of CPU an entry')
+    for _ in range(REPETITIONS):
+        driver(CACHE, 'fill', PREFIX, write.ROWS, write.BYTES, 1)
+        before, cursor = cpu(redis_pid()), None
+        while cursor != b'0':
+            cursor = cache.execute_command('FCALL', 'mlc_sweep', 0, 'bench', cursor or 0, 1000)[0]
+        figures.add('Redis', (cpu(redis_pid()) - before) / write.ROWS)
+    figures.print(digits=1)
+
+
+def attach(db):
+    """Returns after the sweeps that the first strong rule causes, which would fall into a turn."""
+    with redis_client(CACHE).monitor() as monitor:
+        for table, rule in RULES.items():
+            db.run(f"SELECT mlcache.attach('{table}', {rule})")
+        sweeps = (seen['time'] for seen in monitor.listen() if seen['command'].startswith('FCALL mlc_sweep'))
+        first = next(sweeps)
+        next(at for at in sweeps if at > first + LAST_SWEEP)
 
 
 def run(db):
     for table in 'unruled', *RULES:
         create_table(db, table, write.ROWS)
         db.run(f'PREPARE {table} AS UPDATE {table} SET v = v + 1 WHERE id = $1')
-    for table, rule in RULES.items():
-        db.run(f"SELECT mlcache.attach('{table}', {rule})")
+    attach(db)
     db.wait_applied()
     driver(CACHE, 'fill', PREFIX, write.ROWS, write.BYTES, 1)
-    for part in costs, times, writers:
+    for part in costs, times, sweep:
         if part.__name__ in os.environ.get('BENCH_PARTS', part.__name__):
             part(db)
