@@ -8,10 +8,11 @@ import re
 import subprocess
 import sys
 import time
+from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
-from typing import Any, Callable, Iterable
+from typing import Any, Callable, Iterable, TypeVar
 
 import mlcache
 import psycopg2
@@ -28,6 +29,7 @@ IDLE_SECONDS = 5
 SETTLE = 0.03       # seconds in which the publications after a commit arrive
 
 Cost = tuple[float, ...]    # commands, round trips, microseconds of CPU
+Reading = TypeVar("Reading")
 
 
 def until(condition: Callable[[], object]) -> None:
@@ -55,8 +57,8 @@ class Setup:
                      OPTIONS (url 'redis://127.0.0.1:{ports[0]}', cluster '{len(ports) > 1}')""")
         self.prepare(table("item", "attach('item', 'item:{id}')"))
         client = redis.RedisCluster if len(ports) > 1 else redis.Redis
-        given = client("127.0.0.1", int(ports[0]), socket_timeout=10)
-        self.cache = mlcache.Cache(given, self.connection)
+        self.redis = client("127.0.0.1", int(ports[0]), socket_timeout=10)
+        self.cache = mlcache.Cache(self.redis, self.connection)
 
     def form_cluster(self, ports: list[str]) -> None:
         count = len(ports)
@@ -102,6 +104,19 @@ class Setup:
         cpu = self.cpu() - began
         return *(now - was - len(self.nodes) for was, now in zip(counts, self.counts())), cpu
 
+    def calls(self) -> Counter[str]:
+        calls: Counter[str] = Counter()
+        for node in self.nodes:
+            for name, stats in node.info("commandstats").items():
+                calls[name.removeprefix("cmdstat_")] += stats["calls"]
+        return calls
+
+    def commands(self, work: Callable[[], object]) -> Counter[str]:
+        """The commands that cost() counts, by name."""
+        before = self.calls()
+        work()
+        return self.calls() - before - Counter(info=len(self.nodes))
+
 
 def table(name: str, rule: str) -> str:
     return f"""CREATE TABLE {name} (id int PRIMARY KEY, n int, kind int);
@@ -145,6 +160,15 @@ def read(title: str, work: str | Callable[[Setup], object], before: str = "") ->
     return Case(title, work, before, writes=False)
 
 
+def lock_as_program(setup: Setup) -> None:
+    namespace = setup.sql("SELECT mlcache.lock_namespace()")
+    key, node = f"mlc:lock:{namespace}", setup.redis
+    if isinstance(node, redis.RedisCluster):
+        node = node.get_redis_connection(node.get_node_from_key(key))
+    for function, *more in ("mlc_lock", "X", 60000, 0), ("mlc_renew", 60000), ("mlc_unlock",):
+        node.execute_command("FCALL", function, 1, key, namespace, "p", "program", *more)
+
+
 OPERATIONS = [
     read("Hit: `get`", "SELECT mlcache.get('item:1')"),
     read("Hit: `fetch`", "SELECT mlcache.fetch('one', 'SELECT 1')"),
@@ -160,6 +184,7 @@ OPERATIONS = [
          lambda setup: setup.cache.get_many([f"item:{n}" for n in range(1, 101)])),
     read("Lock and release",
          "SELECT mlcache.lock_acquire('l'); SELECT mlcache.lock_release('l')"),
+    read("A program's lock, renewal and release", lock_as_program),
     Case("Commit: `invalidate`", "UPDATE item SET n = n + 1 WHERE id = $n"),
     Case("Commit: watched table, and a load", lambda setup: (
         setup.commit("UPDATE watched SET n = n + 1 WHERE id = 1"),
@@ -222,19 +247,20 @@ def print_head(*cells: str) -> None:
     print("|---" * len(cells) + "|")
 
 
-def measure(case: Case, setups: list[Setup]) -> list[Cost]:
-    """Medians.  The setups take turns, so each is quiet for most of the time."""
+def measure(case: Case, setups: list[Setup],
+            meter: Callable[[Setup, Callable[[], object]], Reading]) -> list[tuple[Reading, ...]]:
+    """The readings of each setup.  The setups take turns, so each is quiet for most of the time."""
     for setup in setups:
         if case.before:
             setup.prepare(case.before)
         case.run(setup, 1)
     time.sleep(case.warm_up + SETTLE)
-    turns = [[setup.cost(lambda: case.run(setup, 2 + n)) for setup in setups]
+    turns = [[meter(setup, lambda: case.run(setup, 2 + n)) for setup in setups]
              for n in range(REPETITIONS)]
     for setup in setups:
         if case.after:
             setup.prepare(case.after)
-    return [medians(costs) for costs in zip(*turns)]
+    return list(zip(*turns))
 
 
 def operations(setups: list[Setup]) -> None:
@@ -245,7 +271,20 @@ def operations(setups: list[Setup]) -> None:
         print_row("Idle second", *(cell(each / IDLE_SECONDS for each in cost) for cost in costs))
     for case in OPERATIONS:
         if CASES.search(case.title):
-            print_row(case.title, *map(cell, measure(case, setups)))
+            print_row(case.title, *map(cell, map(medians, measure(case, setups, Setup.cost))))
+
+
+def by_name(runs: tuple[Counter[str], ...]) -> str:
+    """The least count of each command, which leaves out what the relay sends by the clock."""
+    least = {name: min(run[name] for run in runs) for name in sorted(runs[0])}
+    return ", ".join(f"{name} {count}" for name, count in least.items() if count)
+
+
+def commands(setups: list[Setup]) -> None:
+    print_head("Commands", *(setup.title for setup in setups))
+    for case in OPERATIONS:
+        if CASES.search(case.title):
+            print_row(case.title, *map(by_name, measure(case, setups, Setup.commands)))
 
 
 def load(setup: Setup, name: str, waits: bool, seconds: int) -> Cost:
@@ -280,7 +319,8 @@ def steady(setups: list[Setup]) -> None:
 
 
 def main() -> None:
-    parts = [{"operations": operations, "steady": steady}[name] for name in sys.argv[1:]]
+    known = {"operations": operations, "commands": commands, "steady": steady}
+    parts = [known[name] for name in sys.argv[1:]]
     setups = [Setup(line) for line in os.environ["BENCH_SETUPS"].splitlines()]
     for part in parts or (operations, steady):
         part(setups)
