@@ -18,8 +18,7 @@ sub left_after
 
 $t->sql("CREATE TABLE fence (n int); CREATE TABLE role (film int PRIMARY KEY);"
 	  . " SELECT mlcache.attach('role', tag => 'film:{film}')");
-$t->wait_applied;
-$t->wait_armed;
+$t->quiesce;
 is( left_after("SELECT mlcache.set('page:' || n, 'x', tags => ARRAY[('{film:1,film:2,other}'::text[])[n % 3 + 1]])"
 		  . ' FROM generate_series(1, 30) n'),
 	30, 'ten pages for each of three tags');

@@ -31,12 +31,9 @@ $t->apply("CREATE TABLE fence (n int); CREATE TABLE product (id int PRIMARY KEY,
 sub tagged
 {
 	my ($key) = (@_, 'page:' . ++$made);
-	my $version = $t->sql("SELECT mlcache.set('$key', 'old', tags => '{$key}'); SELECT mlcache.last_commit_version()") =~ s/.*\n//sr;
 
-	for my $master (grep { MlcCluster::knows_master($_, $_) } $cluster->masters)
-	{
-		$t->wait_for('the key', sub { $master->command('FCALL', 'mlc_state', 0, $t->ns)->[1] ge $version });
-	}
+	$t->sql("SELECT mlcache.set('$key', 'old', tags => '{$key}')");
+	$t->quiesce;
 	return $key;
 }
 

@@ -194,8 +194,7 @@ like(connect_beside_slow_master(sub { $t->wait_log(qr/delivered once more/, @_) 
 	$t->wait_held('relay-before-arm');
 	$cluster->move_slot($state_slot->(), $old[1]);
 	$holder->quit;
-	$t->wait_applied;
-	$t->wait_armed;
+	$t->quiesce;
 	is($t->stat('purges'), $purges, 'a state that moves twice causes no purge');
 	$t->behind_relay(sub {
 		$cluster->move_slot($state_slot->(), $old[1]);
@@ -215,8 +214,7 @@ like(connect_beside_slow_master(sub { $t->wait_log(qr/delivered once more/, @_) 
 	is($t->present(@current), join(',', @current), 'and all keys stay');
 
 	# Redis 8 and Valkey look for the state in the hash slot of the key that is set.
-	$t->wait_armed;
-	$t->wait_applied;
+	$t->quiesce;
 	my $position = $t->log_position;
 
 	$old[0]->command('CLUSTER', 'SETSLOT', $state_slot->(), 'MIGRATING', $old[1]{id});

@@ -19,9 +19,7 @@ sub spares_others
 	my ($name) = @_;
 
 	$t->apply('UPDATE page SET n = n + 1');
-	$t->wait_for('the last repetition',
-		sub { !grep { $_->try('FCALL', 'mlc_repeat_from', 0, $t->ns) } $cluster->masters });
-	$t->apply('UPDATE page SET n = n + 1');
+	$t->quiesce;
 	is($t->present(@others), join(',', @others), "the other keys stay $name");
 	return $t->put(@others);
 }
@@ -125,7 +123,7 @@ $t->is_soon(sub { scalar map { @{ $_->command('KEYS', 'mlc:state:{*}' . $t->ns) 
 	my $of_state = $cluster->slot($from->command('FCALL', 'mlc_placed', 0, $t->ns));
 	my ($to, $id, $steps) = ($cluster->add_node, 0, 0);
 
-	$t->wait_for('the last repetition', sub { !$from->command('FCALL', 'mlc_repeat_from', 0, $t->ns) });
+	$t->quiesce;
 	$id++ while MlcCluster::crc16("thing:$id") % 16384 != $of_state;
 	$t->apply("CREATE TABLE thing (id int PRIMARY KEY); INSERT INTO thing VALUES ($id);
 		SELECT mlcache.attach('thing', 'thing:{id}')");

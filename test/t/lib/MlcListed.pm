@@ -76,7 +76,7 @@ sub wait_recorded
 			  && $master->command('FCALL', 'mlc_state', 0, $self->ns)->[4];
 		});
 	}
-	return $self->wait_applied;
+	return $self->quiesce;
 }
 
 # The next relay has these fault points from its start.
@@ -116,7 +116,7 @@ sub behind_relay
 	$self->wait_held('relay-turn');
 	$code->();
 	$holder->quit;
-	return $self->wait_applied;
+	return $self->quiesce;
 }
 
 1;
