@@ -97,6 +97,7 @@ open_all(MlcGroup *group, const char *next_token)
 	MLC_FAULT("listing-opening");
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
+		memset(&mlc_master(target)->listing_cursor, 0, sizeof(MlcCursor));
 		mlc_pipeline_ask(target, mlc_call_listing_open(target->server->ns, group->listing.token, next_token), NULL, NULL);
 		mlc_survey_push(target);
 	}
@@ -135,14 +136,6 @@ scan_on(MlcGroup *group)
 }
 
 static void
-survey(MlcGroup *group)
-{
-	foreach_ptr(MlcMaster, master, group->destination.targets)
-		memset(&master->listing_cursor, 0, sizeof(MlcCursor));
-	mlc_survey_ask(group);
-}
-
-static void
 log_wait(MlcGroup *group)
 {
 	if (group->survey.restless == NULL || group->listing.token[0] != '\0' || group->listing.has_logged)
@@ -178,7 +171,7 @@ mlc_listing_step(MlcGroup *group)
 	switch (listing->step++)
 	{
 		case LISTING_SURVEY:
-			survey(group);
+			mlc_survey_ask(group);
 			break;
 		case LISTING_OPEN:
 			strlcpy(listing->next_token, mlc_frontier_new_nonce(), sizeof(listing->next_token));

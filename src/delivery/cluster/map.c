@@ -142,7 +142,6 @@ note_moves(MlcGroup *group, const MlcClusterMap *new)
 		mlc_grants_raise_map_generation(group->destination.server->place);
 		group->destination.moved_at = mlc_clock_ms();
 		mlc_map_suspect_move(group);
-		group->listing.step = 0;
 		if (group->listing.token[0] != '\0')
 			mlc_map_renew_listings(group);
 	}

@@ -203,19 +203,12 @@ replace_state(MlcTarget *target, bool *replaced)
 	return true;
 }
 
-/*
- * Picks the hash slot of a new state.  That fails if it is on its way, and the next try takes another.
- *
- * A state that has moved to an added master must go.  Keys that arrived before it have
- * missed changes that it calls applied, since nobody delivered there.
- */
+/* Picks the hash slot of a new state.  That fails if it is on its way, and the next try takes another. */
 static bool
 pick_state(MlcTarget *target)
 {
-	const char *command = mlc_master(target)->is_added ? "UNLINK" : "EXISTS";
-
 	set_tag(target, pick_hash_slot(target));
-	return mlc_target_good(target, mlc_command_simple(target->conn, command, state_key(target), NULL), command);
+	return mlc_target_good(target, mlc_command_simple(target->conn, "EXISTS", state_key(target), NULL), "EXISTS");
 }
 
 static bool
@@ -231,9 +224,7 @@ place(MlcTarget *target, bool *replaced)
 		return false;
 	if (*replaced)
 		return true;
-	if (state != HERE && master->is_added)
-		master->tag[0] = '\0';
-	else if (state != HERE && !find_state(target))
+	if (state != HERE && !find_state(target))
 		return false;
 	if (master->tag[0] == '\0' && !pick_state(target))
 		return false;
