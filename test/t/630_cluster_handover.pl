@@ -168,6 +168,16 @@ for my $list ([], ["mlc:intent:$locks|"])
 	like($session->ask("SELECT mlcache.lock_release('$own');\n\\echo :SQLSTATE"), qr/^ML001/, 'and so does a session');
 }
 
+# The mark of split locks comes with their hash slot, to a master that has granted locks before.
+take('marked', 'holder');
+$t->behind_relay(sub {
+	master_of($route)->command('FCALL', 'mlc_record_number', 0, $t->ns, 0);
+	$cluster->command('SET', "$route:split", '');
+	is($cluster->command('FCALL', 'mlc_renew', 1, $route, $locks, 'marked', 'holder', 1000), 0,
+		'a master looks for the mark again once the relay has called');
+	$cluster->command('UNLINK', "$route:split");
+});
+
 take('kept', 'holder');
 $t->behind_relay(sub { $cluster->hand_over($_) for $cluster->masters });
 $t->wait_recorded;

@@ -217,6 +217,7 @@ register('mlc_record_number', function(keys, args)
 	if number < 0 then
 		armed[ns] = nil
 	end
+	keyspace.review_split_locks('{' .. ns .. '}', number > 0)
 	if not get_state(ns) then
 		return 0
 	end
@@ -224,11 +225,8 @@ register('mlc_record_number', function(keys, args)
 	if number ~= 0 then
 		redis.call('HSET', state_key(ns), 'record', args[2])
 	end
-	if args[3] then
+	if number ~= 0 and args[3] then
 		voids.hide_strays(ns, need_version('floor', args[3]))
-	end
-	if number > 0 then
-		keyspace.end_split_locks('{' .. ns .. '}')
 	end
 	return tonumber(old) or 0
 end, 'allow-oom')

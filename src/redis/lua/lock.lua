@@ -47,8 +47,8 @@
 
 -- By namespace.  swept: the time of the last sweep, and the pause until the next one.
 -- awaited: see held.is_awaited().  programs: has a program used a lock?
--- unfinished: see held.defer().  whole_at: when a request last found the locks not split.
-local held = {swept = {}, awaited = {}, programs = {}, unfinished = {}, whole_at = {}}
+-- unfinished: see held.defer().  whole: see held.is_split().
+local held = {swept = {}, awaited = {}, programs = {}, unfinished = {}, whole = {}}
 
 do
 
@@ -242,8 +242,12 @@ function held.split_key(ns)
 	return 'mlc:lock:' .. ns .. ':split'
 end
 
+function held.is_moving(refusal)
+	return find(refusal.err, 'non local key', 1, true) or find(refusal.err, 'during rehashing', 1, true)
+end
+
 -- -> does anybody hold name, or a path above or below it?  Does anybody wait for any
--- lock?  One command tells most callers all there is to know.  Or nil, nil and Redis' refusal.
+-- lock?  One command tells most callers all there is to know.  Or nil if the locks are not all here.
 local function look_around(ns, name, above, key, waits)
 	local keys = {key, intent_key(ns, name), waits}
 	for _, path in ipairs(above) do
@@ -256,13 +260,16 @@ local function look_around(ns, name, above, key, waits)
 	if found == 0 then
 		return false, false
 	elseif type(found) == 'table' then
-		return nil, nil, found
+		if not held.is_moving(found) then
+			error(found)
+		end
+		return nil
 	end
 
 	-- A key that is named twice counts twice, which saves a command.
 	local graphs = split and redis.call('EXISTS', waits, split, split) or redis.call('EXISTS', waits)
 	if graphs > 1 then
-		return nil, nil, {err = 'non local key'}
+		return nil
 	end
 	return found > graphs, graphs > 0
 end
@@ -507,22 +514,15 @@ function held.is_late(ns, name, owner, serial, has_holders, now)
 	return lead > 0 or held.recall_release(name, owner, serial) ~= nil
 end
 
-function held.is_moving(refusal)
-	return find(refusal.err, 'non local key', 1, true) or find(refusal.err, 'during rehashing', 1, true)
-end
-
 -- Are all locks on this node, and not moving?
 function held.is_settled(ns)
 	local absent = held.absent_key(ns)
 	return not absent or type(redis.pcall('EXISTS', absent, intent_key(ns, ''))) == 'number'
 end
 
--- A brief lock saves the command, since no failover and repair fit into a second.
-function held.is_split(ns, now)
-	if not held.absent_key(ns) or math.abs(now - (held.whole_at[ns] or 0)) < 1000 then
-		return false
-	end
-	return redis.pcall('EXISTS', held.split_key(ns)) == 1
+-- Once a request has found the locks whole, that holds until the relay tells of a move or a loss.
+function held.is_split(ns)
+	return held.absent_key(ns) and not held.whole[ns] and redis.pcall('EXISTS', held.split_key(ns)) == 1
 end
 
 -- 0 keys; ns: the slot of the locks is open.  They are split if their master does not know that.
@@ -532,14 +532,15 @@ function held.note_open_slot(keys, args)
 	local ns = need_name('namespace', args[1])
 	if held.is_settled(ns) then
 		redis.call('SET', held.split_key(ns), '')
-		held.whole_at[ns] = nil
+		held.whole[ns] = nil
 	end
 	return redis.status_reply('OK')
 end
 
--- The cluster is calm.
-function keyspace.end_split_locks(ns)
-	if try_in_slot('EXISTS', held.split_key(ns)) == 1 then
+-- The relay has connected, or the record of the cluster has changed.
+function keyspace.review_split_locks(ns, is_calm)
+	held.whole[ns] = nil
+	if is_calm and try_in_slot('EXISTS', held.split_key(ns)) == 1 then
 		redis.call('UNLINK', held.split_key(ns), intent_key(ns, ''))
 	end
 end
@@ -586,12 +587,9 @@ function held.finish(ns, now)
 	held.unfinished[ns] = nil
 end
 
--- The answer to a request whose look_around() Redis has refused.  A call with a key was routed
+-- The answer to a request while the locks are not all here.  A call with a key was routed
 -- here, so the slot is moving.  One without may have come to the wrong master, where waiting is no use.
-function held.answer_refusal(refusal, has_key, wait)
-	if not held.is_moving(refusal) then
-		return refusal
-	end
+function held.refuse(has_key, wait)
 	return has_key and wait > 0 and {'busy', 20} or
 		redis.error_reply('ERR the hash slot of the locks is moving, or is with another master (non local key)')
 end
@@ -616,11 +614,11 @@ local function mlc_lock(keys, args)
 	held.programs[ns] = held.programs[ns] or not inside
 
 	local above, key, waits = paths_above(name), lock_key(ns, name), 'mlc:waits:' .. ns
-	local has_holders, has_waiters, refusal = look_around(ns, name, above, key, waits)
-	if refusal then
-		return held.answer_refusal(refusal, #keys > 0, wait)
+	local has_holders, has_waiters = look_around(ns, name, above, key, waits)
+	held.whole[ns] = has_holders ~= nil
+	if not held.whole[ns] then
+		return held.refuse(#keys > 0, wait)
 	end
-	held.whole_at[ns] = now
 	held.sweep(ns, now)
 	if inside and held.is_late(ns, name, owner, serial, has_holders, now) then
 		return {'busy', 0}
@@ -678,7 +676,7 @@ end
 local function find_holder(ns, name, owner, serial, now)
 	local holder = held.find(ns, name, owner, now)
 	if holder and holder.serial == serial then
-		if not held.is_split(ns, now) then
+		if not held.is_split(ns) then
 			return holder
 		end
 		held.remove(redis.pcall, ns, name, owner)
