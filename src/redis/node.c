@@ -122,11 +122,16 @@ mlc_node_read_info(MlcNodeStatus *status, const MlcReply *reply)
 		return false;
 	run_id += strlen("\nrun_id:");
 	status->process = hash_bytes_extended((const unsigned char *) run_id, (int) strnlen(run_id, RUN_ID_LEN), 0);
+	status->has_resharded = calls_of(reply->str, "cluster|setslot") + calls_of(reply->str, "cluster|syncslots") > 0;
 	status->moves = 0;
 	for (size_t i = 0; i < lengthof(moving_commands); i++)
 		status->moves += calls_of(reply->str, moving_commands[i]);
 	status->arrivals = calls_of(reply->str, "restore-asking");
 	status->departures = calls_of(reply->str, "migrate");
+
+	/* Keys that came one by one may have left atomically. */
+	if (status->arrivals > 0)
+		status->departures += calls_of(reply->str, "cluster|syncslots");
 	status->flushes = calls_of(reply->str, "flushall") + calls_of(reply->str, "flushdb");
 	status->fcalls = calls_of(reply->str, "fcall") + calls_of(reply->str, "fcall_ro");
 	return true;

@@ -23,8 +23,9 @@ typedef struct MlcNodeStatus
 	int			port;
 	bool		is_target;		/* the relay delivers to it */
 
-	/* From INFO.  All but the first are counts of calls. */
+	/* From INFO.  All but the first two are counts of calls. */
 	uint64		process;		/* a hash of its run_id */
+	bool		has_resharded;	/* since it started */
 	uint64		moves;			/* that begin or end a migration */
 	uint64		arrivals;		/* of keys from another node */
 	uint64		departures;

@@ -226,6 +226,21 @@ mlc_visit_note(const MlcServer *server, MlcVisitNote kind)
 	return find_note(visit ? read_file(path_of(visit)) : makeStringInfo(), kind);
 }
 
+char *
+mlc_visit_search_note(MlcVisitNote kind, const char *prefix)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_visit_list(MyDatabaseId))
+	{
+		char	   *note = find_note(read_file(path_of(lfirst(lc))), kind);
+
+		if (note && strncmp(note, prefix, strlen(prefix)) == 0)
+			return note;
+	}
+	return NULL;
+}
+
 void
 mlc_visit_set_note(const MlcServer *server, MlcVisitNote kind, const char *note)
 {

@@ -55,6 +55,9 @@ extern void mlc_visit_record(const MlcServer *server, MlcVisitState state, uint6
  */
 extern char *mlc_visit_note(const MlcServer *server, MlcVisitNote kind);
 
+/* Such a text with this beginning, from any record of this database; or NULL. */
+extern char *mlc_visit_search_note(MlcVisitNote kind, const char *prefix);
+
 /* Replaces that text durably, if there is such a record. */
 extern void mlc_visit_set_note(const MlcServer *server, MlcVisitNote kind, const char *note);
 

@@ -41,6 +41,26 @@ sub survivors
 	return scalar grep { $t->present($_) } @keys;
 }
 
+sub shorten_url
+{
+	$cluster->{seeds}--;
+	return $t->sql("ALTER SERVER redis OPTIONS (SET url '" . $cluster->url . "')");
+}
+
+sub drop_record
+{
+	my ($path) = glob $t->node->data_dir . '/mlcache/*.used';
+
+	return truncate $path, index $t->record, 'cluster record';
+}
+
+# Leaves the server's file and the states as release 1.7 has them.
+sub as_before_upgrade
+{
+	$_->command('HDEL', 'mlc:state:{' . $_->command('FCALL', 'mlc_placed', 0, $t->ns) . '}' . $t->ns, 'record') for masters();
+	return drop_record();
+}
+
 $t->apply("CREATE TABLE fence (n int); CREATE TABLE item (id int PRIMARY KEY, n int); SELECT mlcache.attach('item', 'item:{id}')");
 $t->attach_pages;
 
@@ -58,13 +78,14 @@ is(survivors(sub {
 	}
 }), 2, 'a rolling restart purges nothing');
 is($t->stat('purges'), $purges, 'and the count of purges stays');
+is(survivors(sub { $t->without_relay(\&as_before_upgrade) }), 2, 'an upgrade purges nothing');
+is(survivors(sub { $t->without_relay(\&drop_record) }), 0, 'a record that is lost purges all');
 is(survivors(sub {
 	$cluster->move_range(8100, 8110, (masters())[1]);
 	$t->wait_recorded;
 	$t->without_relay(sub { $cluster->hand_over((masters())[0]) });
-}), 2, 'nor does a move, and later a failover while no relay runs');
-is(survivors(sub { $t->without_relay("ALTER SERVER redis OPTIONS (SET url '" . $cluster->url =~ s/,[^,]*$//r . "')") }),
-	2, 'nor does a new url');
+}), 2, 'a move, and later a failover while no relay runs, purge nothing');
+is(survivors(sub { $t->without_relay(\&shorten_url) }), 2, 'nor does a new url');
 
 for my $skip ($t->with_and_without('record-number'))
 {
@@ -105,6 +126,27 @@ for my $skip ($t->with_and_without('record-doubt'))
 	is(shown($key), $skip ? 0 : 1, $skip ? "...but not without $skip" : 'a catch-up does not count if keys have moved meanwhile');
 }
 $t->set_relay_fault;
+
+# A master loses the index of a value, which moves before the relay is back.
+for my $case ([ 'a new url', \&shorten_url ], [ 'an upgrade', \&as_before_upgrade ])
+{
+	my ($name, $event) = @$case;
+	my ($item, $slot) = cached_item();
+	my ($master, $other) = masters();
+	my $key = "free{$item}";
+
+	$t->apply("SELECT mlcache.set('$key', 'old', tags => '{lost}')");
+	$t->without_relay(sub {
+		$event->();
+		$master->command('UNLINK', @{ $master->command('KEYS', 'mlc:state:{*}tag:*:lost') });
+		$master->command('SAVE');
+		$cluster->restart($master);
+		$cluster->move_slot($slot, $other);
+	});
+	$t->wait_recorded;
+	$t->apply("SELECT mlcache.invalidate_tag('lost')");
+	is($t->present($key), '', "$name does not hide a loss beside a move");
+}
 
 # A master has lost removals of each kind, and its keys leave before the relay is back.
 for my $move ('move_keys', MlcTest::LONG ? 'move_slot' : ())
@@ -212,6 +254,24 @@ lose_receiver('all rights');
 	is(shown($key), 1, 'the next relay does not take a new master with a state for a promoted replica');
 }
 
+# A new master that the record knows misses a change, and passes the entry on before it is connected.
+{
+	my $kept = (cached_item())[1];
+	my ($key, $slot) = cached_item();
+	my $to = $cluster->add_node;
+
+	$cluster->move_keys($slot, $to);
+	change($key);
+	$t->quiesce;
+	$t->wait_for('the record to have it', sub { $t->record =~ / $to->{port} 0 $slot / });
+	$t->without_relay(sub {
+		$cluster->move_slot($_, $to) for $slot, $kept;
+		$cluster->move_range($slot, $slot, (masters())[1]);
+	});
+	$t->wait_recorded;
+	is(shown($key), 1, 'keys that have passed through a new master are purged');
+}
+
 # ---------- without the rights that 1.8 has added ----------
 
 my $outsider = $cluster->add_node;
@@ -249,6 +309,27 @@ is(survivors(sub { $t->without_relay('SELECT') }), 2, 'old rights: a new relay p
 is(survivors(sub { $cluster->hand_over((masters())[0]) }), 0, 'old rights: any loss purges all');
 ok($t->count_log(qr/DETAIL: .*refuses CLUSTER NODES/, 0), 'old rights: and the log says why');
 lose_receiver('old rights');
+
+# A value is set while the purge waits for one move, and is left behind by another.
+{
+	my $open = (cached_item())[1];
+	my ($item, $slot) = cached_item();
+	my ($from, $to) = masters();
+	my $key = "late{$item}";
+
+	$cluster->move_keys($open, $to);
+	$t->wait_for('the finding', \&finding);
+	$t->apply("SELECT mlcache.set('$key', 'old')");
+	$cluster->move_keys($slot, $outsider);
+	$from->command('CLUSTER', 'SETSLOT', $slot, 'STABLE');
+	$cluster->move_slot($open, $to);
+	$t->wait_recorded;
+	$t->apply("SELECT mlcache.delete('$key')");
+	$t->behind_relay(sub {
+		take_back($slot);
+		is($cluster->command('FCALL', 'mlc_peek', 1, $key, $t->ns)->[0], 'miss', 'old rights: the floor is as new as the purge');
+	});
+}
 {
 	my ($key, $slot) = cached_item();
 
@@ -267,6 +348,9 @@ lose_receiver('old rights');
 	$t->wait_recorded;
 	$t->behind_relay(sub {
 		take_back($slot);
+
+		# The relay of a copy of the database asks this before it is refused.
+		$_->command('FCALL', 'mlc_record_number', 0, $t->ns, 0, '0' x 24) for masters();
 		is($cluster->command('FCALL', 'mlc_peek', 1, $key, $t->ns)->[0], 'miss', 'old rights: a key that returns after a loss is no hit');
 		is(shown($key), 1, 'old rights: nor for a session');
 	});

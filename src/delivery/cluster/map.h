@@ -43,6 +43,7 @@ typedef struct MlcSurvey
 	bool		is_whole;		/* all targets have answered */
 	bool		is_counted;		/* they all count their commands */
 	bool		is_restricted;	/* one of them is */
+	bool		has_resharded;	/* one of them has */
 	bool		may_miss_strays;	/* that no purge reaches */
 	bool		is_steady;		/* whole, calm, and equal to the one before */
 	uint64		disturbances;	/* how many were not */
@@ -133,7 +134,6 @@ typedef struct MlcMaster
 	MlcMasterStanding standing;
 	MlcNodeStatus first;		/* before its catch-up or purge */
 	bool		is_purged;		/* since the record */
-	bool		is_doubted;		/* its state says that the record is erased */
 	const char *purge_reason;	/* for its next connection, or NULL */
 
 	MlcVersion	streamed;		/* of group.c: it has appended nothing later */

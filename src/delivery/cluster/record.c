@@ -15,11 +15,11 @@
  * A catch-up or purge counts only if a calm survey afterwards finds the master as it was before.
  * No master is armed until then.
  *
- * A purge may miss stray keys (survey.c).  Then a floor hides all entries from before the erasure,
+ * A purge may miss stray keys (survey.c).  Then a floor hides all entries from before the purge,
  * and each move is another doubt, since it may bring them back for a plain GET.
  *
- * A new url or an upgrade begins without a record.  The masters are then trusted if all can be
- * caught up, and the cluster is calm.  So an erasure is also noted in their states.
+ * Release 1.7 kept no record, so any master may have been lost.  Its entries stay if no master has
+ * counted a move.  test/model/cluster.py checks these rules.
  *
  *-------------------------------------------------------------------------
  */
@@ -153,17 +153,29 @@ mlc_record_is_added(MlcMaster *master)
 	return group->record.number > 0 && master->standing == MLC_MASTER_KNOWN;
 }
 
+/* A new url of the same cluster goes on with the record of the old one. */
+static void
+inherit(MlcGroup *group, int64 number)
+{
+	char	   *text = number > 0 ? mlc_visit_search_note(MLC_NOTE_CLUSTER, psprintf(INT64_FORMAT " ", number)) : NULL;
+
+	take_text(group, text ? text : psprintf("%d", number == FIRST_PURGE ? FIRST_PURGE : ERASED));
+	withhold(group, MLC_WITHHELD_BRIEFLY);
+}
+
 bool
 mlc_record_examine(MlcMaster *master, bool replaced)
 {
 	MlcRecord  *record = &master->group->record;
-	MlcNodeStatus *was = mlc_node_find(record->nodes, master->status.process);
+	MlcNodeStatus *was;
 	MlcReply   *number = mlc_target_call(&master->target, number_call(master->group, NO_RECORD));
 
 	if (number == NULL)
 		return false;
+	if (record->number == NO_RECORD && number->integer != NO_RECORD)
+		inherit(master->group, number->integer);
+	was = mlc_node_find(record->nodes, master->status.process);
 	master->status.foreign_keys = was ? was->foreign_keys : 0;
-	master->is_doubted = number->integer < 0;
 	if (record->number <= 0 || (master->standing != MLC_MASTER_KNOWN && master->first.process == master->status.process))
 		return true;
 	if (!master->is_added && was && was->is_target && (replaced || number->integer > 0))
@@ -192,16 +204,14 @@ mlc_record_join(MlcMaster *master, MlcPurgeKind purged)
 		master->is_purged = true;
 		master->purge_reason = NULL;
 	}
-	if (record->number < 0 || master->standing != MLC_MASTER_KNOWN)
+	if (record->number <= 0 || master->standing != MLC_MASTER_KNOWN)
 	{
 		withhold(group, MLC_WITHHELD_BRIEFLY);
 		if (target->state == MLC_TARGET_ARMED)
 			mlc_arming_go_back(target, target->frontier->applied);
 	}
-	if (record->number == NO_RECORD && (purged != MLC_NOT_PURGED || master->is_doubted))
-		erase(group, purged == MLC_PURGED_FIRST ? FIRST_PURGE : ERASED);
-	else if (record->number == FIRST_PURGE && purged == MLC_PURGED_AGAIN)
-		erase(group, ERASED);
+	if (record->number <= 0 && purged != MLC_NOT_PURGED)
+		erase(group, record->number != ERASED && purged == MLC_PURGED_FIRST ? FIRST_PURGE : ERASED);
 	else if (record->number < 0 || master->standing == MLC_MASTER_KNOWN)
 		mlc_pipeline_ask(target, number_call(group, record->number), NULL, NULL);
 	(void) mlc_pipeline_drain(target);
@@ -210,15 +220,16 @@ mlc_record_join(MlcMaster *master, MlcPurgeKind purged)
 
 /* ---- judging a survey ---- */
 
-/* May keys have come out of hiding, or from a node that is no target?  They have missed their changes. */
+/* May keys have come out of hiding, or from a node that was no target?  They have missed their changes. */
 static bool
-have_strays_returned(const MlcGroup *group)
+have_strays_returned(const MlcGroup *group, const MlcMaster *lost)
 {
 	foreach_ptr(MlcNodeStatus, is, group->survey.nodes)
 	{
 		MlcNodeStatus *was = mlc_node_find(group->record.nodes, is->process);
+		bool		was_served = (was && was->is_target) || (lost && lost->status.process == is->process);
 
-		if (!is->is_target && (was == NULL || !was->is_target) && is->departures > (was ? was->departures : 0))
+		if (!was_served && is->departures > (was ? was->departures : 0))
 			return true;
 		if (was && was->foreign_keys > 0 && !mlc_node_is_unchanged(was, is))
 			return true;
@@ -249,6 +260,8 @@ is_in_doubt(const MlcGroup *group)
 	bool		has_moved = survey->restless || survey->is_restricted || !survey->is_counted;
 	bool		has_predecessor = false;
 
+	if (group->record.number == NO_RECORD)
+		return survey->restless || survey->has_resharded;
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
 		if (master->standing == MLC_MASTER_KNOWN)
@@ -259,8 +272,6 @@ is_in_doubt(const MlcGroup *group)
 			lost = master;
 			losses++;
 		}
-		else if (!mlc_node_find(group->record.nodes, master->status.process) && master->status.departures > 0)
-			return true;
 	}
 	foreach_ptr(MlcNodeStatus, was, group->record.nodes)
 	{
@@ -280,7 +291,7 @@ is_in_doubt(const MlcGroup *group)
 			return true;
 	}
 	has_moved |= lost && !has_predecessor;
-	return losses > 1 || (losses == 1 && has_moved) || have_strays_returned(group);
+	return losses > 1 || (losses == 1 && has_moved) || have_strays_returned(group, lost);
 }
 
 /* A promoted replica may not know that the locks are moving (lua/lock.lua). */
@@ -296,9 +307,8 @@ warn_of_moving_locks(MlcGroup *group)
 	foreach_ptr(MlcMaster, master, is_open ? group->destination.targets : NIL)
 	{
 		bool		may_be_new = master->standing == MLC_MASTER_LOST || group->record.number == ERASED;
-		bool		may_own = group->map->owner[hash_slot] == MLC_NO_NODE || mlc_map_owns(&master->target, hash_slot);
 
-		if (!may_be_new || !may_own || !mlc_target_is_live(&master->target))
+		if (!may_be_new || !mlc_target_is_live(&master->target))
 			continue;
 		mlc_pipeline_ask(&master->target, mlc_call_lock_slot_open(locks), NULL, NULL);
 		(void) mlc_pipeline_push(&master->target);
@@ -379,8 +389,7 @@ mlc_record_review(MlcDestination *destination)
 		return;
 	survey->is_new = false;
 	warn_of_moving_locks(group);
-	if ((record->number == NO_RECORD ? survey->restless != NULL : record->number > 0 && is_in_doubt(group)) &&
-		!MLC_FAULT_SKIP("record-doubt"))
+	if (record->number >= 0 && is_in_doubt(group) && !MLC_FAULT_SKIP("record-doubt"))
 		erase(group, ERASED);
 	else if (record->number < 0 && survey->restless)
 		report_unrest(group);
@@ -408,7 +417,7 @@ mlc_record_step(MlcGroup *group)
 	{
 		if (!mlc_target_is_reached(target))
 			is_final &= target->state == MLC_TARGET_GIVEN_UP;
-		else if (mlc_master(target)->standing == MLC_MASTER_LOST)
+		else if (mlc_master(target)->standing == MLC_MASTER_LOST || record->number == NO_RECORD)
 			is_final &= target->frontier->applied.lsn >= mlc_arming_goal(target);
 	}
 	foreach_ptr(MlcMaster, master, is_final ? group->destination.targets : NIL)

@@ -170,6 +170,7 @@ add_status(MlcSurvey *survey, const MlcNodeStatus *status)
 	if (status == NULL || mlc_node_find(survey->nodes, status->process))
 		return;
 	survey->nodes = lappend(survey->nodes, memcpy(palloc(sizeof(MlcNodeStatus)), status, sizeof(MlcNodeStatus)));
+	survey->has_resharded |= status->has_resharded;
 	if (MLC_FAULT_SKIP("cluster-calm"))
 		return;
 	if (status->open_slot != MLC_NO_SLOT || (status->stray_slot != MLC_NO_SLOT && survey->restless == NULL))
@@ -196,7 +197,7 @@ mlc_survey_collect(MlcGroup *group)
 	old = MemoryContextSwitchTo(survey->context);
 	survey->nodes = NIL;
 	survey->restless = NULL;
-	survey->is_asked = survey->is_restricted = survey->may_miss_strays = false;
+	survey->is_asked = survey->is_restricted = survey->has_resharded = survey->may_miss_strays = false;
 	survey->is_new = survey->is_counted = true;
 	survey->is_whole = !group->destination.unsure;
 	foreach_ptr(MlcMaster, master, group->destination.targets)
