@@ -81,7 +81,7 @@ mlc_tier_third()
 
 mlc_tier_third-models()
 {
-	echo model model-stamps fuzz-mutants fuzz lua-mutants
+	echo model model-stamps model-cluster fuzz-mutants fuzz lua-mutants
 	echo long:lint:{clang-tidy,shellcheck,flake8,eslint,perlcritic} long:build-clang
 }
 
