@@ -16,6 +16,7 @@ sub masters { return map { $cluster->owner($_) } 0, 16_383 }
 sub shown { return $t->sql("SELECT mlcache.get('$_[0]')::json ->> 'n'") }
 sub change { return $t->apply("UPDATE item SET n = 1 WHERE 'item:' || id = '$_[0]'") }
 sub finding { return $t->sql("SELECT detail || ' ' || advice FROM mlcache.health() WHERE finding = 'hash slot open'") }
+sub state_key { return 'mlc:state:{' . $_[0]->command('FCALL', 'mlc_placed', 0, $t->ns) . '}' . $t->ns }
 sub serving { return scalar grep { $_->command('FCALL', 'mlc_state', 0, $t->ns)->[4] } masters() }
 
 # A new row that is cached at the first master, and its hash slot.
@@ -57,7 +58,7 @@ sub drop_record
 # Leaves the server's file and the states as release 1.7 has them.
 sub as_before_upgrade
 {
-	$_->command('HDEL', 'mlc:state:{' . $_->command('FCALL', 'mlc_placed', 0, $t->ns) . '}' . $t->ns, 'record') for masters();
+	$_->command('HDEL', state_key($_), 'record') for masters();
 	return drop_record();
 }
 
@@ -116,8 +117,11 @@ for my $skip ($t->with_and_without('record-doubt'))
 
 	$t->wait_held('relay-turn');
 	my $batch = $t->hold('relay-before-applying');
+	my $state = state_key($master);
 
+	# Late gossip may have renewed the record since the snapshot, which would then be purged instead.
 	$cluster->restart($master);
+	$master->command('HSET', $state, 'record', $t->record =~ /cluster record\0(\d+)/);
 	$turn->quit;
 	$t->wait_held('relay-before-applying');
 	$cluster->move_slot($slot, $other);
