@@ -190,6 +190,12 @@ for my $case (
 	$t->redis->command('SET', 'car:2', $case->[0]);
 	like($t->messages($audit), $case->[1], "the audit of $case->[0]");
 }
+$t->redis->command('SET', "car:$_", qq({"model": "Model $_", "seats": 4})) for 1 .. 20;
+for my $case ([ 'not Model 2', 'car:2|stale' ], [ 'Model -2', 'car:2|stale' ], [ ' MODEL 2', '' ], [ 'Mod...', '' ])
+{
+	$t->redis->command('SET', 'car:2', qq({"model": "$case->[0]", "seats": 4}));
+	is($t->sql($audit), $case->[1], "the audit of '$case->[0]' in a field that other values copy exactly");
+}
 $t->redis->command('MSET', 'car:2', '{"model": "MODEL 2"}', 'car:3', '{"model": "The Model 3"}');
 is($t->sql("SET ROLE app; $audit"), 'car:3|stale', 'such a role cannot guess a value word by word');
 $t->apply("SELECT mlcache.audit('car', repair => true)");

@@ -12,6 +12,7 @@
 
 #include "access/relation.h"
 #include "audit/compare/fields.h"
+#include "audit/compare/object.h"
 #include "audit/compare/scalar.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
@@ -125,8 +126,19 @@ may_be_formatted(const char *cached, const char *stored, bool may_search)
 	return compare_text(cached, stored) == MLC_AGREE_SIMILAR || (may_search && is_decorated(cached, stored));
 }
 
+/* "not paid" is no format of "paid" in a field that most values copy exactly. */
+static void
+leave_to_vote(List *matches, const MlcField *field)
+{
+	foreach_ptr(MlcFieldMatch, match, matches)
+	{
+		if (!match->is_equal && strcmp(match->column->name, field->name) == 0)
+			match->may_be_stale = true;
+	}
+}
+
 MlcVerdict
-mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, bool may_search, const char **differs)
+mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, bool may_search, List *matches, const char **differs)
 {
 	MlcVerdict	verdict = MLC_VERDICT_NOTHING;
 	bool		has_unread = false;
@@ -149,6 +161,8 @@ mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, bool may_search, cons
 			*differs = field->name;
 			if (field->type != TEXTOID || !may_be_formatted(cached, stored, may_search))
 				return MLC_VERDICT_STALE;
+			if (!mlc_scalar_is_cut_or_recased(cached, stored))
+				leave_to_vote(matches, field);
 			has_unread = true;
 		}
 		verdict = MLC_VERDICT_FRESH;

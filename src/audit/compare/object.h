@@ -42,8 +42,7 @@ typedef struct MlcFieldMatch
 	uint64		ballot;			/* the same for this field in other values */
 	bool		is_equal;
 	bool		is_shifted;		/* equal only in another time zone */
-	bool		may_be_stale;	/* it differs plainly, in a copy of most
-								 * columns */
+	bool		may_be_stale;	/* stale if the vote trusts the field */
 } MlcFieldMatch;
 
 /* What a value has of its row. */

@@ -113,9 +113,9 @@ compare_boolean(const char *cached, const char *stored)
 
 /* ---- texts ---- */
 
-/* The text in lower case, without blanks and punctuation. */
+/* The text in lower case, without blanks. */
 static char *
-letters_of(const char *text)
+letters_of(const char *text, bool with_punctuation)
 {
 	char	   *letters = str_tolower(text, strlen(text), DEFAULT_COLLATION_OID);
 	char	   *to = letters;
@@ -124,26 +124,38 @@ letters_of(const char *text)
 	{
 		if (strncmp(at, ELLIPSIS, strlen(ELLIPSIS)) == 0)
 			at += strlen(ELLIPSIS) - 1;
-		else if (IS_HIGHBIT_SET(*at) || isalnum((unsigned char) *at))
+		else if (IS_HIGHBIT_SET(*at) || isalnum((unsigned char) *at) || (with_punctuation && ispunct((unsigned char) *at)))
 			*to++ = *at;
 	}
 	*to = '\0';
 	return letters;
 }
 
+static bool
+may_be_cut(const char *cached, const char *stored)
+{
+	char	   *letters;
+
+	if (pg_mbstrlen(cached) < SHORTEST_CUT && !strstr(cached, "...") && !strstr(cached, ELLIPSIS))
+		return false;
+	letters = letters_of(cached, false);
+	return strncmp(letters, letters_of(stored, false), strlen(letters)) == 0;
+}
+
+bool
+mlc_scalar_is_cut_or_recased(const char *cached, const char *stored)
+{
+	return may_be_cut(cached, stored) || strcmp(letters_of(cached, true), letters_of(stored, true)) == 0;
+}
+
 static MlcAgreement
 compare_text(const char *cached, const char *stored)
 {
-	bool		may_be_cut;
-	char	   *a;
-	char	   *b;
-
 	if (strcmp(cached, stored) == 0)
 		return MLC_AGREE_EQUAL;
-	may_be_cut = pg_mbstrlen(cached) >= SHORTEST_CUT || strstr(cached, "...") || strstr(cached, ELLIPSIS);
-	a = letters_of(cached);
-	b = letters_of(stored);
-	return (may_be_cut ? strncmp(a, b, strlen(a)) : strcmp(a, b)) == 0 ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
+	if (may_be_cut(cached, stored) || strcmp(letters_of(cached, false), letters_of(stored, false)) == 0)
+		return MLC_AGREE_SIMILAR;
+	return MLC_AGREE_UNEQUAL;
 }
 
 static MlcAgreement
@@ -156,9 +168,9 @@ compare_padded(const char *cached, const char *stored)
 static MlcAgreement
 compare_uuid(const char *cached, const char *stored)
 {
-	char	   *digits = letters_of(cached);
+	char	   *digits = letters_of(cached, false);
 
-	return strlen(digits) == UUID_DIGITS ? agreement(strcmp(digits, letters_of(stored)) == 0) : MLC_AGREE_UNKNOWN;
+	return strlen(digits) == UUID_DIGITS ? agreement(strcmp(digits, letters_of(stored, false)) == 0) : MLC_AGREE_UNKNOWN;
 }
 
 /* ---- dates and times ---- */
