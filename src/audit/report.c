@@ -61,31 +61,29 @@ static const char of_coverage[] =
 "  FROM (SELECT server FROM mlcache.stat_servers WHERE state = 'armed' OFFSET 0) s, mlcache.coverage(ARRAY[s.server], '1 s') c"
 "  GROUP BY 1, 2, 3, 4 ORDER BY 1, 2, 5 DESC) g) AS coverage";
 
-/* The details of these quote such an error. */
-static const MlcFindingKind quoting[] = {
-	MLC_FINDING_SERVER_DOWN, MLC_FINDING_HTTP_CACHE_DOWN, MLC_FINDING_CONNECTIONS_FAIL, MLC_FINDING_OLD_REDIS_NOT_CLEARED,
-	MLC_FINDING_REDIS_WITHOUT_RELAY, MLC_FINDING_BUFFER_NOT_FLUSHED, MLC_FINDING_UPSTREAM
-};
+/* The names of such findings, as a list for SQL. */
+static char *
+names_of(MlcAlerting alerting)
+{
+	StringInfo	names = makeStringInfo();
+
+	for (int kind = 0; kind < MLC_FINDING_KINDS; kind++)
+	{
+		if (mlc_findings[kind].alerting == alerting)
+			appendStringInfo(names, "%s%s", names->len > 0 ? ", " : "", quote_literal_cstr(mlc_findings[kind].name));
+	}
+	return names->data;
+}
 
 /* Like an alert, the page only names a finding whose texts may hold keys or rows. */
 static char *
 of_findings(void)
 {
-	StringInfo	names = makeStringInfo();
-	StringInfo	quoters = makeStringInfo();
-
-	for (size_t i = 0; i < lengthof(quoting); i++)
-		appendStringInfo(quoters, "%s%s", i > 0 ? ", " : "", quote_literal_cstr(mlc_findings[quoting[i]].name));
-	for (int kind = 0; kind < MLC_FINDING_KINDS; kind++)
-	{
-		if (mlc_findings[kind].alerting == MLC_ALERTING_CONFIDENTIAL)
-			appendStringInfo(names, "%s%s", names->len > 0 ? ", " : "", quote_literal_cstr(mlc_findings[kind].name));
-	}
 	return psprintf(", (SELECT coalesce(json_agg(CASE WHEN finding IN (%s) THEN json_build_object('severity', severity,"
 					" 'finding', finding, 'advice', 'SELECT * FROM mlcache.health();')"
 					" WHEN finding IN (%s) THEN (to_jsonb(h) || jsonb_build_object('detail', 'mlcache.health() has the cause.'))::json"
 					" ELSE to_json(h) END), '[]')"
-					" FROM mlcache.health() h) AS findings", names->data, quoters->data);
+					" FROM mlcache.health() h) AS findings", names_of(MLC_ALERTING_CONFIDENTIAL), names_of(MLC_ALERTING_QUOTING));
 }
 
 /* The document; in the current context. */

@@ -29,6 +29,9 @@ typedef enum MlcAlerting
 	MLC_ALERTING_NO_ALERT,		/* only health() shows the finding */
 	MLC_ALERTING_ALERT,
 
+	/* An alert whose detail quotes a server's error.  report() omits that. */
+	MLC_ALERTING_QUOTING,
+
 	/*
 	 * Its texts may hold data of rows.  Anybody can listen, so the alert only
 	 * points to health().

@@ -21,9 +21,9 @@
 MLC_FINDING(RELAY, "relay down", RELAY, CRITICAL, ALERT, 0,
 			"No changes reach Redis. Check that you have enough [workers and "
 			"slots](operations.md#worker-processes-and-slots).")
-MLC_FINDING(SERVER_DOWN, "server down", REDIS, CRITICAL, ALERT, 0,
+MLC_FINDING(SERVER_DOWN, "server down", REDIS, CRITICAL, QUOTING, 0,
 			"The relay cannot use a Redis. See [the states](views.md#states-of-a-redis-server).")
-MLC_FINDING(UPSTREAM, "primary not followed", MANAGED, CRITICAL, ALERT, 0,
+MLC_FINDING(UPSTREAM, "primary not followed", MANAGED, CRITICAL, QUOTING, 0,
 			"Changes behind a foreign table [may not delete their keys](sidecar.md#when-something-changes).")
 MLC_FINDING(GIVEN_UP, "server given up", REDIS, CRITICAL, ALERT, 0,
 			"The relay cannot use a Redis. See [the states](views.md#states-of-a-redis-server).")
@@ -156,7 +156,7 @@ MLC_FINDING(NAMESPACE_SHARED, "namespace used by two servers", REDIS, CRITICAL, 
 MLC_FINDING(REDIS_TAKEN, "Redis used by another database", REDIS, CRITICAL, ALERT, 60,
 			"Another database owns that cache. Usually this one is [a copy](../run/redis.md#sharing-a-redis) "
 			"of it.")
-MLC_FINDING(OLD_REDIS_NOT_CLEARED, "old Redis not cleared", REDIS, WARNING, ALERT, 60,
+MLC_FINDING(OLD_REDIS_NOT_CLEARED, "old Redis not cleared", REDIS, WARNING, QUOTING, 60,
 			"A Redis that is no longer used still has entries, which may be stale.")
 MLC_FINDING(ARMING_RAN_OUT, "arming ran out", REDIS, WARNING, ALERT, 10,
 			"A Redis master has stopped serving hits after its [`arming_timeout`](redis.md#options), because "
@@ -171,14 +171,14 @@ MLC_FINDING(TABLE_NOT_FOLLOWED, "table not followed", MANAGED, CRITICAL, ALERT, 
 			"Changes behind a foreign table [may not delete their keys](sidecar.md#when-something-changes).")
 MLC_FINDING(TOO_MANY_PRIMARIES, "too many primaries", MANAGED, CRITICAL, ALERT, 0,
 			"Changes behind a foreign table [may not delete their keys](sidecar.md#when-something-changes).")
-MLC_FINDING(HTTP_CACHE_DOWN, "HTTP cache down", OTHER_CACHES, CRITICAL, ALERT, 0,
+MLC_FINDING(HTTP_CACHE_DOWN, "HTTP cache down", OTHER_CACHES, CRITICAL, QUOTING, 0,
 			"Two purge requests in a row have failed.")
 MLC_FINDING(HTTP_CACHE_LAGS, "HTTP cache lags", OTHER_CACHES, WARNING, ALERT, 0,
 			"Changes have waited for longer than `mlcache.alert_lag`.")
 MLC_FINDING(HTTP_CACHE_TAKEN, "HTTP cache of another database", OTHER_CACHES, CRITICAL, ALERT, 0,
 			"Another database owns that cache. Usually this one is [a copy](../run/redis.md#sharing-a-redis) "
 			"of it.")
-MLC_FINDING(REDIS_WITHOUT_RELAY, "Redis serves without a relay", REDIS, CRITICAL, ALERT, 10,
+MLC_FINDING(REDIS_WITHOUT_RELAY, "Redis serves without a relay", REDIS, CRITICAL, QUOTING, 10,
 			"A Redis gets no invalidations, and mlcache could not stop it from serving hits. They may be "
 			"stale.")
 MLC_FINDING(NO_SLOT_FOR_RELAY, "no slot for the relay", RELAY, CRITICAL, ALERT, 0,
@@ -228,7 +228,7 @@ MLC_FINDING(ROWS_NOT_REPLICATED, "rows not replicated", RULES, WARNING, CONFIDEN
 MLC_FINDING(RESULT_MISMATCH, "result mismatch", RESULT_CACHE, CRITICAL, ALERT, 0,
 			"[`mlcache.result_verify`](result-cache.md#verify-it) has found a wrong entry in the result "
 			"cache. The log has its statement.")
-MLC_FINDING(CONNECTIONS_FAIL, "connections fail", REDIS, CRITICAL, ALERT, 30,
+MLC_FINDING(CONNECTIONS_FAIL, "connections fail", REDIS, CRITICAL, QUOTING, 30,
 			"Redis refuses new connections, as after a password change or at `maxclients`.")
 MLC_FINDING(QUARANTINE_FAILED, "quarantine failed", RULES, CRITICAL, CONFIDENTIAL, 30,
 			"Commits under [strong rules](rules.md#strong-rules) could not invalidate their keys, so they "
@@ -240,7 +240,7 @@ MLC_FINDING(BUFFER_FULL, "buffer full", WRITE_BACK, WARNING, ALERT, 15,
 			"15 seconds.")
 MLC_FINDING(WRITE_BACK_REFUSED, "write-back refused", WRITE_BACK, WARNING, ALERT, 15,
 			"Redis accepts no changes, because its `allkeys-*` eviction policy could evict them.")
-MLC_FINDING(BUFFER_NOT_FLUSHED, "buffer not flushed", WRITE_BACK, CRITICAL, ALERT, 15,
+MLC_FINDING(BUFFER_NOT_FLUSHED, "buffer not flushed", WRITE_BACK, CRITICAL, QUOTING, 15,
 			"A Redis that may hold write-back changes has been unreachable for five seconds.")
 MLC_FINDING(CHANGES_LOST, "changes lost", WRITE_BACK, CRITICAL, ALERT, 3600,
 			"Redis has lost write-back changes. The finding says how many, and stays for an hour.")
