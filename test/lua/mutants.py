@@ -254,7 +254,7 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
      "guard.floor == floor and guard.tags == tagged then", "guard.floor == floor then",
      ["Lasting.test_not_under_other_tags"]),
     ("a renewal is a new lease",
-     "return keyspace.renew_lease(name, token, lease_ms)", "args[4] = nil",
+     "return keyspace.renew_lease(name, token, lease_ms, args[4] == 'extend')", "args[4] = nil",
      ["Lasting.test_a_renewal_revives_nothing"]),
     ("a loader that hangs renews for ever",
      "math.min(now + lease_ms, limit)", "now + lease_ms",

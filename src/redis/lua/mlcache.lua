@@ -1122,10 +1122,8 @@ local function mlc_get(keys, args)
 	local name = guard_name(key)
 	local token = need_token(args[1])
 	local lease_ms = need_ms('lease', args[2], 1)
-	if args[4] == 'renew' then
-		return keyspace.renew_lease(name, token, lease_ms)
-	elseif args[4] == 'extend' then
-		return keyspace.renew_lease(name, token, lease_ms, true)
+	if args[4] == 'renew' or args[4] == 'extend' then
+		return keyspace.renew_lease(name, token, lease_ms, args[4] == 'extend')
 	end
 	local stale = args[4] and need_flag('stale', args[4])
 	local ns = args[3] or default_namespace()
