@@ -234,12 +234,13 @@ class Recorder {
 
   /**
    * Where stale outlasts the lease, returns what tells whether other callers get the previous value.
-   * A load that hangs is joined in the end.
+   * The load may hang, so its last lease ends within the usual patience.
    * @param {Server} server @param {Load} load
    */
   #servesStale(server, load) {
-    if (!load.stale || load.stale <= this.settings.lease || !isLasting(this.settings.lease)) return null;
-    const end = performance.now() + load.stale;
+    const { lease } = this.settings;
+    if (!load.stale || load.stale <= lease || !isLasting(lease)) return null;
+    const end = performance.now() + Math.min(load.stale, usualPatience(lease) - lease);
     return async () => performance.now() < end && Boolean(await this.#previous(server, load));
   }
 

@@ -1,6 +1,7 @@
 """The blocking interface: Cache and Lock."""
 import atexit
 import contextlib
+import os
 import threading
 import time
 import weakref
@@ -15,7 +16,7 @@ from ._database import lend, own_connection
 from ._direct import Direct
 from ._exchanges import Commands, Exchanges, Link
 from ._io import PURPOSE, Argument, Batch, Job, Params, Receive, Step, columns, published, run
-from ._jobs import Worker
+from ._jobs import Repeater, Worker
 from ._locks import BaseLock
 from ._options import Options
 from ._redis import node_of, own_client, pools_of, timeout_of
@@ -45,6 +46,7 @@ class BlockingIo(Exchanges):
         # Its connections are outside the pool, so they would not count toward a limit.
         is_plain = isinstance(redis, str) and "max_connections" not in redis
         self.short_way = Direct(self.client.connection_pool) if is_plain else None
+        self.repeaters: dict[tuple[int, float], Repeater] = {}
         self.forget_jobs()
 
     def direct(self, *command: Argument) -> Any:
@@ -140,14 +142,8 @@ class BlockingIo(Exchanges):
         time.sleep(seconds)
 
     def repeat(self, step: Step, seconds: float) -> Callable[[], object]:
-        stopped = threading.Event()
-
-        def work() -> None:
-            while not stopped.wait(seconds) and run(step()):
-                pass
-
-        Worker(work)
-        return stopped.set
+        key = os.getpid(), seconds      # a fork leaves the worker and its steps behind
+        return self.repeaters.setdefault(key, Repeater(seconds)).add(step)
 
     def keep_running(self, job: Job) -> None:
         worker = self.workers.get(job)

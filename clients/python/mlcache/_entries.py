@@ -136,9 +136,12 @@ class Entries:
         return payload if payload and epoch == await self._command("GET", _epoch_key(load)) else ""
 
     async def _serves_stale(self, load: Load) -> bool:
-        """Do other callers get the previous value?  A load that hangs is joined in the end."""
-        return (time.monotonic() - load.began < (load.request.stale or 0)
-                and bool(await self._previous(load)))
+        """Do other callers get the previous value?
+
+        Nested callers do not.  The load may hang, so its last lease must end within their patience.
+        """
+        longest = min(load.request.stale or 0, usual_patience(self.options) - self.options.lease)
+        return time.monotonic() - load.began < longest and bool(await self._previous(load))
 
     async def is_still_there(self, load: Load) -> bool:
         """Would the entry that the load has found be a hit now too?"""

@@ -2,8 +2,11 @@
 import os
 import sys
 import threading
+import time
 import weakref
 from typing import Any, Callable
+
+from ._io import Step, log, run
 
 greenlets: weakref.WeakSet[Any] = weakref.WeakSet()
 
@@ -34,3 +37,39 @@ class Worker:
 
     def join(self) -> None:
         self.running.join()
+
+
+class Repeater:
+    """Runs steps in one worker, since most are stopped before their first turn."""
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
+        self.steps: set[Step] = set()
+        self.is_running = False
+        self.mutex = threading.Lock()
+
+    def add(self, step: Step) -> Callable[[], object]:
+        """Its first turn comes after one or two pauses.  Returns what stops it."""
+        with self.mutex:
+            if not self.is_running:
+                Worker(self._work)
+                self.is_running = True
+            self.steps.add(step)
+        return lambda: self.steps.discard(step)
+
+    def _work(self) -> None:
+        while True:
+            with self.mutex:
+                older = self.steps.copy()
+            time.sleep(self.seconds)
+            for step in older:
+                try:
+                    if step in self.steps and not run(step()):
+                        self.steps.discard(step)
+                except Exception:
+                    self.steps.discard(step)
+                    log.exception("a background step has failed")
+            with self.mutex:
+                if not self.steps:
+                    self.is_running = False
+                    return

@@ -6,6 +6,7 @@ from typing import Any, Awaitable, Callable
 from . import _clock as time
 from ._blockage import Blockage
 from ._gateway import Gateway
+from ._interrupts import let_through
 from ._options import Options, ms
 from ._postgres import Server
 
@@ -47,7 +48,12 @@ def keep_alive(gateway: Gateway, server: Server, key: str, token: str, reply: An
             return False
         return bool(answer[0] != "refused")
 
-    return gateway.io.repeat(renew, RENEW_EVERY)
+    try:
+        return gateway.io.repeat(renew, RENEW_EVERY)
+    except RuntimeError as error:       # the process gets no more threads
+        let_through(error)
+        gateway.monitor.warn("a lease was not renewed", error)
+        return None
 
 
 class Waiting:

@@ -302,7 +302,7 @@ test('a load that outlasts the default lease is cached', async () => {
   assert.deepEqual([await name(), app.outcomes.at(-1)], ['boot', 'miss']);
 });
 
-async function renewsWhileStaleServes(joins) {
+async function renewsWhileStaleServes(joins, hangs = false) {
   const app = application({ lease: undefined });
   const name = app.cache.memoize(async (pause) => {
     await pause?.();
@@ -320,12 +320,14 @@ async function renewsWhileStaleServes(joins) {
   await began;
   const first = await redis.get(guard);
   await until(async () => await redis.get(guard) !== first);
-  assert.equal(await name().finally(gate.give), 'shoe');
+  if (hangs) await until(async () => await name() === 'boot').finally(gate.give);
+  else assert.equal(await name().finally(gate.give), 'shoe');
   assert.equal(await loading, 'boot');
 }
 
 test('the first load is renewed, and stale serves meanwhile', () => renewsWhileStaleServes(false));
 test('a load that joins an overdue one is renewed, and stale serves meanwhile', () => renewsWhileStaleServes(true));
+if (process.env.MLC_LONG) test('a load that hangs is joined long before stale ends', () => renewsWhileStaleServes(false, true));
 
 test('a caller does not wait for one load after another', async () => {
   const app = application();

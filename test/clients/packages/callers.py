@@ -15,6 +15,7 @@ import subprocess
 import sys
 import threading
 import types
+import unittest
 
 import anyio
 import asyncpg
@@ -437,6 +438,61 @@ class Threads(Blocking):
         done = subprocess.run([sys.executable, "-c", program], text=True, capture_output=True,
                               cwd=os.environ["MLC_WORK"])
         self.assertEqual(done.stdout, "[[3], [3], [], []] 1\n", done.stderr)
+
+
+class Renewals(Blocking):
+    def setUp(self):
+        super().setUp()
+        self.cache = self.enterContext(mlcache.Cache(
+            URL, self.connection, dataclasses.replace(OPTIONS, lease=mlcache.Options.lease)))
+        self.older_threads = set(threading.enumerate())
+
+        @self.cache.memoize(stale=600, key=lambda number, during: number)
+        def read(number, during):
+            during()
+            return self.name()
+
+        self.read = read
+
+    def threads(self):
+        return [each for each in set(threading.enumerate()) - self.older_threads
+                if each.name == "mlcache"]
+
+    def outdated_key(self):
+        self.read(1, list)
+        key, = entries()
+        applied("UPDATE item SET name = 'pump'")
+        return key
+
+    def test_loads_share_a_thread(self):
+        seen = []
+        self.read(1, lambda: self.read(2, lambda: seen.extend(self.threads())))
+        self.assertEqual(len(seen), 1)
+
+    def test_a_slow_load_is_renewed_after_the_thread_has_ended(self):
+        def await_renewal():
+            first = REDIS.get(guard := f"mlc:{{{key}}}")
+            until(lambda: REDIS.get(guard) != first)
+
+        key = self.outdated_key()
+        until(lambda: not self.threads())
+        self.assertEqual([self.read(1, await_renewal), *entries()], ["pump", key])
+
+    @unittest.skipUnless(os.environ.get("MLC_LONG"), "takes 15 s")
+    def test_a_load_that_hangs_is_joined_long_before_stale_ends(self):
+        def hang():
+            ask = "mlc_get", 1, key, "other-lasting", 5000, key.split(":")[1]
+            until(lambda: REDIS.fcall(*ask)[0] == "lease", pause=0.2)
+
+        key = self.outdated_key()
+        self.assertEqual([self.read(1, hang), *entries()], ["pump", key])
+
+    def test_a_process_that_gets_no_thread_still_caches(self):
+        self.read(1, list)      # The wire needs threads for a new connection.
+        until(lambda: not self.threads())
+        self.addCleanup(threading.stack_size, threading.stack_size(2 ** 60))
+        with self.assertLogs("mlcache", "WARNING"), self.outcomes(miss=1, redis=1):
+            self.assertEqual([self.read(2, list), self.read(2, list)], ["shoe"] * 2)
 
 
 class Tasks(Case):
