@@ -15,10 +15,32 @@ const READS_ARE_BLOCKED = `${HAS_TIMEOUT} AND mode = 'AccessShareLock'
 const WAITS_FOR_US = 'pg_backend_pid() = ANY (pg_blocking_pids(pid))';
 
 /** @typedef {{query: (text: string) => Promise<{rows: any[]}>}} Connection */
+/** @typedef {'blocked' | 'free' | 'pointless'} Answer */
+/** @typedef {(connection: Connection) => Promise<Answer>} Look */
 /**
- * Runs the work on the waiter's connection, unless none is free.
- * @typedef {(work: (connection: Connection) => Promise<void>) => unknown} Lend
+ * Runs the look on the waiter's connection, unless none is free.
+ * @typedef {(look: Look) => Promise<Answer | undefined>} Lend
  */
+
+/** The look that is under way, by pool. @type {WeakMap<object, Promise<Answer | undefined>>} */
+const looks = new WeakMap();
+
+/**
+ * Waiters that came together also look together, and would open all connections of their pool.
+ * @param {object} pool @param {() => Promise<Answer | undefined>} borrowAndLook
+ */
+function shareLook(pool, borrowAndLook) {
+  if (!looks.has(pool)) looks.set(pool, borrowAndLook().finally(() => looks.delete(pool)));
+  return looks.get(pool);
+}
+
+/** @param {Connection} connection @param {boolean} holdsLocks @returns {Promise<Answer>} */
+async function ask(connection, holdsLocks) {
+  const holds = async (/** @type {string} */ condition) => (await connection.query(`SELECT 1 WHERE ${condition}`)).rows.length > 0;
+  if (!await holds(`(${holdsLocks} OR ${HAS_TIMEOUT}) AND ${MAY_LOOK}`)) return 'pointless';
+  const isBlocked = await holds(`EXISTS (SELECT FROM pg_locks WHERE NOT granted AND (${READS_ARE_BLOCKED} OR ${holdsLocks} AND ${WAITS_FOR_US}))`);
+  return isBlocked ? 'blocked' : 'free';
+}
 
 class Blockage {
   #began = performance.now();
@@ -29,25 +51,16 @@ class Blockage {
     const waited = performance.now() - this.#began;
     if (waited < this.#due) return false;
     this.#due = 2 * waited;
-    let isFound = false;
     try {
-      await lend(async (connection) => { isFound = await this.#ask(connection, holdsLocks); });
+      const answer = await lend((connection) => ask(connection, holdsLocks));
+      if (answer === 'pointless') this.#due = Infinity;
+      return answer === 'blocked';
     } catch (error) {
       // The application must learn why its transaction has failed. Others may yet get a hit.
       if (holdsLocks) throw error;
-    }
-    return isFound;
-  }
-
-  /** @param {Connection} connection @param {boolean} holdsLocks */
-  async #ask(connection, holdsLocks) {
-    const holds = async (/** @type {string} */ condition) => (await connection.query(`SELECT 1 WHERE ${condition}`)).rows.length > 0;
-    if (!await holds(`(${holdsLocks} OR ${HAS_TIMEOUT}) AND ${MAY_LOOK}`)) {
-      this.#due = Infinity;
       return false;
     }
-    return holds(`EXISTS (SELECT FROM pg_locks WHERE NOT granted AND (${READS_ARE_BLOCKED} OR ${holdsLocks} AND ${WAITS_FOR_US}))`);
   }
 }
 
-module.exports = { Blockage };
+module.exports = { Blockage, shareLook };

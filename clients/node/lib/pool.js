@@ -4,6 +4,7 @@
 // Inside a loader that is the loader's own, because loaders that each waited for a second one
 // would deadlock the pool. The exception is a loader's connection that is busy, since it may be
 // streaming rows until the call returns.
+const { shareLook } = require('./blockage');
 const { OwnStorage } = require('./context');
 
 /** @import { Database } from './index' */
@@ -45,9 +46,11 @@ async function withConnection(database, work) {
   return useAndRelease(await database.connect(), work);
 }
 
-/** Does nothing if it would have to wait for a connection. @param {any} database @param {(connection: any) => Promise<void>} work */
-async function withFreeConnection(database, work) {
-  if (isPool(database) ? hasRoom(database) : database.readyForQuery !== false) await withConnection(database, work);
+/** Does nothing if it would have to wait for a connection. @param {any} database @param {import('./blockage').Look} look */
+async function withFreeConnection(database, look) {
+  if (isPool(database) ? !hasRoom(database) : database.readyForQuery === false) return undefined;
+  const run = () => withConnection(database, look);
+  return isPool(database) && !currentLoan(database) ? shareLook(database, run) : run();
 }
 
 /** As in pool.query(), an error closes the connection. @template T @param {any} connection @param {(connection: any) => Promise<T>} work */

@@ -4,13 +4,16 @@ The waiter then runs its own query, so that PostgreSQL applies its lock_timeout 
 To give up at lock_timeout without asking would send all readers of a slow key to the table.
 """
 import math
+import os
+import weakref
+from dataclasses import dataclass
 from typing import Any, Awaitable, Callable
 
 from . import _clock as time
 from ._database import IDLE, IN_TRANSACTION, autocommits, is_exhausted, status
 from ._interrupts import let_through
 from ._io import Io
-from ._postgres import borrow
+from ._postgres import borrow, current_loan
 
 FIRST_LOOK = 0.2    # seconds of waiting; each later look comes after twice the time
 HAS_TIMEOUT = "current_setting('lock_timeout') <> '0'"
@@ -21,6 +24,19 @@ MAY_LOOK = """has_table_privilege('pg_locks', 'SELECT')
 READS_ARE_BLOCKED = f"""{HAS_TIMEOUT} AND mode = 'AccessShareLock'
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"""
 WAITS_FOR_US = "pg_backend_pid() = ANY (pg_blocking_pids(pid))"
+
+
+@dataclass
+class PoolLook:
+    """Waiters that came together share a look, or they would open all connections of the pool."""
+
+    ends: float = math.inf      # when its answer gets too old
+    is_blocked: bool = False
+
+
+latest_looks: weakref.WeakKeyDictionary[Io, PoolLook] = weakref.WeakKeyDictionary()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=latest_looks.clear)
 
 
 class Blockage:
@@ -61,6 +77,20 @@ class Blockage:
 
     async def ask_database(self, io: Io) -> bool:
         """Asks on the connection that a loader would get, and leaves no new transaction open."""
+        if io.own_connection is not None or current_loan(io):
+            return await self._borrow_and_ask(io)
+        look = latest_looks.get(io)
+        if look is None or look.ends <= time.monotonic():
+            look = latest_looks[io] = PoolLook()
+            try:
+                look.is_blocked = await self._borrow_and_ask(io)
+            finally:
+                look.ends = time.monotonic() + FIRST_LOOK
+        elif look.ends == math.inf:
+            self.due = 0        # come back for its answer
+        return look.is_blocked
+
+    async def _borrow_and_ask(self, io: Io) -> bool:
         async def text(query: str) -> Any:
             return (await io.row(connection, query))[0]
 
