@@ -141,24 +141,51 @@ replay('pause');
 $t->apply($update);
 is(stale_after(sub { replay('resume') }), '', 'what is filled from a standby that lags is deleted');
 
+sub detach_all
+{
+	$t->sql("SELECT mlcache.detach('page')");
+	return $t->wait_for('the relay to end', sub { $t->relay_pid eq '' });
+}
+
 sub stale_after_attach
 {
-	my ($before) = @_;
+	my ($before, $meanwhile) = @_;
 
 	replay('pause');
 	$t->apply("BEGIN; $before; SELECT mlcache.attach('page', 'page:{name}', action => 'delete'); COMMIT");
+	$meanwhile->() if $meanwhile;
 	return stale_after(sub { replay('resume') });
 }
 
 for my $case ([ "$update; COMMIT; BEGIN", 'after the change' ], [ $update, 'with the change, and before the slot' ])
 {
-	$t->sql("SELECT mlcache.detach('page')");
-	$t->wait_for('the relay to end', sub { $t->relay_pid eq '' });
+	detach_all();
 	is(stale_after_attach($case->[0]), '', "...also if the first rule came $case->[1]");
 }
 $t->apply("SELECT mlcache.attach('page', 'other:{name}'); SELECT mlcache.detach('page', 'page:{name}')");
 $t->quiesce;
 is(stale_after_attach($update), '', '...or a further rule');
+
+my @logins = map { "login:$_" } 1001 .. 1005;
+my $unconfirmed = "SELECT mlcache.attach('page', 'login:{n}', action => 'delete')";
+
+detach_all();
+$t->put(@logins);
+is(stale_after_attach("$update; $unconfirmed", sub { pass_delays(); $t->without_relay('SELECT') }), '', '...also by the next relay');
+is($t->present(@logins), join(',', @logins), '...but not the keys of an unconfirmed rule');
+
+detach_all();
+$t->delays('10min');
+replay('pause');
+$t->apply("BEGIN; $update; SELECT mlcache.attach('page', 'page:{name}', action => 'delete'); COMMIT");
+$t->put(@pages);
+limit(0);
+$t->delays('20ms');
+$t->quiesce;
+is($t->present(@pages), join(',', @pages), 'a first purge is not repeated if nothing is late at the last delay');
+replay('resume');
+connect_standby();
+limit('10min');
 
 disconnect_standby();
 $t->apply($update);

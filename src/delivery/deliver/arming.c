@@ -33,7 +33,6 @@
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/shape.h"
-#include "delivery/deliver/standbys.h"
 #include "delivery/deliver/stream.h"
 #include "delivery/deliver/tenure.h"
 #include "delivery/deliver/term.h"
@@ -241,6 +240,7 @@ finish_connecting(MlcTarget *target, bool armed)
 		!mlc_frontier_read_clock(target) || !mlc_stream_resume(target))
 		return false;
 	go_live(target, armed);
+	target->frontier->began_at = target->frontier->applied;
 	target->stat->reconnects++;
 	ereport(LOG,
 			(errmsg("mlcache: server \"%s\" is connected, applied up to %X/%X%s",
@@ -457,9 +457,6 @@ mlc_arming_connect(MlcTarget *target, const char *purge_reason, MlcPurgeKind *pu
 
 	/* Such a purge stands in for lost commits, and is repeated like them. */
 	target->frontier->has_lost_keys |= *purged == MLC_PURGED_AGAIN;
-
-	/* So does the first, for commits that a standby has yet to replay. */
-	target->frontier->has_lost_keys |= *purged == MLC_PURGED_FIRST && mlc_standbys_are_behind(mlc_intake_position().lsn);
 	target->frontier->was_outdated = reason == too_old || reason == too_slow;
 	if (reason && may_purge_in_slices(target))
 		begin_slices(target, mlc_intake_position());

@@ -30,6 +30,7 @@
 #include "delivery/decode/intake.h"
 #include "delivery/deliver/dialect.h"
 #include "delivery/deliver/frontier.h"
+#include "delivery/deliver/joining.h"
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/repeat.h"
 #include "delivery/deliver/settle.h"
@@ -350,17 +351,46 @@ stays_attached(const MlcRelayRule *purged, List *deleting)
 	return false;
 }
 
+static bool
+is_attach(const MlcBatchEvent *purge)
+{
+	return purge->parts == NULL && purge->version.lsn == purge->rule->distrusted.lsn;
+}
+
 /*
- * The purge with which a rule begins follows no change of its rows.  But a standby may lack
- * changes from before the rule.
+ * The first purge of a rule or of a server follows no change of rows.  But a standby may lack
+ * changes from before it.
  */
 static void
-note_purge(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const MlcBatchEvent *event)
+note_purge(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const MlcBatchEvent *purge, bool is_first)
 {
-	bool		is_attach = event->parts == NULL && event->version.lsn == event->rule->distrusted.lsn;
+	if (is_first && !mlc_standbys_are_behind(end))
+		return;
+	if (!mlc_purge_is_held(purge, destination->server->serverid))
+		enqueue_purge(destination, before, end, purge->rule, purge->parts)->is_only_if_late = is_first;
+}
 
-	if (!is_attach || mlc_standbys_are_behind(end))
-		enqueue_purge(destination, before, end, event->rule, event->parts)->is_only_if_late = is_attach;
+/* A server's first purge is in no batch.  While it is pending, each connection begins before it. */
+static void
+note_first_purge(MlcDestination *destination)
+{
+	Oid			server = destination->server->serverid;
+
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		MlcBatchEvent purge = {.op = MLC_OP_TRUNCATE,.version = target->frontier->began_at};
+
+		if (purge.version.lsn == InvalidXLogRecPtr || !mlc_target_is_live(target))
+			continue;
+		target->frontier->began_at = nothing;
+		if (!mlc_joining_came_after(server, purge.version.lsn))
+			continue;
+		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(server))
+		{
+			purge.rule = rule;
+			note_purge(destination, purge.version, purge.version.lsn, &purge, true);
+		}
+	}
 }
 
 void
@@ -385,9 +415,8 @@ mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
 	{
 		if (deletes_key(event, deleting))
 			appendBinaryStringInfo(&keys, event->key, (int) event->keylen + 1);
-		else if (event->op == MLC_OP_TRUNCATE && stays_attached(event->rule, deleting) &&
-				 !mlc_purge_is_held(event, destination->server->serverid))
-			note_purge(destination, before, batch->applying.lsn, event);
+		else if (event->op == MLC_OP_TRUNCATE && stays_attached(event->rule, deleting))
+			note_purge(destination, before, batch->applying.lsn, event, is_attach(event));
 	}
 	if (keys.len > 0)
 		enqueue(destination, before, batch->applying.lsn, false, keys.data, keys.len);
@@ -594,6 +623,7 @@ mlc_repeat_run(void)
 		if (has_looked && destination->repeats)
 			note_settled(destination->repeats);
 		make_up_for_lost_keys(destination);
+		note_first_purge(destination);
 		if (!may_step(destination))
 		{
 			bring_deadline_forward(destination);
