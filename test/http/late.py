@@ -5,6 +5,7 @@ import unittest
 from contextlib import closing
 
 import psycopg2
+import redis
 
 from apis import EVERYTHING
 from cdns import Cdn
@@ -56,6 +57,22 @@ class Late(Cdn, unittest.TestCase):
                      delete_delays="10min", delete_max_lag="10min")
         with closing(psycopg2.connect("")) as reader:
             reader.cursor().execute("TABLE maker")
+            applied(self.change(1))
+            configure("mlcache.delete_delays", "'1ms'")
+            self.assert_comes("maker:1", times=2)
+            applied(change(1))
+            self.account.calls.clear()
+        self.assert_comes("maker:1")
+
+    def test_after_the_last_delay_while_a_purge_of_redis_is_held(self) -> None:
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}', action => 'delete')",
+                     delete_delays="10min", delete_max_lag="10min")
+        with closing(psycopg2.connect("")) as reader:
+            reader.cursor().execute("TABLE maker")
+            purges = stat("purges", "redis")
+            with redis.Redis.from_url(os.environ["MLC_REDIS_URL"]) as server:
+                server.flushall()
+            until("the purge of Redis", lambda: stat("purges", "redis") > purges)
             applied(self.change(1))
             configure("mlcache.delete_delays", "'1ms'")
             self.assert_comes("maker:1", times=2)

@@ -238,13 +238,13 @@ mlc_repeat_timed_limit(XLogRecPtr lsn)
 }
 
 bool
-mlc_repeat_has_lost_keys(void)
+mlc_repeat_has_lost_keys(bool with_held)
 {
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
 		foreach_ptr(MlcTarget, target, destination->repeats ? destination->targets : NIL)
 		{
-			MlcVersion	pending = told_pending(destination->repeats, target);
+			MlcVersion	pending = with_held ? told_pending(destination->repeats, target) : destination->repeats->timed_from;
 
 			if (mlc_target_is_live(target) && pending.lsn != InvalidXLogRecPtr &&
 				pending.tli == MLC_REPEAT_LOST_KEYS)

@@ -30,7 +30,10 @@ extern XLogRecPtr mlc_repeat_limit(XLogRecPtr lsn);
 /* The same without the deletions that wait for a standby or an older transaction. */
 extern XLogRecPtr mlc_repeat_timed_limit(XLogRecPtr lsn);
 
-/* Is a purge to come for keys of unknown commits, which that position does not cover? */
-extern bool mlc_repeat_has_lost_keys(void);
+/*
+ * Is a purge to come for keys of unknown commits, which those positions do not cover?
+ * with_held: one counts that waits for a standby or an older transaction.
+ */
+extern bool mlc_repeat_has_lost_keys(bool with_held);
 
 #endif							/* MLC_DELIVER_REPEAT_H */

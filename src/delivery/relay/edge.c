@@ -398,11 +398,10 @@ progress_of_redis(XLogRecPtr sent)
 		else if (!target->tenure->refused || !mlc_target_any_live())
 			redis.applied = InvalidXLogRecPtr;
 	}
-	if (!mlc_repeat_has_lost_keys())
-	{
+	if (!mlc_repeat_has_lost_keys(false))
 		redis.deleted = mlc_repeat_timed_limit(redis.applied);
+	if (!mlc_repeat_has_lost_keys(true))
 		redis.settled = mlc_repeat_limit(redis.applied);
-	}
 	return redis;
 }
 
