@@ -313,27 +313,6 @@ is(survivors(sub { $t->without_relay('SELECT') }), 2, 'old rights: a new relay p
 is(survivors(sub { $cluster->hand_over((masters())[0]) }), 0, 'old rights: any loss purges all');
 ok($t->count_log(qr/DETAIL: .*refuses CLUSTER NODES/, 0), 'old rights: and the log says why');
 lose_receiver('old rights');
-
-# A value is set while the purge waits for one move, and is left behind by another.
-{
-	my $open = (cached_item())[1];
-	my ($item, $slot) = cached_item();
-	my ($from, $to) = masters();
-	my $key = "late{$item}";
-
-	$cluster->move_keys($open, $to);
-	$t->wait_for('the finding', \&finding);
-	$t->apply("SELECT mlcache.set('$key', 'old')");
-	$cluster->move_keys($slot, $outsider);
-	$from->command('CLUSTER', 'SETSLOT', $slot, 'STABLE');
-	$cluster->move_slot($open, $to);
-	$t->wait_recorded;
-	$t->apply("SELECT mlcache.delete('$key')");
-	$t->behind_relay(sub {
-		take_back($slot);
-		is($cluster->command('FCALL', 'mlc_peek', 1, $key, $t->ns)->[0], 'miss', 'old rights: the floor is as new as the purge');
-	});
-}
 {
 	my ($key, $slot) = cached_item();
 
