@@ -69,7 +69,7 @@ mlc_quiesce(PG_FUNCTION_ARGS)
 	MlcRelayShared *relay;
 	bool		is_quiet;
 
-	/* Just after a start, nobody may have seen yet that this database needs a relay. */
+	/* Just after a start, the relay may not have been asked for yet. */
 	mlc_scout_here();
 	relay = mlc_segment_my_relay();
 	if (relay == NULL)
