@@ -1,5 +1,5 @@
 """What the tests of the clients have in common."""
-from mlctest import PATIENCE
+from mlctest import quiesce
 
 
 class Rows:
@@ -11,6 +11,4 @@ class Rows:
             return cursor.fetchall() if cursor.description else None
 
     def applied(self):
-        """Everything committed so far has reached Redis."""
-        version = self.sql("SELECT mlcache.last_commit_version()")[0][0]
-        self.assertTrue(self.sql("SELECT mlcache.wait_applied(%s, %s)", version, f"{PATIENCE} s")[0][0])
+        quiesce(self.sql)

@@ -20,7 +20,7 @@ import psycopg2                                         # noqa: E402
 import redis                                            # noqa: E402
 
 from mlcache_client import MlcacheClient                # noqa: E402
-from mlctest import PATIENCE, TIMEOUTS, Mutant, main, until     # noqa: E402
+from mlctest import PATIENCE, TIMEOUTS, Mutant, main, quiesce, until     # noqa: E402
 from scenario import Rows                               # noqa: E402
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -447,13 +447,7 @@ def prepare():
             cursor.execute("SELECT mlcache.attach(%s, key => %s, action => %s)",
                            (table, table + ":{id}", action))
         cursor.execute("SELECT mlcache.attach('product', tag => 'pages')")
-        # new rules purge what they give, which may come after the arming
-        cursor.execute(f"SELECT mlcache.wait_applied(mlcache.last_commit_version(), '{PATIENCE} s')")
-
-        def armed():
-            cursor.execute("SELECT state FROM mlcache.stat_servers")
-            return [row[0] for row in cursor.fetchall()] == ["armed"]
-        until(armed)
+        quiesce(cursor.execute)
     conn.close()
 
 

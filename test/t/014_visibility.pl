@@ -74,7 +74,7 @@ CREATE TABLE many (id int PRIMARY KEY, n int);
 INSERT INTO many SELECT g, 0 FROM generate_series(1, 10000) g;
 SELECT mlcache.attach('many', key => 'many:{id}');
 SQL
-$t->wait_applied;
+$t->quiesce;
 for my $skip (0, 1)
 {
 	my $key = 'many:' . (1 + $skip);

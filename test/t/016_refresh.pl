@@ -15,7 +15,7 @@ INSERT INTO d SELECT g, 0 FROM generate_series(1, 200) g;
 CREATE FUNCTION slowly(int) RETURNS text STABLE LANGUAGE sql AS $$ SELECT 'document' FROM pg_sleep(0.01) $$;
 SELECT mlcache.attach('d', key => 'd:{id}', action => 'refresh', loader => 'SELECT public.slowly($1)');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 sub documents { return grep { defined } @{ $t->redis->command('MGET', @keys) } }
 sub refiller { return $t->sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'mlcache refiller'") }

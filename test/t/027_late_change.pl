@@ -35,7 +35,7 @@ INSERT INTO plain VALUES (1, 0);
 SELECT mlcache.attach('captured', key => 'captured:{id}', capture => 'trigger');
 SELECT mlcache.attach('plain', key => 'plain:{id}');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 sub commit
 {

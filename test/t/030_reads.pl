@@ -25,8 +25,7 @@ SELECT mlcache.attach('h', key => 'h:{id}');
 SELECT mlcache.attach('u', key => 'u:{id}', action => 'update', ttl => '1 s');
 SELECT mlcache.attach('g', key => 'g:{id}', action => 'refresh', capture => 'trigger');
 SQL
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 
 # ---------- many keys at once ----------
 

@@ -11,13 +11,11 @@ my $t = MlcTest->new('look', no_tables => 1, conf => 'mlcache.l1_size = 0');
 my $redis = $t->redis;
 
 $t->sql(<<'SQL');
-CREATE TABLE fence (n int);
 CREATE TABLE q (id int PRIMARY KEY, v int);
 INSERT INTO q SELECT g, g FROM generate_series(1, 250) g;
 SELECT mlcache.attach('q', key => 'q:{id}', loader => 'SELECT v FROM q WHERE id = $1');
 SQL
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 
 # The value and source of a key.  It takes two keys to make a look.
 sub get

@@ -20,8 +20,7 @@ INSERT INTO h SELECT g, g FROM generate_series(1, 250) g;
 ANALYZE h;
 SELECT mlcache.attach('h', key => 'h:{id}');
 SQL
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 
 sub hottest { return $t->sql_patiently("SELECT string_agg(key, ' ') FROM mlcache.hot_keys(1)") }
 

@@ -16,8 +16,7 @@ CREATE TABLE doc (id int PRIMARY KEY, v int);
 INSERT INTO doc VALUES (1, 1);
 SELECT mlcache.attach('doc', tag => 'doc');
 SQL
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 
 sub quoted { my ($text) = @_; $text =~ s/'/''/g; return "'$text'" }
 

@@ -18,8 +18,7 @@ INSERT INTO d SELECT g, 1 FROM generate_series(1, 300) g;
 SELECT mlcache.attach('i', key => 'i:{id}');
 SELECT mlcache.attach('d', key => 'd:{id}', action => 'refresh', loader => 'SELECT to_json(10 / v) FROM d WHERE id = $1');
 SQL
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 $t->sql("SELECT count(value) FROM mlcache.mget(ARRAY(SELECT t || g FROM generate_series(1, 300) g, (VALUES ('i:'), ('d:')) x(t)))");
 is($t->sql("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'mlcache auditor'"), 0, 'there is none unless asked for');
 is($t->sql('SELECT string_agg(checked || coalesce(nines::text, $$-$$) || probes || coalesce(convergence_p50_ms::text, $$-$$), $$ $$) FROM mlcache.consistency'),

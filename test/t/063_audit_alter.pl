@@ -13,7 +13,6 @@ mlcache.l1_size = 0
 CONF
 
 $t->sql(<<'SQL');
-CREATE TABLE fence (n int);
 CREATE TABLE a (id numeric PRIMARY KEY, v int);
 CREATE TABLE d (id int PRIMARY KEY, v int);
 INSERT INTO a SELECT g, 0 FROM generate_series(1, 3000) g;
@@ -24,8 +23,7 @@ INSERT INTO e SELECT g, 0 FROM generate_series(1, 3000) g;
 SELECT mlcache.attach('e', key => 'e:{id}', loader => 'SELECT mlcache.get(''a:0'' || $1)');
 SELECT mlcache.attach('d', key => 'd:{id}', loader => 'SELECT mlcache.get(''a:'' || $1)');
 SQL
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 $t->sql("SELECT count(value) FROM mlcache.mget(ARRAY(SELECT 'a:' || g FROM generate_series(1, 3000) g))");
 $t->sql("SELECT count(value) FROM mlcache.mget(ARRAY(SELECT 'd:' || g FROM generate_series(1, 3000) g))");
 

@@ -25,7 +25,7 @@ GRANT SELECT ON k, side TO reader;
 SELECT mlcache.attach('k', key => 'k:{id}');
 SELECT mlcache.attach('doc', key => 'doc:{id}', loader => 'SELECT sides() + $1');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 # Starts psql.  The function returned feeds it the rest and gives all it printed.
 sub session

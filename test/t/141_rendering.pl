@@ -28,7 +28,7 @@ CREATE CAST (bigint AS timestamp) WITHOUT FUNCTION;
 CREATE TABLE moment (at timestamp PRIMARY KEY);
 SELECT mlcache.attach('moment', key => 'moment:{at}', action => 'replicate');
 SQL
-$t->wait_applied;
+$t->quiesce;
 $t->sql("INSERT INTO item VALUES (1, '1'), (2, '2'), (3, '3')");
 $t->wait_applied;
 $t->sql("SELECT mlcache.mget('{u:1,s:1}')");

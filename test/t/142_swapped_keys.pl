@@ -27,7 +27,7 @@ SELECT mlcache.attach('seat', key => 'uwal:{place}', action => 'update', capture
 SELECT mlcache.attach('seat', key => 'utrigger:{place}', action => 'update', capture => 'trigger');
 SELECT mlcache.attach('seat', key => 'strong:{place}', action => 'update', consistency => 'strong');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 # The keys that hold another row than the table, and those that are missing.
 sub compare

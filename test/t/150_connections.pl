@@ -30,7 +30,7 @@ CREATE TABLE s (id int PRIMARY KEY, n int);
 INSERT INTO s VALUES (1, 0), (2, 0);
 SELECT mlcache.attach('s', key => 's:{id}', consistency => 'strong');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my $session = MlcSession->new($t);
 my $pid = $session->ask('SELECT pg_backend_pid()');

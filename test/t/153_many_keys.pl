@@ -20,7 +20,7 @@ INSERT INTO other TABLE s;
 SELECT mlcache.attach('s', key => 's:{id}', consistency => 'strong', action => 'update');
 SELECT mlcache.attach('other', key => 'other:{id}', consistency => 'strong');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my $many = 'UPDATE s SET n = n + 1';
 

@@ -14,7 +14,7 @@ CREATE TABLE fence (n int);
 CREATE TABLE r (id int PRIMARY KEY);
 SELECT mlcache.attach('r', key => 'r:{id}', action => 'replicate');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my $id = 0;
 

@@ -51,7 +51,7 @@ $t->sql(q{
 	CREATE TABLE late PARTITION OF day DEFAULT;
 	SELECT mlcache.attach('item', 'item:{id}', action => 'replicate'),
 		mlcache.attach('day', 'day:{at}', action => 'replicate')});
-$t->wait_applied;
+$t->quiesce;
 $redis->command('MSET', map { ("other:$_", 'x') } 1 .. 25_000);
 my $fill = q{
 	INSERT INTO item SELECT generate_series(1, 2500) ON CONFLICT (id) DO UPDATE SET id = item.id;

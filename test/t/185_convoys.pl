@@ -16,7 +16,6 @@ my $second = MlcRedis->new('convoys-second');
 $second->start;
 $t->sql(<<"SQL");
 CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $second->url ]}', $TIMEOUTS);
-CREATE TABLE fence (n int);
 CREATE TABLE s (id int PRIMARY KEY, n int);
 INSERT INTO s SELECT generate_series(0, 9), 0;
 CREATE TABLE lax AS TABLE s;
@@ -40,8 +39,7 @@ CREATE TABLE alien (id int PRIMARY KEY, n int);
 INSERT INTO alien VALUES (0, 0);
 SELECT mlcache.attach('alien', key => 'alien:{id}', consistency => 'strong');
 SQL
-$t->wait_applied;
-$t->wait_armed('second');
+$t->quiesce;
 
 sub session
 {

@@ -16,12 +16,11 @@ my $t = MlcTest->new('lost', no_tables => 1,
 my $x;
 
 $t->sql(<<'SQL');
-CREATE TABLE fence (n int);
 CREATE TABLE a (id int PRIMARY KEY, n int);
 INSERT INTO a VALUES (1, 0);
 SELECT mlcache.attach('a', key => 'a:{id}', consistency => 'strong');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 sub holder
 {

@@ -21,7 +21,7 @@ INSERT INTO e VALUES (1, 0), (2, 0);
 SELECT mlcache.attach('a', key => 'a:{id}', consistency => 'strong');
 SELECT mlcache.attach('e', key => 'e:{id}');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my $standby = $t->new_standby('standby');
 my $there = bless { node => $standby }, 'MlcTest';

@@ -12,7 +12,7 @@ my $t = MlcTest->new('limits', no_tables => 1,
 	conf => 'allow_in_place_tablespaces = on');
 
 $t->sql("CREATE TABLE fence (n int); CREATE TABLE r (id int PRIMARY KEY); SELECT mlcache.attach('r', key => 'r:{id}')");
-$t->wait_applied;
+$t->quiesce;
 
 my $window = "mlcache.redelivery_window = '1h'";
 my $retained = "pg_wal_lsn_diff(pg_current_wal_lsn(), restart_lsn) / 1024 / 1024";

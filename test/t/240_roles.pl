@@ -21,8 +21,6 @@ sub said
 	return join "\n", grep { $_ ne '' } $err =~ s/^psql:\S+ //gmr, $out;
 }
 
-sub settled { return $t->sql("$_[0]; SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')") }
-
 # ---------- a schema that was there before ----------
 
 $t->sql(<<'SQL');
@@ -45,7 +43,7 @@ $t->sql('DROP EXTENSION mlcache; DROP FUNCTION public.format');
 
 # ---------- the update ----------
 
-settled(<<"SQL");
+$t->apply(<<"SQL");
 CREATE EXTENSION mlcache VERSION '1.1';
 CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $TIMEOUTS);
 GRANT USAGE ON FOREIGN SERVER redis TO app;
@@ -97,7 +95,7 @@ $t->sql('DROP FUNCTION glue, public.format, public.unnest, public.to_jsonb CASCA
 # ---------- a function is replaced while fetch() is under way ----------
 
 # A session hears of the new function when it locks the table.
-settled(q{CREATE FUNCTION answer() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 1; END';
+$t->apply(q{CREATE FUNCTION answer() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 1; END';
 	CREATE FUNCTION asks() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN PERFORM FROM fence; RETURN answer(); END';
 	SELECT mlcache.attach('film', key => 'film:{id}', action => 'replicate')});
 $t->wait_armed;
@@ -126,7 +124,7 @@ $t->sql('GRANT USAGE ON FOREIGN DATA WRAPPER mlcache TO team; CREATE TABLE pay (
 like(said("SET ROLE team; $create"), qr/permission denied to say where/, 'a role that may not read a table makes no server');
 $t->sql("CREATE ROLE readers ROLE team; GRANT SELECT ON film TO readers; SET ROLE team; $create");
 $t->wait_for('the server', sub { $t->sql("SELECT state FROM mlcache.stat_servers WHERE server = 'own'") eq 'armed' });
-settled("INSERT INTO film VALUES (2, 'Desert')");
+$t->apply("INSERT INTO film VALUES (2, 'Desert')");
 like($own->command('GET', 'film:2'), qr/Desert/, 'one that may read all gets the rows');
 
 for my $attach ("attach('pay', key => 'pay:{id}')", "attach_query('pay:{id}', 'SELECT n FROM pay WHERE id = {id}')",
@@ -134,7 +132,7 @@ for my $attach ("attach('pay', key => 'pay:{id}')", "attach_query('pay:{id}', 'S
 {
 	like(said("SELECT mlcache.$attach"), qr/owner of server "own" may not read/, "$attach is refused");
 }
-settled("SELECT mlcache.attach('pay', key => 'pay:{id}', servers => '{redis}')");
+$t->apply("SELECT mlcache.attach('pay', key => 'pay:{id}', servers => '{redis}')");
 is($t->sql($finding), '', 'a rule for other servers does not concern it');
 for ([ film => 'load' ], [ pay => 'row' ])
 {
@@ -142,7 +140,7 @@ for ([ film => 'load' ], [ pay => 'row' ])
 		qr/\n$_->[1]\z/, "fetch() from $_->[0] comes from: $_->[1]");
 }
 
-settled(<<'SQL');
+$t->apply(<<'SQL');
 CREATE TABLE note AS SELECT 'secret' AS body;
 GRANT SELECT ON note TO team;
 ALTER TABLE note ENABLE ROW LEVEL SECURITY;
@@ -152,7 +150,7 @@ like($t->sql("SELECT mlcache.$_ 'TABLE note'); SELECT source FROM mlcache.last_r
 	qr/secret.*\nrow\z/, "$_...) stores no row there that a policy hides from the owner")
   for q{fetch('k',}, 'query(';
 
-settled(<<'SQL');
+$t->apply(<<'SQL');
 CREATE TABLE page (id int PRIMARY KEY);
 GRANT SELECT ON page TO team;
 ALTER TABLE note DISABLE ROW LEVEL SECURITY;
@@ -161,7 +159,7 @@ SELECT mlcache.attach('page', 'elsewhere:{id}', loader => 'TABLE note', servers 
 SELECT mlcache.attach('page', 'stem:{id}', loader => $$SELECT to_tsvector('cats')$$, servers => '{redis}');
 ALTER TABLE note ENABLE ROW LEVEL SECURITY;
 SQL
-settled('INSERT INTO page VALUES (1)');
+$t->apply('INSERT INTO page VALUES (1)');
 is($t->sql($finding), '', 'a loader of such rows does not bar the server');
 is($t->sql("SELECT mlcache.get('note:2'); SELECT source FROM mlcache.last_read()"), "secret\nrow", 'it is read uncached');
 $t->is_soon(sub { $t->sql("SELECT mlcache.warm('page')"); $t->redis->command('EXISTS', 'elsewhere:1', 'stem:1') },
@@ -177,17 +175,17 @@ for ([ "'german'", 'row' ], [ "current_setting('default_text_search_config')", '
 $t->sql("ALTER DATABASE postgres SET default_text_search_config = 'german'");
 $t->is_soon("SET default_text_search_config = 'german'; DO \$\$ BEGIN PERFORM mlcache.get('stem:' || pg_backend_pid()); END \$\$;"
 	  . ' SELECT source FROM mlcache.last_read()', 'load', 'the database may spell the same value otherwise');
-settled('ALTER DATABASE postgres RESET default_text_search_config; DROP TABLE page CASCADE');
+$t->apply('ALTER DATABASE postgres RESET default_text_search_config; DROP TABLE page CASCADE');
 
 $t->sql('REVOKE readers FROM team');
 is($t->sql($finding), 'own|GRANT SELECT ON public.film TO team;', 'health() tells of a right that has gone');
 $t->wait_for('the rows to be taken back', sub { !$own->command('EXISTS', 'film:2') });
-settled("INSERT INTO film VALUES (3, 'Moor')");
+$t->apply("INSERT INTO film VALUES (3, 'Moor')");
 is($own->command('EXISTS', 'film:3'), 0, 'no more rows arrive there');
 like($t->redis->command('GET', 'film:3'), qr/Moor/, 'the other server goes on');
 $t->advice_ends('server not trusted');
 $t->wait_for('the server', sub { $t->sql("SELECT state FROM mlcache.stat_servers WHERE server = 'own'") eq 'armed' });
-settled("INSERT INTO film VALUES (4, 'Reef')");
+$t->apply("INSERT INTO film VALUES (4, 'Reef')");
 like($own->command('GET', 'film:4'), qr/Reef/, 'with the right they do again');
 $t->advice_would_end('server not trusted', <<'SQL', '^ALTER ROLE.*');
 CREATE TABLE memo (id int PRIMARY KEY); GRANT SELECT ON memo TO team; ALTER ROLE team BYPASSRLS;

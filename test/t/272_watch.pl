@@ -15,7 +15,6 @@ my $t = MlcTest->new('watch', bare => 1);
 my $node = $t->node;
 my $url = $t->redis->url;
 my $probes = slurp_file("$FindBin::RealBin/../../sql/include/watch.psql") =~ s/^\\.*//mgr;
-my $settle = "mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')";
 
 sub relays_are
 {
@@ -25,14 +24,13 @@ sub relays_are
 		$databases, $name);
 }
 
-# What two reads of a query get, once all commits so far are applied.
+# What two reads of a query get, after the barrier.
 sub outcomes
 {
 	my ($query, $database) = @_;
 
 	return $node->safe_psql($database // 'postgres', <<"SQL");
-INSERT INTO fence VALUES (1);
-DO \$\$ BEGIN ASSERT $settle; END \$\$;
+SELECT mlctest.quiesce('$PATIENCE s') \\gset
 SELECT mlctest.outcome('$query') || ' ' || mlctest.outcome('$query');
 SQL
 }
@@ -49,6 +47,7 @@ COMMIT;
 $probes
 SQL
 relays_are('postgres', 'a relay comes for the transaction that made the extension');
+$t->quiesce;	# This defines the barrier that outcomes() and the probes call.
 is(outcomes('TABLE a'), 'load hit', 'and queries are cached');
 is($t->sql("SELECT count(*) FROM mlcache.health() WHERE severity <> 'notice'"), 0, 'health() finds nothing wrong');
 
@@ -212,8 +211,6 @@ my @statements = (
 
 my @queries = ((map { ("SELECT * FROM $_ t WHERE id = 1 ORDER BY t::text", "SELECT sum(v) FROM $_") } qw(t0 t1 t2 r)),
 	'SELECT sum(v) FROM w', 'SELECT * FROM m', 'SELECT count(*), f() FROM t0 JOIN t1 USING (id)');
-
-$t->quiesce;	# This defines the barrier that the probes call.
 
 # A statement that does not fit the schema is rolled back to its savepoint.
 $t->sql(<<'SQL');

@@ -124,8 +124,7 @@ sub race_with_build
 }
 
 $t->sql("$tables SELECT mlcache.watch_schema('public')");
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 $applied = "SELECT 1 / mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')::int AS ok \\gset\n";
 run_cases('watched');
 race_with_build('watched');

@@ -39,7 +39,7 @@ my %reads = (
 	watched => "query('SELECT n FROM watched')",
 	tagged => "fetch('tagged', 'SELECT n FROM tagged', tags => '{tagged:1}')");
 $t->sql("INSERT INTO $_ VALUES (1, 0)") for keys %reads;
-$t->wait_applied;
+$t->quiesce;
 
 my $writer = MlcSession->new($t);
 my $reader = MlcSession->new($t);

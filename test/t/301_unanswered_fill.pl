@@ -15,7 +15,7 @@ CREATE TABLE q (id int PRIMARY KEY, v int);
 INSERT INTO q SELECT g, g FROM generate_series(1, 200) g;
 SELECT mlcache.attach('q', key => 'q:{id}', loader => 'SELECT v FROM q WHERE id = $1');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my $reader = MlcSession->new($t);
 my $source = 'SELECT source FROM mlcache.last_read()';

@@ -20,7 +20,7 @@ CREATE ROLE keeper;
 GRANT USAGE ON FOREIGN SERVER redis TO keeper;
 CREATE SCHEMA s AUTHORIZATION keeper CREATE TABLE a (n int) CREATE TABLE b (n int) CREATE TABLE c (n int);
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 # ---------- locks ----------
 

@@ -10,12 +10,10 @@ use Test::More;
 my $t = MlcTest->new('read_set_budget', no_tables => 1);
 
 $t->sql(<<'SQL');
-CREATE TABLE fence (n int);
 CREATE TABLE tax AS SELECT 1 AS rate; SELECT mlcache.watch('tax');
 CREATE FUNCTION rate(int) RETURNS int STABLE LANGUAGE sql AS 'SELECT rate FROM tax';
 SQL
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 
 my $total = 'SELECT sum(rate(n)) FROM generate_series(1, 9000) n';
 my $no_time = "SET mlcache.fault_points = 'budget-time=skip'";

@@ -9,7 +9,6 @@ use Test::More;
 my $t = MlcTest->new('set_clauses', no_tables => 1);
 
 $t->sql(<<'SQL');
-CREATE TABLE fence (n int);
 CREATE TABLE shop AS SELECT unnest('{north,south}'::text[]) AS tenant; SELECT mlcache.watch('shop');
 CREATE DOMAIN own AS text CHECK (VALUE = current_setting('app.tenant'));
 CREATE FUNCTION northern() RETURNS text LANGUAGE sql SET app.tenant = north
@@ -20,8 +19,7 @@ CREATE FUNCTION opened(c refcursor) RETURNS void LANGUAGE plpgsql SET app.tenant
 CREATE FUNCTION fetched(c refcursor, OUT tenant text) LANGUAGE plpgsql
 	AS 'BEGIN PERFORM opened(c); FETCH c INTO tenant; CLOSE c; END';
 SQL
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 
 sub recorded
 {

@@ -28,8 +28,7 @@ sub history
 	my %late = split ' ', $out;
 
 	cmp_ok(scalar keys %late, '>', 0, 'old values were set after their commits');
-	$t->apply("SELECT mlcache.invalidate('fence')");
-	$t->wait_for('the last deletion', sub { $t->pending eq '' });
+	$t->quiesce;
 	return scalar grep { ($t->redis->command('GET', $_) // '') eq $late{$_} } keys %late;
 }
 

@@ -67,7 +67,7 @@ $t->delays('10min');
 $t->apply('INSERT INTO image VALUES (1)');
 $t->put(@keys);
 $t->delays('1ms');
-$t->wait_for('the last deletion', sub { $t->pending eq '' });
+$t->quiesce;
 is($t->present(@keys), 'p:ab:en,p:a:b:en,p:a:en,p:lock', 'the repetition has the same parts');
 is(survivors('INSERT INTO locale SELECT generate_series(1, 20000)'), 'p:lock', 'too many parts become a purge');
 

@@ -17,8 +17,7 @@ sub findings { return $t->sql("SELECT count(*) FROM mlcache.health() WHERE findi
 
 sub logins
 {
-	$t->apply("SELECT mlcache.invalidate('fence')");
-	$t->wait_for('the last deletion', sub { $t->pending eq '' });
+	$t->quiesce;
 	return $t->present(@logins);
 }
 
@@ -151,7 +150,7 @@ $t->sql('DROP EXTENSION mlcache CASCADE');
 $t->wait_for('the state to go', sub { !$redis->command('EXISTS', 'mlc:state:two') });
 is($t->present(@logins), $all, 'DROP EXTENSION leaves them too');
 
-$t->sql('DROP TABLE session, talk, users; DROP SCHEMA mlcache');
+$t->sql('DROP TABLE session, talk, users; DROP SCHEMA mlcache; DROP SCHEMA mlctest CASCADE');
 $t->put('talk:1');
 like($t->messages($schema), $held, 'a rule that comes with a schema is checked');
 $t->wait_for('the first purge', sub { $t->present('talk:1') eq '' });

@@ -18,7 +18,7 @@ INSERT INTO item SELECT generate_series(1, 20), 0;
 SELECT mlcache.attach('item', key => 'item:{id}');
 SELECT mlcache.watch('watched');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my ($writer, $reader) = map { MlcSession->new($t) } 1 .. 2;
 my $wal_writer = $t->sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'");

@@ -22,7 +22,7 @@ SELECT mlcache.attach('filtered', key => 'filtered:{id}', consistency => 'strong
 SELECT mlcache.watch('watched');
 SELECT mlcache.disable('disabled');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my $writer = MlcSession->new($t);
 

@@ -23,7 +23,7 @@ CREATE TABLE item (id int PRIMARY KEY, n int);
 INSERT INTO item SELECT generate_series(1, 8), 0;
 SELECT mlcache.attach('item', key => 'item:{id}');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my @writers = map { MlcSession->new($t) } 0 .. 1;
 

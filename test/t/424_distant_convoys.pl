@@ -17,12 +17,11 @@ $t->wait_for('the link', sub { -S $far });
 $t->sql(<<"SQL");
 CREATE EXTENSION mlcache;
 CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url 'unix://$far', $TIMEOUTS);
-CREATE TABLE fence (n int);
 CREATE TABLE item (id int PRIMARY KEY, n int);
 INSERT INTO item VALUES (1, 0), (2, 0);
 SELECT mlcache.attach('item', key => 'item:{id}', consistency => 'strong');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 # The relay would sweep a mark that is left behind.
 $t->set_relay_fault('relay-turn=wait');

@@ -38,7 +38,7 @@ SELECT mlcache.attach(name::regclass, name || ':{id}') FROM unnest('{item,tree,c
 SELECT mlcache.attach('firm', 'firm:{id}', consistency => 'strong');
 SELECT mlcache.watch('watched');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my ($writer, $other) = map { MlcSession->new($t) } 1 .. 2;
 my $relay = $t->running_relay;

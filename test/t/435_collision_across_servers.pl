@@ -13,12 +13,11 @@ my $other = MlcRedis->new('second')->start;
 
 $t->sql(<<"SQL");
 CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $other->url ]}', $TIMEOUTS);
-CREATE TABLE fence (n int);
 CREATE TABLE item AS SELECT 0 AS n;
 CREATE TABLE job (id int PRIMARY KEY);
 SELECT mlcache.watch('item'), mlcache.attach('job', key => 'job:{id}', servers => '{second}');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 # What a client of the first server reads after the statement, and its number of hits.
 sub read_after

@@ -19,7 +19,7 @@ CREATE TABLE reply_2 PARTITION OF reply DEFAULT;
 CREATE SEQUENCE own START 77;
 SELECT mlcache.attach('fence', 'fence:{n}');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my $session = <<'SQL';
 SELECT lastval(), (SELECT md5(string_agg(setting || source, ',' ORDER BY name)) FROM pg_settings WHERE name !~ '^plpgsql'),

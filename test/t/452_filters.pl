@@ -56,7 +56,7 @@ SELECT mlcache.attach('offer', 'shared:{id}', filter => 'id > 1');
 SELECT mlcache.attach('offer', tag => 'running', filter => 'ends > now()');
 SET TimeZone = 'Asia/Tokyo'; SET extra_float_digits = -12;
 SQL
-$t->wait_applied;
+$t->quiesce;
 $t->sql(q{SELECT pg_create_logical_replication_slot('events', 'mlcache')});
 
 # The keys and tags that a change invalidates.

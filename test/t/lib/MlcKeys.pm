@@ -18,16 +18,6 @@ sub new
 	return $class->SUPER::new($name, no_tables => 1, %options);
 }
 
-# Runs statements, and waits until Redis has their changes.
-sub apply
-{
-	my ($self, $sql) = @_;
-	my $out = $self->sql("$sql; SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')");
-
-	$out =~ /^t\z/m or die "not applied: $sql\n" . $self->state_of_affairs;
-	return;
-}
-
 # The errors, warnings and notices of some statements.
 sub messages
 {

@@ -431,6 +431,16 @@ sub wait_applied
 	return $version;
 }
 
+# Runs statements, and waits for no more than mlcache.wait_applied() promises.
+sub apply
+{
+	my ($self, $sql) = @_;
+	my $out = $self->sql("$sql\n; SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')");
+
+	$out =~ /^t\z/m or die "not applied: $sql\n" . $self->state_of_affairs;
+	return;
+}
+
 # The barrier of test/lib/quiesce.sql.  Returns a version that all servers have.
 sub quiesce
 {
