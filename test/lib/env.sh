@@ -123,6 +123,9 @@ mlc_exec()
 }
 mlc_as() { (mlc_exec "$@"); }
 
+# For PGOPTIONS.  An isolation spec cannot include a file, so it gets the barrier's SQL in a setting.
+mlc_barrier_option() { echo "-c mlctest.barrier=$(base64 <"$MLC_TOP/test/lib/quiesce.sql" | tr -d '\n')"; }
+
 mlc_exit_functions=()
 
 mlc_on_exit() { mlc_exit_functions=("$1" "${mlc_exit_functions[@]}"); }

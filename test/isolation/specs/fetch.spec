@@ -5,6 +5,7 @@
 setup
 {
 	CREATE EXTENSION mlcache;
+	DO $$ BEGIN EXECUTE convert_from(decode(current_setting('mlctest.barrier'), 'base64'), 'UTF8'); END $$;
 	DO $$ BEGIN EXECUTE format(
 		'CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %L, timeout ''60000'', connect_timeout ''60000'')',
 		current_setting('mlctest.redis_url')); END $$;
@@ -46,25 +47,13 @@ setup
 		v := mlcache.fetch('sum', 'SELECT sum(v) AS v FROM k', NULL, NULL, ARRAY['k'])->0->>'v';
 		source := (mlcache.last_read()).source;
 	END $$;
-	CREATE FUNCTION settle() RETURNS bool LANGUAGE sql AS
-	'SELECT mlcache.wait_applied(mlcache.last_commit_version(), ''60 s'')';
 }
 # the relay, which is yet to come, begins with this
 setup { ALTER SYSTEM SET mlcache.fault_points = 'relay-before-applying=wait'; }
 setup { SELECT pg_reload_conf(); }
 # braces would end the block
 setup { SELECT 1 FROM mlcache.attach('k', tag => 'k'); }
-# until the relay is armed
-setup
-{
-	DO $$
-	BEGIN
-		PERFORM mlcache.wait_applied(mlcache.fill_version(), '60 s');
-		WHILE NOT EXISTS (SELECT FROM mlcache.stat_servers WHERE state = 'armed') LOOP
-			PERFORM pg_sleep(0.02);
-		END LOOP;
-	END $$;
-}
+setup { DO $$ BEGIN PERFORM mlctest.quiesce(); END $$; }
 # sessions have dropped everything: the relay is to have noticed
 teardown
 {
@@ -103,7 +92,7 @@ step change		{ UPDATE k SET v = v + 1 WHERE id = 1; }
 step untag		{ SELECT mlcache.invalidate_tag('k'); }
 step unkey		{ SELECT mlcache.invalidate('sum'); }
 step unpattern	{ SELECT mlcache.invalidate_pattern('#*:sum'); }
-step settle		{ SELECT settle(); }
+step settle		{ SELECT mlctest.quiesce(); }
 step set1		{ SELECT mlcache.set('note', 'one', tags => ARRAY['k']); }
 step set2		{ SELECT mlcache.set('note', 'two'); }
 step delete		{ SELECT mlcache.delete('note'); }
@@ -116,7 +105,7 @@ teardown
 	SET client_min_messages = warning;
 	DROP TABLE k;
 	DROP EXTENSION mlcache CASCADE;
-	DROP FUNCTION hold, free, caught, read, read_note, stopped_read, settle;
+	DROP FUNCTION hold, free, caught, read, read_note, stopped_read;
 }
 
 # a session that can be stopped

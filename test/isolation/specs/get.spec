@@ -5,6 +5,7 @@
 setup
 {
 	CREATE EXTENSION mlcache;
+	DO $$ BEGIN EXECUTE convert_from(decode(current_setting('mlctest.barrier'), 'base64'), 'UTF8'); END $$;
 	DO $$ BEGIN EXECUTE format(
 		'CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %L, timeout ''60000'', connect_timeout ''60000'')',
 		current_setting('mlctest.redis_url')); END $$;
@@ -41,25 +42,13 @@ setup
 		v := coalesce(mlcache.get(key)::json->>'v', 'none');
 		source := (mlcache.last_read()).source;
 	END $$;
-	CREATE FUNCTION settle() RETURNS bool LANGUAGE sql AS
-	'SELECT mlcache.wait_applied(mlcache.last_commit_version(), ''60 s'')';
 }
 # the relay, which is yet to come, begins with this
 setup { ALTER SYSTEM SET mlcache.fault_points = 'relay-before-applying=wait'; }
 setup { SELECT pg_reload_conf(); }
 # braces would end the block
 setup { SELECT 1 FROM mlcache.attach('k', key => format('k:%sid%s', chr(123), chr(125))); }
-# until the relay is armed
-setup
-{
-	DO $$
-	BEGIN
-		PERFORM mlcache.wait_applied(mlcache.fill_version(), '60 s');
-		WHILE NOT EXISTS (SELECT FROM mlcache.stat_servers WHERE state = 'armed') LOOP
-			PERFORM pg_sleep(0.02);
-		END LOOP;
-	END $$;
-}
+setup { DO $$ BEGIN PERFORM mlctest.quiesce(); END $$; }
 # sessions have dropped everything: the relay is to have noticed
 teardown
 {
@@ -93,7 +82,7 @@ teardown		{ ALTER SYSTEM RESET mlcache.fault_points; }
 # the writer
 session w
 step change		{ UPDATE k SET v = v + 1 WHERE id = 1; }
-step settle		{ SELECT settle(); }
+step settle		{ SELECT mlctest.quiesce(); }
 step begin		{ BEGIN; }
 step rr			{ BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM k; }
 step wget		{ SELECT * FROM read('k:1'); }
@@ -101,22 +90,12 @@ step rollback	{ ROLLBACK; }
 step truncate	{ TRUNCATE k; }
 step detach		{ SELECT mlcache.detach('k'); }
 step attach	{ SELECT 1 FROM mlcache.attach('k', key => format('k:%sid%s', chr(123), chr(125))); }
-step armed
-{
-	DO $$
-	BEGIN
-		PERFORM mlcache.wait_applied(mlcache.fill_version(), '60 s');
-		WHILE NOT EXISTS (SELECT FROM mlcache.stat_servers WHERE state = 'armed') LOOP
-			PERFORM pg_sleep(0.02);
-		END LOOP;
-	END $$;
-}
 teardown
 {
 	SET client_min_messages = warning;
 	DROP TABLE k;
 	DROP EXTENSION mlcache CASCADE;
-	DROP FUNCTION hold, free, caught, read, stopped_read, settle;
+	DROP FUNCTION hold, free, caught, read, stopped_read;
 }
 
 # a reader that can be stopped
@@ -135,7 +114,7 @@ step get2		{ SELECT * FROM read('k:1'); }
 # the statement has its snapshot before it can be stopped
 step oldsnapshot { SELECT v, source FROM stopped_read('k:1'); }
 step change2	{ UPDATE k SET v = v + 1 WHERE id = 1; }
-step settle2	{ SELECT settle(); }
+step settle2	{ SELECT mlctest.quiesce(); }
 teardown		{ SELECT pg_reload_conf(); }
 
 # Between the closing of L1 and the first command to Redis: the old value may
@@ -168,4 +147,4 @@ permutation rr change2 wget settle2 get rollback get
 # Leases die with all entries of a rule: when its table is emptied, and when the
 # rule goes.
 permutation holdfill sget truncate freefill settle get get2
-permutation holdfill svalue detach change freefill attach armed get
+permutation holdfill svalue detach change freefill attach settle get

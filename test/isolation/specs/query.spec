@@ -4,6 +4,7 @@
 setup
 {
 	CREATE EXTENSION mlcache;
+	DO $$ BEGIN EXECUTE convert_from(decode(current_setting('mlctest.barrier'), 'base64'), 'UTF8'); END $$;
 	DO $$ BEGIN EXECUTE format(
 		'CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %L, timeout ''60000'', connect_timeout ''60000'')',
 		current_setting('mlctest.redis_url')); END $$;
@@ -40,24 +41,12 @@ setup
 		PERFORM pg_advisory_xact_lock_shared(classid, objid) FROM mlcache.fault_lock('of this test');
 		SELECT * INTO v, source FROM read();
 	END $$;
-	CREATE FUNCTION settle() RETURNS bool LANGUAGE sql AS
-	'SELECT mlcache.wait_applied(mlcache.last_commit_version(), ''60 s'')';
 }
 # the relay, which is yet to come, begins with this
 setup { ALTER SYSTEM SET mlcache.fault_points = 'relay-before-applying=wait'; }
 setup { SELECT pg_reload_conf(); }
 setup { SELECT 1 FROM mlcache.watch('k'); }
-# until the relay is armed
-setup
-{
-	DO $$
-	BEGIN
-		PERFORM mlcache.wait_applied(mlcache.fill_version(), '60 s');
-		WHILE NOT EXISTS (SELECT FROM mlcache.stat_servers WHERE state = 'armed') LOOP
-			PERFORM pg_sleep(0.02);
-		END LOOP;
-	END $$;
-}
+setup { DO $$ BEGIN PERFORM mlctest.quiesce(); END $$; }
 # sessions have dropped everything: the relay is to have noticed
 teardown
 {
@@ -96,7 +85,7 @@ teardown		{ ALTER SYSTEM RESET mlcache.fault_points; }
 
 session w
 step change		{ UPDATE k SET v = v + 1 WHERE id = 1; }
-step settle		{ SELECT settle(); }
+step settle		{ SELECT mlctest.quiesce(); }
 step attach		{ SET client_min_messages = warning; SELECT 1 FROM mlcache.attach('k', key => 'k:' || chr(123) || 'id' || chr(125), merge => jsonb_build_object('v', 'sum')); }
 step merge		{ SELECT mlcache.merge('k:1', jsonb_build_object('v', 1)); }
 step own		{ SELECT * FROM read(min_version => mlcache.last_commit_version()); }
@@ -105,7 +94,7 @@ teardown
 	SET LOCAL client_min_messages = warning;
 	DROP TABLE k;
 	DROP EXTENSION mlcache CASCADE;
-	DROP FUNCTION hold, free, caught, read, stopped_read, settle;
+	DROP FUNCTION hold, free, caught, read, stopped_read;
 }
 
 # a session that can be stopped

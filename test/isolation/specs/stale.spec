@@ -5,6 +5,7 @@
 setup
 {
 	CREATE EXTENSION mlcache;
+	DO $$ BEGIN EXECUTE convert_from(decode(current_setting('mlctest.barrier'), 'base64'), 'UTF8'); END $$;
 	DO $$ BEGIN EXECUTE format(
 		'CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %L, timeout ''60000'', connect_timeout ''60000'')',
 		current_setting('mlctest.redis_url')); END $$;
@@ -41,23 +42,11 @@ setup
 		v := coalesce(mlcache.get(key)::json->>'v', 'none');
 		source := (mlcache.last_read()).source;
 	END $$;
-	CREATE FUNCTION settle() RETURNS bool LANGUAGE sql AS
-	'SELECT mlcache.wait_applied(mlcache.last_commit_version(), ''60 s'')';
 }
 # braces would end the block
 setup { SELECT 1 FROM mlcache.attach('k', key => format('k:%sid%s', chr(123), chr(125)), stale => '1 min'); }
 setup { SELECT 1 FROM mlcache.attach('k', key => format('l:%sid%s', chr(123), chr(125))); }
-# until the relay is armed
-setup
-{
-	DO $$
-	BEGIN
-		PERFORM mlcache.wait_applied(mlcache.fill_version(), '60 s');
-		WHILE NOT EXISTS (SELECT FROM mlcache.stat_servers WHERE state = 'armed') LOOP
-			PERFORM pg_sleep(0.02);
-		END LOOP;
-	END $$;
-}
+setup { DO $$ BEGIN PERFORM mlctest.quiesce(); END $$; }
 # sessions have dropped everything: the relay is to have noticed
 teardown
 {
@@ -77,14 +66,14 @@ step freeload	{ SELECT free('get-before-load'); }
 
 session w
 step change		{ UPDATE k SET v = v + 1 WHERE id = 1; }
-step settle		{ SELECT settle(); }
+step settle		{ SELECT mlctest.quiesce(); }
 step truncate	{ TRUNCATE k; }
 teardown
 {
 	SET client_min_messages = warning;
 	DROP TABLE k;
 	DROP EXTENSION mlcache CASCADE;
-	DROP FUNCTION hold, free, caught, read, stopped_read, settle;
+	DROP FUNCTION hold, free, caught, read, stopped_read;
 }
 
 # a reader that can be stopped while it loads

@@ -5,6 +5,7 @@
 setup
 {
 	CREATE EXTENSION mlcache;
+	DO $$ BEGIN EXECUTE convert_from(decode(current_setting('mlctest.barrier'), 'base64'), 'UTF8'); END $$;
 	DO $$ BEGIN EXECUTE format(
 		'CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %L, timeout ''60000'', connect_timeout ''60000'')',
 		current_setting('mlctest.redis_url')); END $$;
@@ -42,16 +43,7 @@ setup
 	SELECT 1 FROM mlcache.attach('k', key => format('g:%sgrp%s', chr(123), chr(125)), consistency => 'strong',
 		loader => 'SELECT json_build_object(''v'', sum(v)) FROM k WHERE grp = $1');
 }
-setup
-{
-	DO $$
-	BEGIN
-		PERFORM mlcache.wait_applied(mlcache.fill_version(), '60 s');
-		WHILE NOT EXISTS (SELECT FROM mlcache.stat_servers WHERE state = 'armed') LOOP
-			PERFORM pg_sleep(0.02);
-		END LOOP;
-	END $$;
-}
+setup { DO $$ BEGIN PERFORM mlctest.quiesce(); END $$; }
 teardown
 {
 	BEGIN;
@@ -81,7 +73,7 @@ step wown		{ SELECT * FROM read('k:1'); }
 step wcommit	{ COMMIT; }
 step wafter		{ SELECT * FROM read('k:1'); }
 step wgroup		{ SELECT * FROM read('g:1'); }
-step settle		{ SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s'); }
+step settle		{ SELECT mlctest.quiesce(); }
 
 session h
 step hmarked	{ SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('strong-after-quarantine'); }

@@ -5,6 +5,7 @@
 setup
 {
 	CREATE EXTENSION mlcache;
+	DO $$ BEGIN EXECUTE convert_from(decode(current_setting('mlctest.barrier'), 'base64'), 'UTF8'); END $$;
 	DO $$ BEGIN EXECUTE format(
 		'CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %L, timeout ''60000'', connect_timeout ''60000'')',
 		current_setting('mlctest.redis_url')); END $$;
@@ -35,8 +36,6 @@ setup
 		v := coalesce(mlcache.get(key)::json->>'v', 'none');
 		source := (mlcache.last_read()).source;
 	END $$;
-	CREATE FUNCTION settle() RETURNS bool LANGUAGE sql AS
-	'SELECT mlcache.wait_applied(mlcache.last_commit_version(), ''60 s'')';
 	-- waits until a mark that its owner cannot end has been ended by the relay
 	CREATE FUNCTION served(key text) RETURNS bool LANGUAGE plpgsql AS $$
 	BEGIN
@@ -54,17 +53,7 @@ setup { ALTER SYSTEM SET mlcache.fault_points = 'relay-before-applying=wait'; }
 setup { SELECT pg_reload_conf(); }
 # braces would end the block
 setup { SELECT 1 FROM mlcache.attach('k', key => format('k:%sid%s', chr(123), chr(125)), consistency => 'strong'); }
-# until the relay is armed
-setup
-{
-	DO $$
-	BEGIN
-		PERFORM mlcache.wait_applied(mlcache.fill_version(), '60 s');
-		WHILE NOT EXISTS (SELECT FROM mlcache.stat_servers WHERE state = 'armed') LOOP
-			PERFORM pg_sleep(0.02);
-		END LOOP;
-	END $$;
-}
+setup { DO $$ BEGIN PERFORM mlctest.quiesce(); END $$; }
 # sessions have dropped everything: the relay is to have noticed
 teardown
 {
@@ -99,7 +88,7 @@ teardown		{ ALTER SYSTEM RESET mlcache.fault_points; }
 session w
 setup			{ SET mlcache.fault_points = 'strong-before-quarantine=wait, strong-after-quarantine=wait'; }
 step change		{ UPDATE k SET v = v + 1 WHERE id = 1; }
-step settle		{ SELECT settle(); }
+step settle		{ SELECT mlctest.quiesce(); }
 step begin		{ BEGIN; }
 step prepare	{ PREPARE TRANSACTION 'mlctest'; }
 step finish		{ COMMIT PREPARED 'mlctest'; }
@@ -110,7 +99,7 @@ teardown
 	SET client_min_messages = warning;
 	DROP TABLE k;
 	DROP EXTENSION mlcache CASCADE;
-	DROP FUNCTION hold, free, caught, read, settle, served;
+	DROP FUNCTION hold, free, caught, read, served;
 }
 
 # a reader that can be stopped
@@ -127,15 +116,6 @@ step get2		{ SELECT * FROM read('k:1'); }
 # where from depends on whether the relay has come by
 step vget		{ SELECT v FROM read('k:1'); }
 step served		{ SELECT served('k:1'); }
-step armed
-{
-	DO $$
-	BEGIN
-		WHILE NOT EXISTS (SELECT FROM mlcache.stat_servers WHERE state = 'armed') LOOP
-			PERFORM pg_sleep(0.02);
-		END LOOP;
-	END $$;
-}
 teardown		{ SELECT pg_reload_conf(); }
 
 # A lease dies with the quarantine: what was loaded before the commit is not
@@ -162,4 +142,4 @@ permutation get begin change prepare get get2 finish vget settle vget served vge
 permutation get begin change prepare get undo vget settle vget served vget
 
 # A reader that holds a lease of a table that is emptied.
-permutation holdfill sget truncate freefill vget armed vget
+permutation holdfill sget truncate freefill vget settle vget
