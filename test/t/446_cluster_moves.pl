@@ -152,12 +152,11 @@ ok(!is_left_after('TRUNCATE page', 'move_keys'), 'also while its hash slot is on
 # One master is slow, and set aside, at the moment when another is connected anew.  Returns the log.
 sub connect_beside_slow_master
 {
-	my ($until, @faults) = @_;
-	local $t->{always} = [];
+	my ($until, $deadline, @faults) = @_;
 	my ($slow, $other, $killed) = @old;
 	my $key = 'free:' . $cluster->key_in($cluster->first_slot($other));
 
-	$t->set_relay_fault(@faults);
+	$t->set_relay_conf("mlctest.deadlines = '$deadline'", @faults);
 	my $holder = $t->hold('relay-slow-master');
 	my $position = $t->log_position;
 
@@ -175,9 +174,9 @@ sub connect_beside_slow_master
 	return PostgreSQL::Test::Utils::slurp_file($t->node->logfile, $position);
 }
 
-unlike(connect_beside_slow_master(sub { $t->wait_held('relay-slow-master') }, 'relay-slow-master=wait', 'relay-slow-deadline=skip'),
+unlike(connect_beside_slow_master(sub { $t->wait_held('relay-slow-master') }, 'missing-master', 'relay-slow-master=wait'),
 	qr/delivered once more/, 'a slow master is not taken down by another that connects');
-like(connect_beside_slow_master(sub { $t->wait_log(qr/delivered once more/, @_) }, 'relay-gathering-deadline=skip'),
+like(connect_beside_slow_master(sub { $t->wait_log(qr/delivered once more/, @_) }, 'silent-master'),
 	qr/delivered once more(?:(?!starting logical decoding).)*:$old[0]{port}" is connected/s,
 	'one that is too slow is connected anew before changes come again');
 

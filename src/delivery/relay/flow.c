@@ -14,6 +14,7 @@
 #include "postgres.h"
 
 #include "base/clock.h"
+#include "base/deadline.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "delivery/deliver/aside.h"
@@ -316,7 +317,7 @@ find_slow_master(int64 deadline)
 		if (target->server->options.nseeds == 0 || !target->aside || mlc_pipeline_is_idle(target))
 			continue;
 		if ((mlc_clock_ms() < deadline && !mlc_pipeline_is_silent(target, SLOW_PATIENCE)) ||
-			MLC_FAULT_SKIP("relay-slow-deadline"))
+			!mlc_deadline_applies("silent-master"))
 			return target;
 	}
 	return NULL;

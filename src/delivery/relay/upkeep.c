@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #include "base/clock.h"
+#include "base/deadline.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "delivery/cluster/group.h"
@@ -428,7 +429,7 @@ mlc_upkeep_connect(void)
 		if (!connect_due(destination))
 			continue;
 		deadline = mlc_clock_ms() + GATHERING;
-		while (expects_more(destination) && (mlc_clock_ms() < deadline || MLC_FAULT_SKIP("relay-gathering-deadline")))
+		while (expects_more(destination) && !mlc_deadline_passed("missing-master", deadline))
 		{
 			pg_usleep(GATHERING_POLL);
 			CHECK_FOR_INTERRUPTS();
