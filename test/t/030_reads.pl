@@ -113,7 +113,7 @@ for my $fault ([ 'l1-close', 'relay' ], [ 'get-own-writes', 'reader' ])
 		return finish_history()->{nviolations} > 0;
 	}, "without $name the history shows it");
 	$t->clear_fault;
-	$t->wait_applied;
+	$t->quiesce;
 	# what is wrong now stays so until the row changes again
 	$t->sql("UPDATE $_ SET ver = ver + 1") for qw(h u g);
 	is_coherent("after $name");
@@ -141,8 +141,7 @@ is($answer->{row}, 100, 'without Redis, every read gives the row');
 is($answer->{t}, 100, 'and none fails');
 $t->sql('UPDATE h SET ver = ver + 1 WHERE id = 1');
 $t->redis->start;
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 $t->wait_for('filling again', sub { (sources(5)->{L1} // 0) == 5 });
 is_coherent('after Redis was away');
 

@@ -54,7 +54,7 @@ for (
 	$t->ok_soon(sub { $load->violations > 0 }, "without $fault it is seen");
 	$load->stop;
 	$t->clear_fault;
-	$t->wait_applied;
+	$t->quiesce;
 	$t->sql('UPDATE doc SET ver = ver + 1');
 	$t->sql("SELECT mlcache.invalidate_pattern('free:*'), mlcache.invalidate_pattern('note:*')");
 	$t->sql('SELECT mlcache.set(\'free:1\', (SELECT ver::text FROM doc WHERE id = 1))');

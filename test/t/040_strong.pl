@@ -137,7 +137,7 @@ sub without_relay
 	$action->();
 	$t->clear_fault;
 	$holder->quit;
-	$t->wait_applied;
+	$t->quiesce;
 	return;
 }
 
@@ -289,7 +289,7 @@ between_quarantine_and_commit('cancelled');
 	$t->clear_fault;
 	$holder->quit;
 	wait_done($session);
-	$t->wait_applied;
+	$t->quiesce;
 }
 
 # ---------- a backend is killed ----------
@@ -406,8 +406,7 @@ sub flush_under_commit
 	wait_done($session);
 	$t->clear_fault;
 	$third->quit if $third;
-	$t->wait_armed;
-	$t->wait_applied;
+	$t->quiesce;
 	reads_like_its_row($key, 'armed when it is over');
 }
 
@@ -436,7 +435,7 @@ for my $how ('paused', 'down')
 	$how eq 'paused' ? $t->redis->thaw : $t->redis->start;
 	$t->wait_for('the armed server', sub {
 		$t->node->psql('postgres', 'UPDATE s SET n = n + 1 WHERE id = 52') == 0 });
-	$t->wait_applied;
+	$t->quiesce;
 	is_free($_) for ('s:51', 'd:51');
 	reads_like_its_row($_, "$how: $_ afterwards") for ('s:51', 'd:51');
 }
@@ -521,8 +520,7 @@ sub change_all
 	for my $skip (0, 1)
 	{
 		$t->sql('TRUNCATE s; INSERT INTO s SELECT g, 1, g % 10 FROM generate_series(1, 100) g');
-		$t->wait_applied;
-		$t->wait_armed;
+		$t->quiesce;
 		warm('s:71', 's:72');
 		without_relay(sub {
 			my $skipped = $skip ? 'strong-quarantine=skip,strong-release=skip' : '';

@@ -171,7 +171,7 @@ $_->finish for splice @runs;
 my $relay = $t->running_relay;
 my $position = $t->log_position;
 
-$t->wait_applied;
+$t->quiesce;
 $t->stop_asleep($relay);
 $t->sql("\\set free true\n$script");
 work('false');
@@ -208,7 +208,7 @@ $t->sql('SELECT mlcache.disable()');
 $t->wait_applied;
 is($t->sql(q{SELECT mlcache.get('count') FROM mlcache.lock_acquire_xact('count')}), 0, 'nor does disable()');
 $t->sql('SELECT mlcache.enable()');
-$t->wait_applied;
+$t->quiesce;
 $t->redis->command(qw(ACL SETUSER default -mget));
 is($session->ask(q{SELECT mlcache.exists('unset');}), 'f', 'a reader without a lock takes that for a miss');
 for my $mark (q{mlcache.lock_acquire_xact('count')}, q{mlcache.fence_check('count', mlcache.lock_token())},

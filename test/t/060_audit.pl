@@ -38,7 +38,7 @@ for my $table (@tables)
 {
 	$t->sql("INSERT INTO $table SELECT g, 0, repeat('x', 40) FROM generate_series(1, $rows) g");
 }
-$t->wait_applied;
+$t->quiesce;
 fill();
 
 sub fill
@@ -139,7 +139,7 @@ for my $table (@tables)
 		"$table:1003" => 'unguarded', "$table:1004" => 'unguarded',
 		"$table:9999" => 'orphan', "$table:1006" => 'stale', "$table:1234" => 'stale');
 }
-$t->wait_applied;
+$t->quiesce;
 $t->clear_fault;
 
 # strong rules need no event: the quarantine has removed the entry
@@ -238,7 +238,7 @@ $t->wait_log(qr/server "redis" is armed/, $position);
 
 fill();
 $t->sql("UPDATE r SET v = v + 1");
-$t->wait_applied;
+$t->quiesce;
 is_deeply(audit(), {}, 'after Redis came back empty and was filled, nothing is found');
 for my $table (@tables)
 {
@@ -251,14 +251,14 @@ $redis->command('DEL', 'r:1007', 'mlc:{r:1007}');
 start_load();
 let_write(100);
 is(scalar keys %{ audit(', repair => true') }, 3 * @tables + 1, 'repairs are reported');
-$t->wait_applied;
+$t->quiesce;
 $t->wait_for('refreshed', sub { $redis->command('EXISTS', 'r:1001', 'r:1003', 'r:1007') == 3 });
 is_deeply(audit(), {}, 'and nothing is found afterwards');
 is($redis->command('EXISTS', map { ("$_:9999", "$_:1003") } grep { $_ ne 'd' && $_ ne 'r' } @tables), 0, 'bad copies are gone');
 stop_load();
 
 # a stale line of L1, whether or not Redis has the key
-$t->wait_applied;				# changes of weak rules, too
+$t->quiesce;				# changes of weak rules, too
 for my $table (qw(u i))
 {
 	$t->sql("SELECT mlcache.get('$table:1400')");
@@ -268,7 +268,7 @@ for my $table (qw(u i))
 	$t->set_relay_fault();
 	is($t->sql("SELECT key, class, server FROM mlcache.audit('$table', repair => true)"), "$table:1400|stale|L1",
 		"a stale line of L1 is found ($table)");
-	$t->wait_applied;
+	$t->quiesce;
 }
 is_deeply(audit(), {}, 'and repaired');
 

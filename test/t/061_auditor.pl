@@ -56,7 +56,7 @@ $t->wait_log(qr/cached copy "i:201" on server "redis" is unguarded/, $position);
 $t->wait_for('violations', sub { $consistency->('violations', '1 h') >= 2 });
 is($consistency->('per_million > 0 AND nines < 6', '1 h'), 't', 'and counted');
 $t->sql("SELECT count(*) FROM mlcache.audit('i', repair => true)");
-$t->wait_applied;
+$t->quiesce;
 
 # a loader that fails stops nobody
 $position = $t->log_position;

@@ -18,7 +18,7 @@ SELECT mlcache.attach('r', key => 'r:{id}', action => 'replicate');
 SQL
 $t->wait_armed;
 $t->sql("INSERT INTO $_ SELECT g, 0 FROM generate_series(1, 300) g") for qw(u r);
-$t->wait_applied;
+$t->quiesce;
 $t->sql("SELECT count(value) FROM mlcache.mget(ARRAY(SELECT 'u:' || g FROM generate_series(1, 300) g))");
 
 sub audit
@@ -44,7 +44,7 @@ for my $id (41 .. 50)
 }
 is(join("\n", sort split /\n/, audit('false')), join("\n", sort @expected), 'on every master, what is wrong is found');
 audit('true');
-$t->wait_applied;
+$t->quiesce;
 $t->is_soon(sub { audit('false') }, '', 'and repaired');
 
 $t->set_conf('mlcache.audit_rate = 1000');

@@ -196,7 +196,7 @@ CREATE TABLE cold (id int PRIMARY KEY);
 INSERT INTO cold SELECT generate_series(1, 1000);
 SELECT mlcache.attach('cold', key => 'cold:{id}');
 SQL
-$t->wait_applied;
+$t->quiesce;
 $t->sql('SELECT mlcache.reset_stats()');
 
 # For all that we know, these are the few misses of a client that takes its hits from Redis.

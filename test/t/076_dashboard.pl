@@ -112,7 +112,7 @@ ALTER TABLE p ADD PRIMARY KEY (id);
 SELECT mlcache.attach('p', key => 'p:{id}');
 CREATE ROLE exporter LOGIN IN ROLE pg_monitor;
 SQL
-	$t->wait_applied;
+	$t->quiesce;
 	$t->sql("SELECT mlcache.get('p:1') FROM generate_series(1, 3); SELECT mlcache.audit('p')");
 	start_prometheus($t->node);
 	$t->wait_for('two scrapes', sub { series('count_over_time(mlcache_server_armed[1h]) > 1') });

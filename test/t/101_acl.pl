@@ -34,8 +34,7 @@ CREATE TABLE s (id int PRIMARY KEY, n int);
 INSERT INTO s VALUES (1, 1), (2, 2);
 SELECT mlcache.attach('s', key => 's:{id}', consistency => 'strong');
 SQL
-$t->wait_armed;
-$t->wait_applied;
+$t->quiesce;
 is($t->sql("SELECT mlcache.get('s:1')::json->>'n'; SELECT source FROM mlcache.last_read()"),
 	"1\nload", 'a reader fills');
 is($t->sql("UPDATE s SET n = 3 WHERE id = 1; SELECT mlcache.get('s:1')::json->>'n'"),
@@ -45,7 +44,7 @@ is($t->sql("SELECT mlcache.lock_acquire('a') IS NOT NULL; SELECT mlcache.lock_re
 $t->redis->command('FCALL', 'mlc_lock', 0, $t->ns, 'b', 'somebody', 'X', 60000, 0);
 is($t->sql("SELECT mlcache.lock_acquire('b:c', wait => '50 ms') IS NULL"), 't', 'a lock that is held outside');
 $t->sql("SELECT mlcache.attach('s', tag => 'front')");
-$t->wait_applied;
+$t->quiesce;
 for my $n (1 .. 3)
 {
 	$t->sql("SELECT mlcache.set('banner:$n', '<b>Sale</b>', tags => '{front}')");
@@ -64,7 +63,7 @@ is($t->sql("SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlcac
 $t->wait_applied;
 is($t->sql("SELECT count(*) FROM mlcache.audit('s')"), 0, 'and its repair');
 $t->sql('TRUNCATE s');
-$t->wait_applied;
+$t->quiesce;
 is($t->sql('SELECT count(*) FROM mlcache.check_setup() WHERE NOT ok'), 0, 'check_setup is content');
 # a new server: the library is loaded, what there was is purged
 my $position = $t->log_position;

@@ -23,8 +23,7 @@ SELECT mlcache.attach(t, key => t || ':{id}', consistency => 'strong') FROM unne
 SELECT mlcache.attach(t, key => t || ':{id}', capture => 'trigger') FROM unnest('{captured,altered,kept}'::regclass[]) t;
 SELECT mlcache.attach('loaded', key => 'loaded:{id}', loader => 'SELECT document()');
 SQL
-$t->wait_applied;
-$t->wait_armed;
+$t->quiesce;
 $t->sql(join '', map { "SELECT mlcache.get('$_:1');" } @tables);
 is($t->redis->command('EXISTS', map { "$_:1" } @tables), scalar @tables, 'everything is cached');
 
@@ -61,8 +60,7 @@ DROP TABLE unseen;
 SQL
 
 preload('mlcache');
-$t->wait_applied;
-$t->wait_armed;
+$t->quiesce;
 is($t->redis->command('EXISTS', "$_:1"), 0, "$_: the old entry is gone") for qw(gone captured altered loaded);
 is($t->redis->command('EXISTS', 'kept:1'), 1, 'what did not change is still cached');
 
@@ -71,7 +69,7 @@ is($t->sql($findings), 'rule without table|unseen:{id}', 'a rule that was left b
 is($t->sql("SELECT mlcache.repair_rules(); $findings"), 1, 'and removed by the advice');
 
 $t->sql("CREATE DOMAIN extra AS int; ALTER TABLE kept ADD e extra");
-$t->wait_applied;
+$t->quiesce;
 like($t->sql("SELECT mlcache.get('kept:1')"), qr/"e"/, 'a column of a domain is cached');
 $t->sql('ALTER EVENT TRIGGER mlcache_unwatched_ddl ENABLE ALWAYS');
 preload('');
@@ -85,8 +83,7 @@ CREATE TYPE mood AS ENUM ('sad'); CREATE DOMAIN moods AS mood[]; CREATE TYPE dia
 ALTER TABLE kept ADD d diary DEFAULT '({sad})';
 ALTER EVENT TRIGGER mlcache_unwatched_ddl DISABLE;
 SQL
-$t->wait_applied;
-$t->wait_armed;
+$t->quiesce;
 $t->sql("SELECT mlcache.get('kept:1')");
 like($t->redis->command('GET', 'kept:1'), qr/sad/, 'a label deep in a column is cached');
 preload('');

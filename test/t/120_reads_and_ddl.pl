@@ -66,7 +66,7 @@ is(behind($reload, 'SELECT mlcache.get_row(NULL::k, 2)'), '(2,)', 'get_row');
 $t->sql("CREATE FUNCTION met(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RAISE WARNING ''met''; RETURN true; END'");
 is(scalar(() = behind($reload, "SELECT mlcache.warm('k', 'met(id)')") =~ /WARNING:  met/g), 3, 'warm');
 
-$t->wait_applied;
+$t->quiesce;
 $t->wait_for('a copy', sub { $t->sql("SELECT mlcache.get('doc:1')"); $t->redis->command('EXISTS', 'doc:1') });
 is(behind('TRUNCATE side; INSERT INTO side VALUES (1)', "SELECT count(*) FROM mlcache.audit('doc')"),
 	0, 'audit');
@@ -106,7 +106,7 @@ like(row_on_standby(), qr/does not have the current row/, 'and on one that lags'
 $standby->stop;
 
 # A hot key that fails to load costs the warmer only itself.
-$t->wait_applied;
+$t->quiesce;
 $t->node->psql('postgres', "SELECT mlcache.mget(array_fill('k:$_'::text, '{2000}'))") for 'bad', 3;
 $t->node->stop;
 $t->redis->command('FLUSHALL');

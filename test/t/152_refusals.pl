@@ -91,14 +91,14 @@ is($t->stat('state'), 'refusing', 'so does stat_servers');
 $t->ok_soon(sub { $t->count_log(qr/"alert":"quarantine failed","state":"begin"/, $position) }, 'and an alert');
 $redis->command(qw(ACL SETUSER app ~*));
 is(change('s') . health() . $t->stat('state'), 'armed', 'the next good commit ends it');
-$t->wait_applied;
+$t->quiesce;
 $redis->command(qw(ACL SETUSER app resetkeys ~mlc:* ~other:*));
 change('s');
 $t->sql(health('advice') =~ /without the cache: (.*)/);
 unlike(health(), qr/quarantine failed/, 'so does the advice to go on without the cache');
 $redis->command(qw(ACL SETUSER app ~*));
 $t->advice_ends('caching disabled');
-$t->wait_applied;
+$t->quiesce;
 
 # ---------- without a monitor ----------
 

@@ -27,7 +27,7 @@ SELECT mlcache.attach('s', key => 's:{id}', consistency => 'strong');
 SELECT mlcache.attach('part', key => 's:{id}', consistency => 'strong');
 SELECT mlcache.attach('cold', key => 'cold:{id}');
 SQL
-$t->wait_applied;
+$t->quiesce;
 is($masters[0]->command('CLUSTER', 'SLOTS')->[0][2][0], '?', 'a cluster without host names is served');
 $t->wait_for('the new node', sub { !grep { !MlcCluster::knows($_, 4) } $cluster->running });
 $cluster->wait_ok(0);
@@ -88,7 +88,7 @@ sub wait_masters
 	my ($n) = @_;
 
 	$t->wait_for("$n masters", sub { $t->sql('SELECT count(*) FROM mlcache.stat_nodes') == $n });
-	$t->wait_applied;
+	$t->quiesce;
 }
 
 $cluster->move_slot($_, $extra) for @slots;

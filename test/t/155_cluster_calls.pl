@@ -29,7 +29,7 @@ SELECT mlcache.attach('s', key => 's:{id}', consistency => 'strong');
 SELECT mlcache.attach('u', key => 'u:{id}', consistency => 'strong', action => 'update');
 SELECT mlcache.attach('m', key => 'm:{id}', merge => '{"n": "sum"}');
 SQL
-$t->wait_applied;
+$t->quiesce;
 
 my ($writer, $reader) = map { MlcSession->new($t) } 1 .. 2;
 
@@ -74,7 +74,7 @@ sub during_commit
 # ---------- what it costs ----------
 
 $t->sql('UPDATE e SET n = id');
-$t->wait_applied;
+$t->quiesce;
 cache('e', 100);
 costs_at_most(12, sub { shown('e', 100) == 5050 }, '100 hits take two calls at each master');
 

@@ -55,7 +55,7 @@ sub withstands_load
 	my ($t, $when) = @_;
 	my ($output, $found) = ('', '');
 
-	$t->wait_applied;
+	$t->quiesce;
 	$t->sql("SELECT mlcache.warm('film'), mlcache.warm('release'), mlcache.reset_stats()");
 	my $load = IPC::Run::start(
 		[ qw(pgbench -n -c 4 -t 80 --max-tries 100 -f), "$dir/load", $t->node->connstr('postgres') ],

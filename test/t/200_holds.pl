@@ -76,7 +76,7 @@ is($s->ask('SELECT string_agg(name, \',\' ORDER BY name) FROM mlcache.near_cache
 is(lines('a:1'), 'L1 Invalid, near cache Shared, near cache Shared, redis Shared', 'and share the key');
 cmp_ok($x->peek('a:1')->[1], '>', 0, 'a copy is told its time to live');
 is($writer->ask('UPDATE a SET n = 1 WHERE id = 2') . counter('waits'), 0, 'other keys wait for nobody');
-$t->wait_applied;
+$t->quiesce;
 is(calls_of('UPDATE a SET n = 2 WHERE id = 2'), 'mlc_quarantine mlc_release', 'and cost no call more');
 
 # ---------- a commit waits for each holder ----------
@@ -102,7 +102,7 @@ $y->ack;
 is($writer->ask('SELECT n FROM a WHERE id = 1'), 1, 'the last word lets it commit');
 $t->wait_for('the counters', sub { counter('invalidations, acknowledgements, waits') eq '2|2|1' });
 
-$t->wait_applied;
+$t->quiesce;
 $y->hold('count:0');
 $writer->begin('DELETE FROM b WHERE id = 1');
 $y->told;

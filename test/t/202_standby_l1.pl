@@ -71,7 +71,7 @@ is($s->ask("SELECT sum((value::json->>'n')::int) FROM mlcache.mget(ARRAY("
 like(n('a:01'), qr/this is a standby/, 'what cannot be cached is not tried again and again');
 
 in_l1('a:1');
-$t->wait_applied;
+$t->quiesce;
 my $relay = $t->hold('relay-turn');
 
 # With the relay held, what Redis calls applied does not give the lag away.
@@ -89,7 +89,7 @@ is(n_patiently('a:300'), 2, 'without the wait for replay it gives an old row');
 $s->ask('RESET mlcache.fault_points');
 $t->clear_fault;
 $relay->quit;
-$t->wait_applied;
+$t->quiesce;
 $t->wait_for('a fill', sub { $t->sql("SELECT mlcache.get('a:1')"); n('a:1') !~ /this is a standby/ });
 in_l1('a:1');
 is(n('a:1'), 3, 'but holds what the primary has loaded');
@@ -106,7 +106,7 @@ $t->sql('UPDATE e SET n = 1 WHERE id = 1');
 ok($t->comes_true('the change', sub { n('e:1') eq 1 }), 'until the stream names it');
 
 # The event is trimmed before anybody can read it.
-$t->wait_applied;
+$t->quiesce;
 in_l1('e:1');
 $t->redis->command(@$_) for ['MULTI'], [ 'SET', 'e:1', '{"n":"new"}' ],
   [qw(XADD mlc:events * op update key e:1)], [qw(XADD mlc:events MAXLEN 1 * op update key e:2)], ['EXEC'];

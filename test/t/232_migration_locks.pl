@@ -38,7 +38,7 @@ sub is_cached
 {
 	my ($expected, $what) = @_;
 
-	$t->wait_applied;
+	$t->quiesce;
 	like($t->sql("SELECT mlcache.get('shop:1'); SELECT mlcache.get('shop:1'); SELECT source FROM mlcache.last_read()"),
 		qr/^$expected\n$expected\nL[12]$/, $what);
 }

@@ -35,7 +35,7 @@ SQL
 my $id = 0;
 
 $t->sql("CREATE TABLE fence (n int); $schema");
-$t->wait_applied;
+$t->quiesce;
 
 # Loads these rows until all of them are hits.
 sub come_to_hit
@@ -219,7 +219,7 @@ cache(1001, 1200);
 $t->sql('UPDATE item SET v = v + 1 WHERE id BETWEEN 1001 AND 1200');
 $t->quiesce;
 $t->exit_relay('relay-turn');
-$t->wait_applied;
+$t->quiesce;
 is($t->sql("SELECT source(1, 'bystander')"), 'L2', 'a new relay does not purge for forgotten removals that Redis has had');
 
 depends_on('readsets-forgotten', 'a new relay finds a Redis that lacks them', sub {
@@ -250,7 +250,7 @@ $t->redis->command('FLUSHALL');
 $t->quiesce;
 $t->sql('SELECT count(cached(g)) FROM generate_series(101, 1000) g');
 ok(come_to_hit(1001, 1200), 'new entries are cached although nobody writes');
-$t->wait_applied;
+$t->quiesce;
 cmp_ok(entries($t), '<', 500, 'the old ones have left Redis');
 $t->sql(<<'SQL');
 DO $$ BEGIN

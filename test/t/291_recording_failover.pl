@@ -20,7 +20,7 @@ CREATE TABLE product (id int PRIMARY KEY, price int);
 INSERT INTO product VALUES (1, 0), (2, 0);
 SELECT mlcache.watch('product');
 SQL
-	$t->wait_applied;
+	$t->quiesce;
 	return $t;
 }
 

@@ -120,7 +120,7 @@ is($shop->ask('DELETE FROM tenant WHERE id = 1; UPDATE tenant SET id = 3'), '', 
 my $ones = "SELECT mlcache.query('SELECT count(*) FROM bulk WHERE n = 1')->0->'count', (mlcache.last_read()).source";
 my $rows = "awk ''BEGIN { while (++n <= 200000) print n == 200000 }''";
 
-$t->wait_applied;
+$t->quiesce;
 $t->is_soon($ones, '0|L1', 'a count is cached');
 for ([ "COPY bulk FROM PROGRAM '$rows'", 1 ], [ 'DELETE FROM bulk', 0 ], [ 'INSERT INTO bulk SELECT generate_series(1, 200000) / 200000', 1 ])
 {
@@ -155,7 +155,7 @@ sub peek { return $t->redis->command('FCALL', 'mlc_peek', 1, $_[0], $t->ns)->[0]
 sub prefixes { return join ' ', grep { /^#/ } @{ $t->redis->command('FCALL', 'mlc_look', 0, $t->ns) } }
 
 $t->set_relay_conf('mlcache.read_set_timeout = 1s');
-$t->wait_applied;
+$t->quiesce;
 $t->is_soon($source, 'L1', 'a query is cached');
 $t->sql("SELECT mlcache.get('ruled:1')");
 

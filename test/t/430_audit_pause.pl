@@ -17,7 +17,7 @@ for my $kind ('single', 'cluster')
 	$t->sql(q{CREATE TABLE fence (n int); CREATE TABLE item (id int PRIMARY KEY); INSERT INTO item VALUES (1);
 		SELECT mlcache.attach('item', key => 'item:{id}')});
 	$t->sql(q{ALTER SERVER redis OPTIONS (SET timeout '300', SET connect_timeout '300')});
-	$t->wait_applied;
+	$t->quiesce;
 	$t->wait_for('an entry', sub { $t->sql(q{SELECT mlcache.get('item:1')}) && $t->redis->command('GET', 'item:1') });
 	$t->redis->command('SET', 'item:1', 'garbage');
 	my ($patient, $hasty) = map { MlcSession->new($t) } 1, 2;

@@ -50,7 +50,7 @@ for ([ 'post', 'post:1', 'ALTER TABLE post ADD' ], [ 'parcel', 'parcel:1', 'ALTE
 	my ($table, $key, $add) = @$_;
 
 	$t->sql("$add x int; " . $add =~ s/ADD/DROP/r . ' x');
-	$t->wait_applied;
+	$t->quiesce;
 	$t->sql("SELECT mlcache.get('$key')");
 	$t->set_relay_fault;
 	my $pause = $t->hold('relay-turn');
@@ -245,7 +245,7 @@ is_cached('wanted:1', '{"n":2}', 'whose commit is not lost');
 my $purges = 'SELECT sum(purges) FROM mlcache.stat_rules';
 my $before = $t->sql($purges);
 $_->run('UPDATE purchase SET n = 3') for $application, $migration, MlcJob->new($t);
-$t->wait_applied;
+$t->quiesce;
 is($t->sql($purges), $before, 'later writers purge nothing');
 
 $application->run(q{BEGIN; SET LOCAL mlcache.fault_points = 'ddl-open-writers=skip'; UPDATE purchase SET n = 4});

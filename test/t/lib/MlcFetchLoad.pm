@@ -136,8 +136,7 @@ sub new
 	my ($class, $t) = @_;
 
 	$t->sql($sql =~ s/READER_REST/MlcTest::LONG ? 0 : 0.001/er);
-	$t->wait_armed;
-	$t->wait_applied;
+	$t->quiesce;
 	return bless { t => $t, running => [] }, $class;
 }
 

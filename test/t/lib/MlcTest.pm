@@ -161,7 +161,7 @@ INSERT INTO p SELECT 1000 + g, 0, nextval('ver'), 100 + (g - 1) / 5 FROM generat
 UPDATE r SET ver = nextval('ver') WHERE id < 1000;
 SQL
 	# else what is filled now goes again
-	$self->wait_applied;
+	$self->quiesce;
 }
 
 # ---------- SQL ----------
@@ -414,7 +414,8 @@ sub wait_armed
 	$self->tell_load('calm');
 }
 
-# A commit, and everything up to it has reached the armed Redis.
+# For tests of delivery: a commit, and everything up to it has reached the armed Redis.
+# Unlike the barrier, this does not hurry the relay.
 sub wait_applied
 {
 	my ($self) = @_;
