@@ -2,7 +2,6 @@
 import os
 import sys
 import threading
-import time
 import weakref
 from typing import Any, Callable
 
@@ -61,7 +60,7 @@ class Repeater:
         while True:
             with self.mutex:
                 older = self.steps.copy()
-            time.sleep(self.seconds)
+            threading.Event().wait(self.seconds)    # applications' tests patch time.sleep
             for step in older:
                 try:
                     if step in self.steps and not run(step()):

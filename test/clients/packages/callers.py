@@ -16,6 +16,7 @@ import sys
 import threading
 import types
 import unittest
+from unittest import mock
 
 import anyio
 import asyncpg
@@ -477,6 +478,17 @@ class Renewals(Blocking):
         key = self.outdated_key()
         until(lambda: not self.threads())
         self.assertEqual([self.read(1, await_renewal), *entries()], ["pump", key])
+
+    def test_an_applications_test_may_patch_sleep(self):
+        def note_threads():
+            seen.extend(self.threads())
+
+        seen, sleepers = [], set()
+        with mock.patch("time.sleep", lambda _: sleepers.add(threading.current_thread())):
+            self.read(1, note_threads)
+            thread, = seen
+            thread.join(PATIENCE)
+        self.assertNotIn(thread, sleepers)
 
     @unittest.skipUnless(os.environ.get("MLC_LONG"), "takes 15 s")
     def test_a_load_that_hangs_is_joined_long_before_stale_ends(self):
