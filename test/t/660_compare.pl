@@ -179,7 +179,6 @@ for my $case (
 	[ '{"model": "shop.car", "pk": 2, "fields": {"model": "Model 2", "day_rate": 2.5, "seats": 4, "tags": null}}', qr/19 fresh, 1 stale$/ ],
 	[ '{"model": "Old", "maker": {"day_rate": 2.5, "seats": 4}}', qr/18 fresh, 2 stale$/ ],
 	[ '{"model": "MODEL 2", "seats": 4}', qr/18 fresh, 1 stale, 1 not comparable/ ],
-	[ '{"model": "The Model 2 (new)", "seats": 4}', qr/18 fresh, 1 stale, 1 not comparable/ ],
 	[ '{"model": "MODEL 2", "seats": 5}', qr/18 fresh, 2 stale$/ ],
 	[ '{"model": "Model 21", "seats": 4}', qr/18 fresh, 2 stale$/ ],
 	[ '{"model": "Model 2", "tags": null}', qr/19 fresh, 1 stale$/ ],
@@ -190,13 +189,13 @@ for my $case (
 	$t->redis->command('SET', 'car:2', $case->[0]);
 	like($t->messages($audit), $case->[1], "the audit of $case->[0]");
 }
-$t->redis->command('SET', "car:$_", qq({"model": "Model $_", "seats": 4})) for 1 .. 20;
-for my $case ([ 'not Model 2', 'car:2|stale' ], [ 'Model -2', 'car:2|stale' ], [ ' MODEL 2', '' ], [ 'Mod...', '' ])
+$t->redis->command('DEL', map { "car:$_" } 1 .. 20);
+for my $case ([ 'not Model 2', 'car:2|stale' ], [ 'Model -2', 'car:2|stale' ], [ ' MODEL_2', '' ], [ 'Mod...', '' ])
 {
 	$t->redis->command('SET', 'car:2', qq({"model": "$case->[0]", "seats": 4}));
-	is($t->sql($audit), $case->[1], "the audit of '$case->[0]' in a field that other values copy exactly");
+	is($t->sql($audit), $case->[1], "the audit of '$case->[0]', with no other value to vote");
 }
-$t->redis->command('MSET', 'car:2', '{"model": "MODEL 2"}', 'car:3', '{"model": "The Model 3"}');
+$t->redis->command('MSET', 'car:2', '{"model": "MODEL 2"}', 'car:3', '{"model": "The Model 3"}', 'car:4', '{"model": "Model 4"}');
 is($t->sql("SET ROLE app; $audit"), 'car:3|stale', 'such a role cannot guess a value word by word');
 $t->apply("SELECT mlcache.audit('car', repair => true)");
 is($t->present(qw(car:2 car:3 car:4)), 'car:4', 'a repair removes a text that may only be formatted');

@@ -111,7 +111,7 @@ judge(const MlcComparison *comparison, const MlcCopy *copy)
 
 	/* The "status" or "version" of an envelope is not the row's. */
 	if (!object.is_wrapped)
-		plain = mlc_fields_compare(comparison->plain_fields, value, row, comparison->may_search, outcome.matches, &outcome.stale_field);
+		plain = mlc_fields_compare(comparison->plain_fields, value, row, &outcome.stale_field);
 	if (plain == MLC_VERDICT_FRESH || outcome.matches != NIL)
 		outcome.class = MLC_VALUE_FRESH;
 	foreach_ptr(MlcFieldMatch, match, outcome.matches)

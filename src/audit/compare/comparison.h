@@ -46,7 +46,6 @@ typedef struct MlcComparison
 	Jsonb	   *given;			/* an object of keys and values; NULL: they
 								 * are in Redis */
 	bool		by_vote;		/* use object.c and vote.c */
-	bool		may_search;		/* see mlc_fields_compare() */
 	List	   *plain_fields;	/* for fields.c, which needs no vote; or NIL */
 
 	/* If set, it gets each page with its rows, and may change their states. */

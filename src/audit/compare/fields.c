@@ -12,7 +12,6 @@
 
 #include "access/relation.h"
 #include "audit/compare/fields.h"
-#include "audit/compare/object.h"
 #include "audit/compare/scalar.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
@@ -104,41 +103,8 @@ has_value(Jsonb *object, const MlcField *field, bool if_null)
 		(value.type != jbvNull || if_null);
 }
 
-/* Is the column's text in the cached one, with no letter or digit next to it? */
-static bool
-is_decorated(const char *cached, const char *stored)
-{
-	size_t		len = strlen(stored);
-
-	for (const char *at = cached; len > 0 && (at = strstr(at, stored)) != NULL; at += len)
-	{
-		if ((at == cached || !isalnum((unsigned char) at[-1])) && !isalnum((unsigned char) at[len]))
-			return true;
-	}
-	return false;
-}
-
-static bool
-may_be_formatted(const char *cached, const char *stored, bool may_search)
-{
-	MlcComparator compare_text = mlc_scalar_comparator(TEXTOID);
-
-	return compare_text(cached, stored) == MLC_AGREE_SIMILAR || (may_search && is_decorated(cached, stored));
-}
-
-/* "not paid" is no format of "paid" in a field that most values copy exactly. */
-static void
-leave_to_vote(List *matches, const MlcField *field)
-{
-	foreach_ptr(MlcFieldMatch, match, matches)
-	{
-		if (!match->is_equal && strcmp(match->column->name, field->name) == 0)
-			match->may_be_stale = true;
-	}
-}
-
 MlcVerdict
-mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, bool may_search, List *matches, const char **differs)
+mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, const char **differs)
 {
 	MlcVerdict	verdict = MLC_VERDICT_NOTHING;
 	bool		has_unread = false;
@@ -159,10 +125,8 @@ mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, bool may_search, List
 		if (strcmp(cached, stored) != 0)
 		{
 			*differs = field->name;
-			if (field->type != TEXTOID || !may_be_formatted(cached, stored, may_search))
+			if (field->type != TEXTOID || !mlc_scalar_is_cut_or_recased(cached, stored))
 				return MLC_VERDICT_STALE;
-			if (!mlc_scalar_is_cut_or_recased(cached, stored))
-				leave_to_vote(matches, field);
 			has_unread = true;
 		}
 		verdict = MLC_VERDICT_FRESH;

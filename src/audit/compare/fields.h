@@ -25,10 +25,8 @@ extern List *mlc_fields_of(const MlcRule *rule);
 /*
  * Compares the top level of a value with a row.  Returns FRESH, STALE with the
  * name of a field in *differs, or NOTHING unless it has fields and all could be compared.
- * A text that may only be formatted is named too, but is not STALE.  may_search also
- * allows for words around it, by which a caller could guess a value word by word.  Unless it
- * is only cut or recased, its MlcFieldMatch among matches is marked for the vote to decide.
+ * A text that may only be cut or recased is named too, but is not STALE.
  */
-extern MlcVerdict mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, bool may_search, List *matches, const char **differs);
+extern MlcVerdict mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, const char **differs);
 
 #endif							/* MLC_AUDIT_FIELDS_H */

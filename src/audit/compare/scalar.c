@@ -113,7 +113,7 @@ compare_boolean(const char *cached, const char *stored)
 
 /* ---- texts ---- */
 
-/* The text in lower case, without blanks. */
+/* The text in lower case, without blanks and underscores. */
 static char *
 letters_of(const char *text, bool with_punctuation)
 {
@@ -124,7 +124,7 @@ letters_of(const char *text, bool with_punctuation)
 	{
 		if (strncmp(at, ELLIPSIS, strlen(ELLIPSIS)) == 0)
 			at += strlen(ELLIPSIS) - 1;
-		else if (IS_HIGHBIT_SET(*at) || isalnum((unsigned char) *at) || (with_punctuation && ispunct((unsigned char) *at)))
+		else if (IS_HIGHBIT_SET(*at) || isalnum((unsigned char) *at) || (with_punctuation && *at != '_' && ispunct((unsigned char) *at)))
 			*to++ = *at;
 	}
 	*to = '\0';

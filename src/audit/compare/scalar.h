@@ -30,7 +30,7 @@ extern MlcComparator mlc_scalar_comparator(Oid type);
 /* stored is the column's value as JSON or as its text, under pinned formats. */
 extern MlcAgreement mlc_scalar_compare(MlcComparator comparator, int32 typmod, const JsonbValue *cached, const JsonbValue *stored);
 
-/* Of two texts.  Blanks do not count. */
+/* Of two texts.  Blanks and underscores do not count. */
 extern bool mlc_scalar_is_cut_or_recased(const char *cached, const char *stored);
 
 /* For a field that cannot be compared: is it the same JSON, or the same number with a unit? */

@@ -158,7 +158,6 @@ mlc_verbatim_names(MlcWalk *walk, MlcReply **names, size_t n)
 		return;
 	mlc_seen_begin(&walk->seen);
 	self = begin(walk, walk->remote->serverid);
-	self->comparison.may_search = true;
 	mlc_sources_names(&self->comparison, walk, walk->remote, names, n);
 	finish(self);
 }
@@ -197,7 +196,6 @@ mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 		 */
 		self->comparison.by_vote = rule->loader == NULL && mlc_is_table_owner(rule->relid, GetUserId()) &&
 			mlc_keyspace_shows_names(server->serverid);
-		self->comparison.may_search = self->comparison.by_vote;
 		mlc_sources_scan(&self->comparison, &walk, server, "audit");
 		finish(self);
 		mlc_progress_end();
