@@ -13,10 +13,13 @@ POPULARITY = list(itertools.accumulate(1 / rank for rank in range(1, PRODUCTS + 
 SHOP = f"""
     CREATE TABLE product (id int PRIMARY KEY, category int, name text, price numeric, stock int);
     CREATE TABLE sale (id serial PRIMARY KEY, customer int, product int, day int, total numeric);
-    INSERT INTO product SELECT n, n % 50, md5(n::text), n % 499, 1e6 FROM generate_series(1, {PRODUCTS}) n;
+    INSERT INTO product
+    SELECT n, n % 50, md5(n::text), n % 499, 1e6 FROM generate_series(1, {PRODUCTS}) n;
     INSERT INTO sale (customer, product, day, total)
-    SELECT 1 + n % {PRODUCTS}, 1 + n * 7 % 9973, n / 1000, n % 499 FROM generate_series(0, 359999) n;
-    CREATE INDEX ON product (category); CREATE INDEX ON sale (customer); CREATE INDEX ON sale (day)"""
+    SELECT 1 + n % {PRODUCTS}, 1 + n * 7 % 9973, n / 1000, n % 499
+    FROM generate_series(0, 359999) n;
+    CREATE INDEX ON product (category);
+    CREATE INDEX ON sale (customer); CREATE INDEX ON sale (day)"""
 PAGES = {
     'SELECT * FROM product WHERE id = {product}': 70,
     'SELECT s.id, name, total FROM sale s JOIN product p ON p.id = product'

@@ -88,7 +88,8 @@ def attach(db):
     with redis_client(CACHE).monitor() as monitor:
         for table, rule in RULES.items():
             db.run(f"SELECT mlcache.attach('{table}', {rule})")
-        sweeps = (seen['time'] for seen in monitor.listen() if seen['command'].startswith('FCALL mlc_sweep'))
+        sweeps = (seen['time'] for seen in monitor.listen()
+                  if seen['command'].startswith('FCALL mlc_sweep'))
         first = next(sweeps)
         next(at for at in sweeps if at > first + LAST_SWEEP)
 

@@ -45,7 +45,8 @@ def measure(db, table):
     before = clocks()
     rate = write.pgbench(db, table, 16)
     wait_for(lambda: children(postmaster) <= resident)
-    return rate, {part: (now - before[part]) / (rate * write.SECONDS) for part, now in clocks().items()}
+    commits = rate * write.SECONDS
+    return rate, {part: (now - before[part]) / commits for part, now in clocks().items()}
 
 
 def run(db):
@@ -65,7 +66,8 @@ def run(db):
         return measure(db, 'eventual')
 
     contenders = {BARE: lambda: measure(bare, 'unruled'), 'library and logical WAL': without_relay,
-                  'rule on another table': lambda: measure(db, 'unruled'), 'eventual rule': under_rule}
+                  'rule on another table': lambda: measure(db, 'unruled'),
+                  'eventual rule': under_rule}
     for fsync in 'off', 'on':
         rates = Table(f'16 writers, fsync {fsync}', 'commits/s')
         times = {part: Table(f'fsync {fsync}, {part}', 'us a commit') for part in PARTS}
