@@ -218,6 +218,15 @@ mlc_node_ask_outsider(const MlcRedisOptions *options, const MlcNode *node)
 	return status->process != 0 ? status : NULL;
 }
 
+bool
+mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was)
+{
+	MlcNodeStatus is = *was;
+
+	return was->open_slot != MLC_NO_SLOT || !mlc_node_read_info(&is, mlc_call_ask(conn, mlc_node_info_call())) ||
+		!mlc_node_is_unchanged(was, &is);
+}
+
 List *
 mlc_node_slotless_masters(const char *text)
 {

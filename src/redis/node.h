@@ -66,6 +66,9 @@ extern bool mlc_node_ask(MlcConn *conn, MlcNodeStatus *status);
 /* The same over a new connection, for a node that is not known to own a slot.  NULL: no answer. */
 extern MlcNodeStatus *mlc_node_ask_outsider(const MlcRedisOptions *options, const MlcNode *node);
 
+/* May keys of an open slot have left the node, which had this status?  Asks INFO, and waits. */
+extern bool mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was);
+
 /* The masters (MlcNode) in a text of CLUSTER NODES that are up and own no slot. */
 extern List *mlc_node_slotless_masters(const char *text);
 

@@ -6,8 +6,7 @@
 One hash slot has an entry and the index that leads to it.  They move apart, while masters are lost
 and the relay restarts.  Once all changes are delivered, two things must hold:
 
-- When the relay has accepted a survey, the owner has no old entry.  The exception is a slot on its
-  way to a master that is in no map yet, where no tag finds the index until the move ends.
+- When the relay has accepted a survey, the owner has no old entry.
 - An old entry that a purge of all has missed is no hit, even before the next survey.
 
 Each scenario is explored intact, and then without each rule that it needs.  Prints TAP; -v adds
@@ -113,12 +112,13 @@ def is_connected(master: Master) -> bool:
     return not master.is_new or bool(master.mending)
 
 
-def invalidate(s: State) -> State:
-    """What the owner refuses goes to all targets, behind ASKING."""
+def invalidate(s: State, follows: bool = False) -> State:
+    """What the owner refuses goes to all targets, behind ASKING.  An outsider shows its index."""
     reached = {s.owner}
     if s.migrating_to is not None:
         reached |= {n for n in s.importing if n < s.targets}
-    if any(s.masters[n].index for n in reached):
+    named = {n for n in s.importing if follows and n == s.migrating_to}
+    if any(s.masters[n].index for n in reached | named):
         for n in reached:
             s = change(s, n, entry=None, index=False)
     return s
@@ -221,6 +221,9 @@ class Model:
 
     # ---------- the relay ----------
 
+    def deliver(self, s: State) -> State:
+        return invalidate(s, s.record.kind != 'erased' and self.has('following to an outsider'))
+
     def erase(self, s: State) -> State:
         has_floor = self.has('the floor')
         if self.hides_strays or self.is_restricted:
@@ -246,7 +249,7 @@ class Model:
         if not master.has_number and self.has('the number in each state'):
             return self.purge(s, n)
         if master.is_behind and n == s.owner and self.has('the catch-up'):
-            s = invalidate(s)
+            s = self.deliver(s)
         return change(s, n, is_behind=False, mending='caught up')
 
     def searched(self, s: State) -> set[int]:
@@ -338,7 +341,7 @@ class Model:
         if all(map(is_connected, s.masters)):
             yield from self.review(s)
             if s.is_pending:
-                delivered = change_snapshot(invalidate(s), is_behind=True)
+                delivered = change_snapshot(self.deliver(s), is_behind=True)
                 yield 'deliver', delivered._replace(is_pending=False)
         if s.record.kind == 'erased' and not self.has('storing the erasure'):
             s = s._replace(record=Record('none'))
@@ -392,7 +395,7 @@ def staleness(step: str, s: State) -> str:
     entry = s.masters[s.owner].entry
     if not entry or not entry.is_old or s.is_pending:
         return ''
-    if step == 'accept' and s.migrating_to != s.targets:
+    if step == 'accept':
         return 'an old entry stays'
     is_armed = s.record.kind == 'good' and not any(master.is_new for master in s.masters)
     if is_armed and entry.was_missed and not (entry.is_below_floor and s.record.has_floor):
@@ -409,7 +412,8 @@ SCENARIOS = {
         'doubting two losses', 'waiting for strays']),
     'an added master': (Model(losses=0, has_outsider=True), [
         'the purge of an added master', 'asking masters without slots', 'atomic departures',
-        'doubting keys from an outsider', "purging an index's members everywhere"]),
+        'doubting keys from an outsider', "purging an index's members everywhere",
+        'following to an outsider']),
     'hidden strays': (Model(hides_strays=True), ['the floor', 'doubting moves of a hider']),
     'hidden strays, two losses': (Model(losses=2, hides_strays=True, has_snapshots=False), [
         'a new floor at each purge']),

@@ -24,15 +24,18 @@
 #include "delivery/cluster/detour.h"
 #include "delivery/cluster/notes.h"
 #include "delivery/cluster/owed.h"
+#include "delivery/cluster/record.h"
 #include "delivery/cluster/slots.h"
 #include "delivery/cluster/tags.h"
 #include "delivery/deliver/aside.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/pipeline.h"
+#include "delivery/deliver/purge.h"
 #include "delivery/deliver/send.h"
 #include "model/glob.h"
 #include "redis/index.h"
 #include "redis/open.h"
+#include "redis/outsider.h"
 #include "redis/script.h"
 #include "utils/memutils.h"
 
@@ -71,6 +74,26 @@ untag_everywhere(MlcGroup *group)
 	return drain_all(group);
 }
 
+/* Removes the members of indexes that the target has given to a master in no map.  False: it has failed. */
+static bool
+untag_outside(MlcTarget *target, const Bitmapset *slots)
+{
+	MlcGroup   *group = mlc_master(target)->group;
+	List	   *moves = NIL;
+	List	   *keys = NIL;
+
+	if (!mlc_outsider_find_moves(group->map, mlc_master(target)->node, target->conn, slots, &moves))
+		return mlc_target_good(target, NULL, NULL);
+
+	/* Without a record nothing is served, and a purge is to come. */
+	foreach_ptr(MlcOutsideMove, move, group->record.number < 0 ? NIL : moves)
+	{
+		if (!mlc_outsider_untag(&target->server->options, target->server->ns, move, &keys))
+			mlc_record_erase(group, false);
+	}
+	return mlc_target_is_live(target) && mlc_purge_keys(target, keys);
+}
+
 static List *
 keys_to_remove(MlcDetours *detours)
 {
@@ -107,13 +130,11 @@ remove_everywhere(MlcGroup *group)
 
 /* The live master that a redirection names, or else the one that has the hash slot. */
 static MlcTarget *
-master_at(MlcGroup *group, int hash_slot, const char *address)
+master_at(MlcGroup *group, int hash_slot, const MlcNode *address)
 {
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
-		MlcNode    *node = &mlc_master(target)->address;
-
-		if (address ? strcmp(psprintf("%s:%d", node->host, node->port), address) != 0 :
+		if (address ? address->nslots == 0 || !mlc_cluster_same_node(&mlc_master(target)->address, address) :
 			!mlc_map_owns(target, hash_slot))
 			continue;
 		group->detours->met_absent = !mlc_target_is_live(target);
@@ -124,38 +145,13 @@ master_at(MlcGroup *group, int hash_slot, const char *address)
 }
 
 /*
- * The node that a redirection names; asking: whether it needs ASKING first.  Where it names
- * no host, or "?", it is another master with that port, if possible on the same host.
- */
-static const char *
-redirected_to(MlcTarget *from, const MlcReply *reply, bool *asking)
-{
-	const char *address = strrchr(reply->str, ' ');
-	const char *port = strrchr(reply->str, ':');
-	const char *host = NULL;
-
-	*asking = reply->str[0] == 'A';
-	if (address == NULL || port == NULL)
-		return NULL;
-	if (port != address + 1 && address[1] != '?')
-		return address + 1;
-	foreach_ptr(MlcMaster, other, mlc_master(from)->group->destination.targets)
-	{
-		if (&other->target != from && other->address.port == atoi(port + 1) &&
-			(host == NULL || strcmp(other->address.host, from->options.host) == 0))
-			host = other->address.host;
-	}
-	return psprintf("%s%s", host ? host : "", port);
-}
-
-/*
  * The node to ask for a key, which may be on its way there: then with ASKING,
  * which is sent.  NULL: none, or down.
  */
 static MlcTarget *
 find(MlcGroup *group, int hash_slot, const char *key)
 {
-	const char *address = NULL;
+	const MlcNode *address = NULL;
 	bool		asking = false;
 
 	for (int attempt = 0; attempt < 3; attempt++)
@@ -174,7 +170,8 @@ find(MlcGroup *group, int hash_slot, const char *key)
 		}
 		if (!mlc_cluster_is_redirect(reply))
 			return asking && !mlc_asking_send(target) ? NULL : target;
-		address = redirected_to(target, reply, &asking);
+		address = mlc_outsider_redirected_to(group->map, target->conn, reply);
+		asking = reply->error == MLC_REDIS_ASK;
 	}
 	return NULL;
 }
@@ -430,6 +427,11 @@ deliver(MlcGroup *group)
 		for (int round = 0; round < MLC_ROUNDS; round++)
 			if (!untag_everywhere(group))
 				return true;
+		foreach_ptr(MlcTarget, target, group->detours->indexes ? group->destination.targets : NIL)
+		{
+			if (mlc_target_is_reached(target) && !untag_outside(target, slots))
+				return true;
+		}
 		for (int round = 0; round < MLC_ROUNDS; round++)
 			if (!remove_everywhere(group))
 				return true;
@@ -464,6 +466,14 @@ mlc_detour_remove(MlcGroup *group)
 }
 
 bool
+mlc_detour_end_index_scan(MlcTarget *target)
+{
+	if (mlc_pipeline_drain(target) && mlc_node_may_be_giving(target->conn, &mlc_master(target)->status))
+		return untag_outside(target, bms_add_range(NULL, 0, MLC_SLOTS - 1));
+	return mlc_target_is_live(target);
+}
+
+bool
 mlc_detour_deliver(MlcGroup *group)
 {
 	bool		delivered = true;
@@ -489,38 +499,25 @@ mlc_detour_hang_up(MlcGroup *group)
 	group->side = NULL;
 }
 
-/* Points the side connection at the node that a redirection names, which need not be in the map. */
-static MlcConn *
-follow(MlcTarget *from, const MlcReply *redirection)
-{
-	MlcGroup   *group = mlc_master(from)->group;
-	bool		asking;
-	const char *address = redirected_to(from, redirection, &asking);
-	const char *colon = address ? strrchr(address, ':') : NULL;
-	MlcNode		node = {0};
-	MlcRedisOptions options;
-
-	if (colon == NULL)
-		return NULL;
-	node.host = colon > address ? pnstrdup(address, colon - address) : from->options.host;
-	node.port = atoi(colon + 1);
-	if (group->side && mlc_conn_port(group->side) == node.port && strcmp(mlc_conn_host(group->side), node.host) == 0)
-		return group->side;
-	mlc_detour_hang_up(group);
-	mlc_cluster_options(&from->server->options, &node, &options);
-	group->side = mlc_conn_create(AllocSetContextCreate(group->destination.context, "mlcache side connection",
-														ALLOCSET_SMALL_SIZES), &options);
-	return group->side;
-}
-
+/* The side connection goes to the node that the redirection names, which need not be in the map. */
 bool
 mlc_detour_add_streamed(MlcTarget *target, MlcParcel *parcel, const MlcReply *redirection)
 {
+	MlcGroup   *group = mlc_master(target)->group;
+	MlcNode    *node = mlc_outsider_redirected_to(group->map, target->conn, redirection);
+	MlcRedisOptions options;
 	MemoryContext old;
 	MlcDetours *detours;
 
-	if (follow(target, redirection) == NULL)
+	if (node == NULL)
 		return false;
+	if (group->side == NULL || mlc_conn_port(group->side) != node->port || strcmp(mlc_conn_host(group->side), node->host) != 0)
+	{
+		mlc_detour_hang_up(group);
+		mlc_cluster_options(&target->server->options, node, &options);
+		group->side = mlc_conn_create(AllocSetContextCreate(group->destination.context, "mlcache side connection",
+															ALLOCSET_SMALL_SIZES), &options);
+	}
 	detours = mlc_notes_open(target, &old);
 	detours->streamed = lappend(detours->streamed, parcel);
 	detours->streamer = target;

@@ -28,6 +28,9 @@ extern void mlc_detour_hang_up(MlcGroup *group);
 /* For a purge: removes the keys that were noted from all masters.  Waits. */
 extern void mlc_detour_remove(MlcGroup *group);
 
+/* As MlcDialect describes it. */
+extern bool mlc_detour_end_index_scan(MlcTarget *target);
+
 /* Delivers all that was noted, once all replies are in.  False: the batch must come again. */
 extern bool mlc_detour_deliver(MlcGroup *group);
 

@@ -74,7 +74,7 @@ purge_tags(MlcTarget *target, const char *glob)
 	bool		good = mlc_bulk_purge(target, "mlc:state:{*}tag:", glob, mlc_tags_empty_index);
 
 	mlc_detour_remove(mlc_master(target)->group);
-	return good;
+	return good && (glob == NULL || mlc_detour_end_index_scan(target));
 }
 
 /* ---- keys ---- */
@@ -243,6 +243,7 @@ const MlcDialect mlc_master_dialect = {
 	.call = mlc_asking_call,
 	.remove = remove_keys,
 	.purge_tags = purge_tags,
+	.end_index_scan = mlc_detour_end_index_scan,
 	.remove_stamped = remove_stamped,
 	.has_free_keys = mlc_tags_has_free_keys
 };

@@ -113,14 +113,14 @@ withhold(MlcGroup *group, MlcWithholding how)
 }
 
 /* The number disarms them.  A new connection also empties L1, which may have copied a stale entry. */
-static void
-erase(MlcGroup *group, int64 number)
+void
+mlc_record_erase(MlcGroup *group, bool is_first)
 {
 	/* A record in WAL parts old entries from new ones on an idle server too. */
 	group->record.floor.tli = GetWALInsertionTimeLine();
 	group->record.floor.lsn = LogStandbySnapshot();
 	XLogFlush(group->record.floor.lsn);
-	store(group, number, NIL);
+	store(group, is_first ? FIRST_PURGE : ERASED, NIL);
 	withhold(group, MLC_WITHHELD_BRIEFLY);
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
@@ -211,7 +211,7 @@ mlc_record_join(MlcMaster *master, MlcPurgeKind purged)
 			mlc_arming_go_back(target, target->frontier->applied);
 	}
 	if (record->number <= 0 && purged != MLC_NOT_PURGED)
-		erase(group, record->number != ERASED && purged == MLC_PURGED_FIRST ? FIRST_PURGE : ERASED);
+		mlc_record_erase(group, record->number != ERASED && purged == MLC_PURGED_FIRST);
 	else if (record->number < 0 || master->standing == MLC_MASTER_KNOWN)
 		mlc_pipeline_ask(target, number_call(group, record->number), NULL, NULL);
 	(void) mlc_pipeline_drain(target);
@@ -390,7 +390,7 @@ mlc_record_review(MlcDestination *destination)
 	survey->is_new = false;
 	warn_of_moving_locks(group);
 	if (record->number >= 0 && is_in_doubt(group) && !MLC_FAULT_SKIP("record-doubt"))
-		erase(group, ERASED);
+		mlc_record_erase(group, false);
 	else if (record->number < 0 && survey->restless)
 		report_unrest(group);
 	else if (survey->is_whole && (survey->is_final || !record->withholds) && (record->number >= 0 || purge_all(group)))

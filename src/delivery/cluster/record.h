@@ -21,6 +21,9 @@ extern bool mlc_record_is_added(MlcMaster *master);
  */
 extern bool mlc_record_examine(MlcMaster *master, bool replaced);
 
+/* No master serves until all are purged.  is_first: no change was lost. */
+extern void mlc_record_erase(MlcGroup *group, bool is_first);
+
 /* It has gone live. */
 extern void mlc_record_join(MlcMaster *master, MlcPurgeKind purged);
 

@@ -47,6 +47,12 @@ typedef struct MlcDialect
 	bool		(*purge_tags) (MlcTarget *target, const char *glob);
 
 	/*
+	 * After a scan for indexes: removes the members of those that have left
+	 * for a server that is no target.  NULL if none can.
+	 */
+	bool		(*end_index_scan) (MlcTarget *target);
+
+	/*
 	 * Removes those of the keys whose guards name this namespace.  NULL if no
 	 * entry can outlive its index.
 	 */

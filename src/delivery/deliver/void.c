@@ -519,6 +519,22 @@ needs_another_round(MlcDestination *destination)
 		(voids->moves != destination->moves && voids->round < MOST_ROUNDS);
 }
 
+/* False: a target has failed. */
+static bool
+end_index_scans(MlcVoids *voids, List *targets)
+{
+	bool		has_indexes = false;
+
+	foreach_ptr(VoidEntry, entry, voids->entries)
+		has_indexes |= entry->scope.kind == MLC_SCOPE_INDEX || entry->scope.kind == MLC_SCOPE_TAGS;
+	foreach_ptr(MlcTarget, target, has_indexes ? targets : NIL)
+	{
+		if (target->dialect->end_index_scan && !target->dialect->end_index_scan(target))
+			return false;
+	}
+	return true;
+}
+
 /* The last step must have been answered. */
 static void
 step(MlcDestination *destination, int count)
@@ -539,7 +555,7 @@ step(MlcDestination *destination, int count)
 		end_pass(destination);
 	else if (needs_another_round(destination))
 		begin_round(destination);
-	else
+	else if (end_index_scans(voids, targets))
 	{
 		voids->lifting = true;
 		foreach_ptr(MlcTarget, target, targets)
