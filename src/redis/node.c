@@ -155,6 +155,20 @@ has_flag(List *fields, const char *flag)
 		strstr(psprintf(",%s,", (char *) list_nth(fields, FIELD_FLAGS)), psprintf(",%s,", flag)) != NULL;
 }
 
+static void
+note_open(MlcNodeStatus *status, int hash_slot)
+{
+	status->open_slot = hash_slot;
+	if (hash_slot >= 0 && hash_slot < MLC_SLOTS)
+		status->open_slots[hash_slot / 8] |= 1 << (hash_slot % 8);
+}
+
+bool
+mlc_node_has_open(const MlcNodeStatus *status, int hash_slot)
+{
+	return (status->open_slots[hash_slot / 8] & (1 << (hash_slot % 8))) != 0;
+}
+
 bool
 mlc_node_read_nodes(MlcNodeStatus *status, const MlcReply *reply)
 {
@@ -166,12 +180,13 @@ mlc_node_read_nodes(MlcNodeStatus *status, const MlcReply *reply)
 			continue;
 		status->slots = 0;
 		status->open_slot = MLC_NO_SLOT;
+		memset(status->open_slots, 0, sizeof(status->open_slots));
 
 		/* Open slots come last, as in "[93->-ID]". */
 		foreach_ptr(char, range, has_flag(fields, "master") ? list_copy_tail(fields, FIELD_SLOTS) : NIL)
 		{
 			if (range[0] == '[')
-				status->open_slot = (int) strtol(range + 1, NULL, 10);
+				note_open(status, (int) strtol(range + 1, NULL, 10));
 			if (range[0] != '[' || status->slots != 0)
 				status->slots = hash_bytes_extended((unsigned char *) range, (int) strlen(range), status->slots);
 		}
@@ -308,7 +323,7 @@ mlc_node_parse(char *line)
 	strlcpy(status->host, line, sizeof(status->host));
 	status->port = (int) strtol(at, &at, 10);
 	status->is_target = strtol(at, &at, 10) != 0;
-	status->open_slot = (int) strtol(at, &at, 10);
+	note_open(status, (int) strtol(at, &at, 10));
 	status->stray_slot = MLC_NO_SLOT;
 	for (size_t i = 0; i < lengthof(numbers); i++)
 	{

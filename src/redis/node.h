@@ -37,6 +37,7 @@ typedef struct MlcNodeStatus
 								 * none */
 	uint64		epoch;			/* 0 if it owns none */
 	int			open_slot;		/* one that is migrating or importing */
+	uint8		open_slots[MLC_SLOTS / 8];	/* a bit for each */
 
 	int			stray_slot;		/* another's, of which it has keys */
 	uint64		foreign_keys;	/* in all such slots, even if it hides them */
@@ -71,6 +72,9 @@ extern bool mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was);
 
 /* The masters (MlcNode) in a text of CLUSTER NODES that are up and own no slot. */
 extern List *mlc_node_slotless_masters(const char *text);
+
+/* Has CLUSTER NODES shown this slot as open?  A status that was parsed has only its open_slot. */
+extern bool mlc_node_has_open(const MlcNodeStatus *status, int slot);
 
 /* Is it the same process, which no key and no slot has reached or left since? */
 extern bool mlc_node_is_unchanged(const MlcNodeStatus *was, const MlcNodeStatus *is);

@@ -142,6 +142,10 @@ for my $list ([], ["mlc:intent:$locks|"])
 	$from->command('CLUSTER', 'SETSLOT', $slot, 'MIGRATING', $to->{id});
 	migrate(@$list, map { "$route|$_" } $released, $renewed, $own);
 
+	# CLUSTER NODES names another open hash slot after that of the locks.
+	my $last = @$list ? first { $cluster->owner($_) == $from } $slot + 1, 16_000 : $slot;
+
+	$to->command('CLUSTER', 'SETSLOT', $last, 'IMPORTING', $from->{id});
 	$t->set_relay_fault;
 	my $turn = $t->hold('relay-turn');
 
@@ -154,7 +158,7 @@ for my $list ([], ["mlc:intent:$locks|"])
 	is($rival->($released), 'ok', 'Redis grants a lock that has left');
 	$from->command('FCALL', 'mlc_unlock', 1, $route, $locks, $released, 'rival');
 	$turn->quit;
-	$t->ok_soon(sub { $t->sql("SELECT detail FROM mlcache.health() WHERE finding = 'hash slot open'") =~ /slot $slot is open/ },
+	$t->ok_soon(sub { $t->sql("SELECT detail FROM mlcache.health() WHERE finding = 'hash slot open'") =~ /slot $last is open/ },
 		'health() names the hash slot, though its receiver takes the cluster for down');
 	is($rival->($renewed), 'busy', 'from then on no lock is granted');
 	$from->command('FCALL', 'mlc_unlock', 1, $route, $locks, $renewed, 'rival');

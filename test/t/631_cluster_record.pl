@@ -314,6 +314,24 @@ is(survivors(sub { $cluster->hand_over((masters())[0]) }), 0, 'old rights: any l
 ok($t->count_log(qr/DETAIL: .*refuses CLUSTER NODES/, 0), 'old rights: and the log says why');
 lose_receiver('old rights');
 {
+	my $locks = $t->sql('SELECT mlcache.lock_namespace()');
+	my $slot = $cluster->slot($locks);
+	my $to = first { $_ != $cluster->owner($slot) } masters();
+	my @lock = (1, "mlc:lock:$locks", $locks, 'job', 'holder');
+
+	$cluster->command('FCALL', 'mlc_lock', @lock, 'X', 86_400_000, 0);
+	$cluster->move_keys($slot, $to);
+	$t->wait_for('the finding', sub { finding() =~ /hash slot $slot is open/ });
+	$t->set_relay_fault('record-review=wait');
+	my $review = $t->hold('record-review');
+
+	$t->wait_held('record-review');
+	$cluster->move_slot($slot, $to);
+	$review->quit;
+	$t->wait_recorded;
+	is($cluster->command('FCALL', 'mlc_unlock', @lock), 1, 'old rights: a lock survives a move that ends just after a survey');
+}
+{
 	my ($key, $slot) = cached_item();
 
 	$cluster->move_keys($slot, $outsider);

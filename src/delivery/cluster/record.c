@@ -303,7 +303,7 @@ warn_of_moving_locks(MlcGroup *group)
 	bool		is_open = false;
 
 	foreach_ptr(MlcNodeStatus, node, list_concat_copy(group->record.nodes, group->survey.nodes))
-		is_open |= node->open_slot == hash_slot;
+		is_open |= mlc_node_has_open(node, hash_slot);
 	foreach_ptr(MlcMaster, master, is_open ? group->destination.targets : NIL)
 	{
 		bool		may_be_new = master->standing == MLC_MASTER_LOST || group->record.number == ERASED;
@@ -388,6 +388,7 @@ mlc_record_review(MlcDestination *destination)
 	if (!mlc_survey_collect(group) || !survey->is_new)
 		return;
 	survey->is_new = false;
+	MLC_FAULT("record-review");
 	warn_of_moving_locks(group);
 	if (record->number >= 0 && is_in_doubt(group) && !MLC_FAULT_SKIP("record-doubt"))
 		mlc_record_erase(group, false);
