@@ -231,6 +231,12 @@ accept_role(MlcConn *conn, const MlcReply *reply)
 	return false;
 }
 
+void
+mlc_connect_allow_loading(MlcConn *conn)
+{
+	conn->may_be_loading = true;
+}
+
 /* Is the answer to a part of the login good? */
 static bool
 accept_login(MlcConn *conn, const MlcReply *reply)
@@ -283,6 +289,8 @@ accept_login(MlcConn *conn, const MlcReply *reply)
 
 	/* A Redis that cannot save refuses PING, but answers reads. */
 	if (reply->type != MLC_REPLY_ERROR || reply->error == MLC_REDIS_NOPERM || reply->error == MLC_REDIS_MISCONF)
+		return true;
+	if (conn->may_be_loading && strncmp(reply->str, "LOADING ", strlen("LOADING ")) == 0)
 		return true;
 	if (reply->error == MLC_REDIS_NOAUTH)
 		mlc_wire_set_error(conn, MLC_REDIS_PASSWORD_MISSING, refused, "Redis at %s asks for a password and none is given",

@@ -17,4 +17,7 @@ extern bool mlc_connect_go_on(MlcConn *conn);
 /* The ms that the present phase may take. */
 extern int	mlc_connect_timeout(MlcConn *conn);
 
+/* Lets the connection open while Redis loads its data, when it answers little but INFO. */
+extern void mlc_connect_allow_loading(MlcConn *conn);
+
 #endif							/* MLC_REDIS_CONNECT_H */

@@ -17,6 +17,7 @@
 #include "base/list.h"
 #include "common/hashfn.h"
 #include "lib/stringinfo.h"
+#include "redis/connect.h"
 #include "redis/node.h"
 #include "redis/open.h"
 #include "utils/memutils.h"
@@ -227,6 +228,9 @@ mlc_node_ask_outsider(const MlcRedisOptions *options, const MlcNode *node)
 	its.connect_timeout = Min(its.connect_timeout, OUTSIDER_TIMEOUT);
 	its.timeout = Min(its.timeout, OUTSIDER_TIMEOUT);
 	conn = mlc_conn_create(context, &its);
+
+	/* A master that has given its last slot away becomes a replica. */
+	mlc_connect_allow_loading(conn);
 	if (mlc_conn_open(conn) && mlc_node_ask(conn, status) && status->slots == 0 && is_master_with_keys(conn))
 		status->stray_slot = MLC_ANY_SLOT;
 	MemoryContextDelete(context);

@@ -123,6 +123,7 @@ struct MlcConn
 	uint64		epoch;			/* of the master that this one was made to */
 	uint64		address;		/* a hash; 0 with Sentinel */
 	bool		stays;			/* see mlc_endpoint_stay() */
+	bool		may_be_loading; /* see mlc_connect_allow_loading() */
 	const char *role;			/* in its name; NULL: that of the process */
 	MlcSizes	sizes;			/* of the values that the server takes */
 	MlcRedisError error_kind;	/* see mlc_conn_error_kind() */

@@ -226,6 +226,29 @@ cache($key);
 $cluster->command('SET', $key, qq({"id":$id,"n":-1}));
 is($session->ask($audit), 1, 'its next audit sees an added master');
 
+# ---------- it is emptied, and loads the data of its new master ----------
+
+{
+	my ($emptied, $heir) = (master_of($key), $added);
+	my $noise = join '', map { chr(33 + rand 90) } 1 .. 1100;
+
+	$t->wait_recorded;
+	$heir->command('MSET', map { ("{mlc:events}$_", $noise) } 1 .. 3000);
+	$emptied->command(qw(CONFIG SET key-load-delay 20000 loading-process-events-interval-bytes 1024
+		cluster-allow-replica-migration no));
+	my $position = $t->log_position;
+
+	$t->without_relay(sub {
+		$cluster->move_slot($cluster->slot($key), $heir);
+		$emptied->command('CLUSTER', 'REPLICATE', $heir->{id});
+		$t->wait_for('the load', sub { $emptied->info('persistence', 'loading') });
+		$emptied->{gone} = 1;
+	});
+	$t->wait_recorded;
+	is($t->count_log(qr/is purged/, $position), 0, 'an emptied master is no loss while it loads');
+	$emptied->kill9;
+}
+
 $session->quit;
 $t->stop;
 done_testing();
