@@ -3,6 +3,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use MlcJob;
 use MlcKeys;
 use Test::More;
 
@@ -33,6 +34,40 @@ $t->apply("SELECT mlcache.get('ours:1'); SELECT mlcache.set('free:Rome', 'x'), m
 is(warnings_of($_), '', "none: $_")
   for "attach('city', 'id:{id}', action => 'delete')", "attach('city', 'new:{id}')", "attach('street', 'ours:{id}')",
   "attach('city', 'free:{name}')";
+
+# ---------- keys go during the sample ----------
+
+# Runs the code between the call's scan and its look at the guards, and returns what the call has logged.
+sub log_of_sample
+{
+	my ($call, $code) = @_;
+	my $holder = $t->hold('preview-scanned');
+	my $caller = MlcJob->new($t);
+	my $position = -s $t->node->logfile;
+
+	$caller->submit("SET mlcache.fault_points = 'preview-scanned=wait'; SELECT mlcache.$call");
+	$t->wait_held('preview-scanned');
+	$code->();
+	$holder->quit;
+	$caller->finish;
+	return PostgreSQL::Test::Utils::slurp_file($t->node->logfile, $position);
+}
+
+$t->sql("SELECT mlcache.get('ours:1')");
+$t->set_relay_fault;
+my $relay_holder = $t->hold('relay-turn');
+$t->wait_held('relay-turn');
+$t->sql("SELECT mlcache.detach('city')");
+is($t->present('ours:1'), 'ours:1', 'an entry waits for the purge of its detached rule');
+my $purge = sub {
+	$relay_holder->quit;
+	$t->wait_for('the purge', sub { !$t->present('ours:1') });
+};
+unlike(log_of_sample("attach('city', 'ours:{id}')", $purge), qr/WARNING|ERROR/, "...and is not taken for an application's when it goes");
+
+$t->put('brief:job');
+like(log_of_sample("attach('city', 'brief:{name}', action => 'delete')", sub { $t->redis->command('DEL', 'brief:job') }),
+	qr/ERROR.*have no row/, 'a key with a short life still refuses a rule that would delete it');
 
 # ---------- hashes ----------
 

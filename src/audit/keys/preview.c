@@ -13,6 +13,7 @@
 #include "base/catalog.h"
 #include "base/dry_run.h"
 #include "base/deadline.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "base/strings.h"
 #include "base/subxact.h"
@@ -83,10 +84,19 @@ is_of_other_rule(const PreviewScan *scan, const char *key)
 		!mlc_unconfirmed_on(other->id, scan->keyspace->server->name);
 }
 
-/* Those of the keys that have no guard, and that no other rule gives. */
+/* EXISTS counts a name each time that it is given, so one reply tells these apart. */
+#define FOUND_NOTHING 0
+#define FOUND_KEY_ALONE 1
+
+/*
+ * Those of the keys that have no guard, and that no other rule gives.  A key that has gone since
+ * the scan may have been ours.  It counts only against a rule that deletes an application's keys,
+ * since it may also have been a lock.
+ */
 static List *
 foreign_keys(PreviewScan *scan, List *keys)
 {
+	bool		deletes = scan->preview->rule->template->verbatim;
 	List	   *foreign = NIL;
 
 	foreach_ptr(char, key, keys)
@@ -95,6 +105,8 @@ foreign_keys(PreviewScan *scan, List *keys)
 		MlcCopy		copy;
 
 		mlc_copy_key(&copy, key, strlen(key));
+		mlc_command_add_cstr(&call->cmd, key);
+		mlc_command_add(&call->cmd, copy.guard_name, copy.guard_namelen);
 		mlc_command_add(&call->cmd, copy.guard_name, copy.guard_namelen);
 		mlc_call_append(scan->keyspace->conn, call);
 	}
@@ -104,7 +116,8 @@ foreign_keys(PreviewScan *scan, List *keys)
 
 		if (reply == NULL)
 			mlc_keyspace_fail(scan->keyspace, reply);
-		else if (reply->type == MLC_REPLY_INTEGER && reply->integer > 0)
+		else if (reply->type == MLC_REPLY_INTEGER &&
+				 (reply->integer > FOUND_KEY_ALONE || (reply->integer == FOUND_NOTHING && !deletes)))
 			continue;
 		if (!is_of_other_rule(scan, key))
 			foreign = lappend(foreign, key);
@@ -310,6 +323,7 @@ mlc_preview_sample(MlcPreview *preview, Oid serverid)
 		preview->complete &= find_matches(&scan, preview->timeout / list_length(keyspaces),
 										  preview->most / list_length(keyspaces));
 		preview->seen += list_length(scan.keys);
+		MLC_FAULT("preview-scanned");
 		keys = list_concat(keys, preview->foreign_only ? list_truncate(foreign_keys(&scan, scan.keys), scan.wanted) : scan.keys);
 		preview->unescaped += list_length(foreign_keys(&scan, scan.unescaped));
 		mlc_conn_close(keyspace->conn);
