@@ -116,7 +116,7 @@ sub behind_relay
 	$self->wait_held('relay-turn');
 	$code->();
 	$holder->quit;
-	return $self->quiesce;
+	return $self->wait_applied;
 }
 
 1;
