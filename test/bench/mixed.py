@@ -9,6 +9,7 @@ from rechecks import cpu
 
 PRODUCTS = 10_000               # and as many customers
 STATEMENTS = 2000 if QUICK else 10_000      # in a turn
+WARM_UP = 20_000                # statements
 POPULARITY = list(itertools.accumulate(1 / rank for rank in range(1, PRODUCTS + 1)))
 SHOP = f"""
     CREATE TABLE product (id int PRIMARY KEY, category int, name text, price numeric, stock int);
@@ -57,16 +58,24 @@ def open_shop(db, name):
     return session
 
 
-def run(db):
-    db.set('max_parallel_workers_per_gather', 0)    # their time would not be counted
+def measure(db, table, weights):
+    """Each case gets new shops, so that it inherits neither sales nor cached results."""
     sessions = {name: open_shop(db, name) for name in ('off', 'on')}
     chance = random.Random(1)
+    for _ in range(WARM_UP // STATEMENTS):
+        turn(sessions, chance, weights)
+    for _ in range(REPETITIONS):
+        for name, seconds in turn(sessions, chance, weights).items():
+            table.add(name, STATEMENTS / seconds)
+    table.print(['off'])
+    for name, session in sessions.items():
+        session.conn.close()
+        db.run(f'DROP DATABASE "{name}" WITH (FORCE)')
+
+
+def run(db):
+    db.set('max_parallel_workers_per_gather', 0)    # their time would not be counted
     for title, reads in ('Pages', PAGES), ('Pages and reports', PAGES | REPORTS):
         for orders in 1, 5, 25:
             table = Table(f'{title}, {orders} orders for 100 pages', 'in a second of CPU time')
-            weights = reads | {ORDER: orders}
-            turn(sessions, chance, weights)         # warms the cache
-            for _ in range(REPETITIONS):
-                for name, seconds in turn(sessions, chance, weights).items():
-                    table.add(name, STATEMENTS / seconds)
-            table.print(['off'])
+            measure(db, table, reads | {ORDER: orders})
