@@ -33,6 +33,7 @@ PROFILES = os.environ.get('BENCH_PERF')
 ORDER = random.Random(os.environ.get('BENCH_SEED'))
 PREFIX = 'item:'
 PAD = 100                       # bytes of a row beside its numbers
+TICK = 1e6 / os.sysconf('SC_CLK_TCK')       # microseconds
 
 
 def log(*words):
@@ -131,6 +132,9 @@ class Database:
         self.wait_applied()
         wait_for(lambda: self.state() == 'armed')
 
+    def postmaster_pid(self):
+        return int(stat_fields(self.conn.get_backend_pid())[1])
+
     def relay_pid(self):
         return self.value("SELECT max(pid) FROM pg_stat_activity "
                           "WHERE backend_type = 'mlcache relay' AND datname = current_database()")
@@ -144,9 +148,19 @@ def wait_for(condition, timeout=60):
         time.sleep(0.005)
 
 
-def process_state(pid):
+def stat_fields(pid):
+    """The fields of a process's stat file that follow its name."""
     with open(f'/proc/{pid}/stat', encoding='ascii') as stat:
-        return stat.read().rsplit(')', 1)[1].split()[0]
+        return stat.read().rsplit(')', 1)[1].split()
+
+
+def process_state(pid):
+    return stat_fields(pid)[0]
+
+
+def children_cpu(pid):
+    """Microseconds that the children of a process ran, once they have ended."""
+    return sum(map(int, stat_fields(pid)[13:15])) * TICK
 
 
 def cpu(*pids):

@@ -83,13 +83,21 @@ def sweep(_):
     figures.print(digits=1)
 
 
+def sweep_times(monitor):
+    end = time.monotonic() + 60
+    while (left := end - time.monotonic()) > 0 and monitor.connection.can_read(left):
+        seen = monitor.next_command()
+        if seen['command'].startswith('FCALL mlc_sweep'):
+            yield seen['time']
+    raise TimeoutError('the relay has not swept twice')
+
+
 def attach(db):
     """Returns after the sweeps that the first strong rule causes, which would fall into a turn."""
     with redis_client(CACHE).monitor() as monitor:
         for table, rule in RULES.items():
             db.run(f"SELECT mlcache.attach('{table}', {rule})")
-        sweeps = (seen['time'] for seen in monitor.listen()
-                  if seen['command'].startswith('FCALL mlc_sweep'))
+        sweeps = sweep_times(monitor)
         first = next(sweeps)
         next(at for at in sweeps if at > first + LAST_SWEEP)
 

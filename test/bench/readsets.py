@@ -9,13 +9,12 @@ import resource
 import time
 from typing import Callable
 
-from harness import (BIN, REPETITIONS, Database, Table, boost, cpu, create_table, in_turn,
-                     pgbench, redis_pid)
+from harness import (BIN, REPETITIONS, Database, Table, boost, children_cpu, cpu, create_table,
+                     in_turn, pgbench, redis_pid)
 
 ROWS = 20_000
 CALLS = 1000                    # of one contender in one turn
 SECONDS = 3
-TICK = 1e6 / os.sysconf('SC_CLK_TCK')
 
 ONE = 'SELECT sum(v) FROM part WHERE id = $1'
 HUNDRED = 'SELECT sum((SELECT v FROM part WHERE id = g)) FROM generate_series(1, $1) g'
@@ -162,10 +161,7 @@ def fill(db: Database, table: str) -> None:
 def spent(db: Database) -> dict[str, float]:
     """CPU so far of clients and backends that have ended, of the relay and of Redis."""
     clients = resource.getrusage(resource.RUSAGE_CHILDREN)
-    with open(f'/proc/{db.conn.get_backend_pid()}/stat', encoding='ascii') as stat:
-        postmaster = stat.read().rsplit(')', 1)[1].split()[1]
-    with open(f'/proc/{postmaster}/stat', encoding='ascii') as stat:
-        backends = sum(map(int, stat.read().rsplit(')', 1)[1].split()[13:15])) * TICK
+    backends = children_cpu(db.postmaster_pid())
     relay = db.relay_pid()
     return {'clients': (clients.ru_utime + clients.ru_stime) * 1e6, 'backends': backends,
             'relay': cpu(relay) if relay else 0, 'Redis': cpu(redis_pid())}

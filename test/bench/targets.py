@@ -2,8 +2,8 @@
 import os
 import time
 
-from harness import (CACHE, QUICK, REPETITIONS, Table, boost, create_table, driver, in_turn,
-                     pgbench, redis_client, wait_for)
+from harness import (CACHE, QUICK, REPETITIONS, Table, boost, children_cpu, create_table, driver,
+                     in_turn, pgbench, redis_client, wait_for)
 
 ROWS = 100_000
 BYTES = 128
@@ -26,15 +26,6 @@ def name_servers(db, n):
                    f"OPTIONS (url 'unix://{socket}')")
 
 
-def ended_backends(db):
-    """CPU seconds of all that the postmaster has seen end."""
-    with open(f"/proc/{db.value('SELECT pg_backend_pid()')}/stat", encoding='ascii') as stat:
-        postmaster = stat.read().rsplit(')', 1)[1].split()[1]
-    with open(f'/proc/{postmaster}/stat', encoding='ascii') as stat:
-        fields = stat.read().rsplit(')', 1)[1].split()
-    return (int(fields[13]) + int(fields[14])) / os.sysconf('SC_CLK_TCK')
-
-
 def measure(db, table, n):
     """Transactions a second, and microseconds of a backend's CPU for each."""
     name_servers(db, n)
@@ -44,14 +35,14 @@ def measure(db, table, n):
              == (n, True))
     for socket in SOCKETS[:n]:
         driver(socket, 'fill', f'{table}:', ROWS, BYTES, 1)
-    before = ended_backends(db)
+    before = children_cpu(db.postmaster_pid())
     tps, (took,) = pgbench(db, table, [(f'\\set id random(1, {ROWS})\n'
                                         f'UPDATE {table} SET v = v + 1 WHERE id = :id;\n', 1)],
                            CLIENTS, SECONDS)
     wait_for(lambda: db.value("SELECT count(*) FROM pg_stat_activity "
                               "WHERE application_name = 'pgbench'") == 0)
     time.sleep(0.3)             # for the postmaster to notice
-    cpu = (ended_backends(db) - before) / len(took) * 1e6
+    cpu = (children_cpu(db.postmaster_pid()) - before) / len(took)
     db.stop_relay()
     return tps, cpu
 

@@ -3,22 +3,11 @@ import os
 import time
 
 import write
-from harness import (CACHE, PREFIX, REPETITIONS, Database, Table, cpu, create_table, driver,
-                     in_turn, redis_pid, wait_for)
+from harness import (CACHE, PREFIX, REPETITIONS, TICK, Database, Table, children_cpu, cpu,
+                     create_table, driver, in_turn, redis_pid, wait_for)
 
 BARE = 'bare server'
-TICK = 1e6 / os.sysconf('SC_CLK_TCK')       # microseconds
 PARTS = 'sessions', 'pgbench', 'relay', 'Redis', 'other processes', 'idle'
-
-
-def stat_fields(pid):
-    with open(f'/proc/{pid}/stat', encoding='ascii') as stat:
-        return stat.read().rsplit(')', 1)[1].split()
-
-
-def children_cpu(pid):
-    """Microseconds that the children of a process ran, once they have ended."""
-    return sum(map(int, stat_fields(pid)[13:15])) * TICK
 
 
 def idle_cpu():
@@ -33,7 +22,7 @@ def children(pid):
 
 def measure(db, table):
     """Commits a second, and the microseconds of each part for a commit."""
-    postmaster = stat_fields(db.conn.get_backend_pid())[1]
+    postmaster = db.postmaster_pid()
     relay, redis, resident = db.relay_pid(), redis_pid(), children(postmaster)
 
     def clocks():
