@@ -131,13 +131,14 @@ letters_of(const char *text, bool with_punctuation)
 	return letters;
 }
 
+/* A text that may be cut need only be the beginning, and its punctuation never counts. */
 static bool
-may_be_cut(const char *cached, const char *stored)
+letters_match(const char *cached, const char *stored, bool with_punctuation)
 {
 	char	   *letters;
 
 	if (pg_mbstrlen(cached) < SHORTEST_CUT && !strstr(cached, "...") && !strstr(cached, ELLIPSIS))
-		return false;
+		return strcmp(letters_of(cached, with_punctuation), letters_of(stored, with_punctuation)) == 0;
 	letters = letters_of(cached, false);
 	return strncmp(letters, letters_of(stored, false), strlen(letters)) == 0;
 }
@@ -145,7 +146,7 @@ may_be_cut(const char *cached, const char *stored)
 bool
 mlc_scalar_is_cut_or_recased(const char *cached, const char *stored)
 {
-	return may_be_cut(cached, stored) || strcmp(letters_of(cached, true), letters_of(stored, true)) == 0;
+	return letters_match(cached, stored, true);
 }
 
 static MlcAgreement
@@ -153,9 +154,7 @@ compare_text(const char *cached, const char *stored)
 {
 	if (strcmp(cached, stored) == 0)
 		return MLC_AGREE_EQUAL;
-	if (may_be_cut(cached, stored) || strcmp(letters_of(cached, false), letters_of(stored, false)) == 0)
-		return MLC_AGREE_SIMILAR;
-	return MLC_AGREE_UNEQUAL;
+	return letters_match(cached, stored, false) ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
 }
 
 static MlcAgreement
