@@ -89,6 +89,7 @@ fit_all(MlcTarget *target, List *events, bool oom, bool streamed)
 
 /*
  * Waits until a full output is written, or each server would hold a copy of a large batch.
+ * A slow one that cannot be purged does keep its copy, so that the others go on.
  * Replies stay in the input buffer, and the next push meets a lost connection.
  */
 static void
@@ -96,14 +97,15 @@ wait_for_room(MlcTarget *target)
 {
 	MlcConn    *conn = target->conn;
 	int			timeout = target->options.timeout;
+	bool		is_alone = list_length(mlc_targets) == 1;
 	int64		progress_at;
 
 	if (!mlc_pipeline_is_full(target) || MLC_FAULT_SKIP("large-output"))
 		return;
-	if (list_length(mlc_targets) > 1)
+	if (!is_alone)
 		timeout = Min(timeout, LONGEST_STALL);
 	progress_at = mlc_clock_ms();
-	while (mlc_pipeline_is_full(target))
+	while (mlc_pipeline_is_full(target) && (is_alone || waited[target->number] <= LONGEST_STALL))
 	{
 		size_t		unsent = mlc_conn_unsent(conn);
 
