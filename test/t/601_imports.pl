@@ -60,6 +60,18 @@ for (
 	cmp_ok(spills() - $before, '<', 10, '...without a spill for each savepoint');
 }
 
+# From PostgreSQL 18 on, a transaction that is known to be rolled back is discarded instead of spilled.
+$t->fill_key('item:0');
+$t->sql("SELECT pg_create_logical_replication_slot('follower', 'mlcache')");
+my $holder = $t->hold('relay-turn');
+$t->wait_held('relay-turn');
+$t->sql("BEGIN; SAVEPOINT a; $narrow; RELEASE a; $narrow FROM generate_series(1, 9000); ROLLBACK");
+$holder->quit;
+$t->quiesce;
+is($t->running_relay, $relay, 'the relay gets past an import with a savepoint that is rolled back');
+ok($t->present('item:0'), '...without a purge');
+unlike($t->messages("SELECT pg_logical_slot_get_changes('follower', NULL, NULL)"), qr/ERROR/, "...and so does a user's slot");
+
 $_->quit for @sessions;
 $t->stop;
 done_testing();
