@@ -150,7 +150,8 @@ COMMENT ON TABLE mlcache.lineage
 IS 'internal: this database and those that it is a copy of, if they have had rules with the action delete';
 ALTER TABLE mlcache.lineage REPLICA IDENTITY FULL;
 SELECT pg_catalog.pg_extension_config_dump('mlcache.lineage', '');
-GRANT SELECT ON mlcache.lineage TO pg_database_owner;
+-- It holds no secret, and a role that could dump an older release needs no new grant.
+GRANT SELECT ON mlcache.lineage TO PUBLIC;
 
 -- Sessions keep a copy of this table: only disable() and enable() may change it.
 CREATE TABLE mlcache.disabled_rule (

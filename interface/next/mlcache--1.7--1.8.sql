@@ -3,6 +3,9 @@
 -- complain if script is sourced in psql, rather than via ALTER EXTENSION
 \echo Use "ALTER EXTENSION mlcache UPDATE TO '1.8'" to load this file. \quit
 
+COMMENT ON EXTENSION mlcache
+IS 'Redis caches that follow every commit, with events, locks and audits; a result cache';
+
 ALTER TABLE mlcache.attached_table ADD owner name;
 ALTER TABLE mlcache.dropped_query ADD owner name;
 
@@ -225,7 +228,8 @@ COMMENT ON TABLE mlcache.lineage
 IS 'internal: this database and those that it is a copy of, if they have had rules with the action delete';
 ALTER TABLE mlcache.lineage REPLICA IDENTITY FULL;
 SELECT pg_catalog.pg_extension_config_dump('mlcache.lineage', '');
-GRANT SELECT ON mlcache.lineage TO pg_database_owner;
+-- It holds no secret, and a role that could dump an older release needs no new grant.
+GRANT SELECT ON mlcache.lineage TO PUBLIC;
 INSERT INTO mlcache.lineage
 SELECT system_identifier, oid FROM pg_catalog.pg_control_system(), pg_catalog.pg_database
 WHERE datname OPERATOR(pg_catalog.=) pg_catalog.current_database()

@@ -63,6 +63,8 @@ update_extension()
 	query "ALTER EXTENSION mlcache UPDATE"
 	is "$(query "SELECT extversion FROM pg_extension WHERE extname = 'mlcache'")" \
 		"$(sed -n "s/^default_version = '\(.*\)'/\1/p" "$MLC_TOP/mlcache.control")" "it is updated"
+	is "$(query "SELECT obj_description(oid, 'pg_extension') FROM pg_extension WHERE extname = 'mlcache'")" \
+		"$(query "SELECT comment FROM pg_available_extensions WHERE name = 'mlcache'")" "and described as a new one is"
 }
 
 read_n() { query "SELECT mlcache.get('$1')::json->>'n'"; }
