@@ -113,6 +113,7 @@ mlc_tier_third-sanitizers()
 	echo sanitize:{regress,pgsuite,isolation,planted}
 	echo sanitize:tap:{213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
 	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,401,403,422,450,451,452,500}
+	echo sanitize:tap:{600,601,604,610,630,640,641,643,644,650,660,670}
 }
 
 mlc_tier_third-sanitizers-results()
