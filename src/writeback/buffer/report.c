@@ -71,8 +71,8 @@ void
 mlc_buffer_report_replaced(const char *writer, TimestampTz seen_at)
 {
 	tell(MLC_FINDING_CHANGES_MAY_BE_LOST, writer,
-		 psprintf("Redis was restarted or replaced, or an upgrade of mlcache has reloaded its functions, which loses nothing."
-				  " If it lacks changes that it took after %s, these cannot be counted.",
+		 psprintf("Redis was restarted or replaced. If it lacks changes that it took after %s, these cannot be counted."
+				  " An upgrade of mlcache looks like a restart, but loses nothing.",
 				  seen_at ? timestamptz_to_str(seen_at) : "the last batch"), DURABLE_ADVICE);
 }
 
