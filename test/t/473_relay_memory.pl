@@ -54,6 +54,7 @@ sub cap_relay
 }
 
 my $relay = cap_relay();
+my $version = $t->sql('SHOW server_version_num');
 my $many = 6 * $cap;
 my $huge = "repeat('x', $cap * 1100000)";
 my $wide = "repeat('x', 200000)";
@@ -96,7 +97,12 @@ for (
 {
 	my ($name, $table, $expected, $sql) = @$_;
 
-	is(outcome($table, $sql), $expected, $name);
+	SKIP:
+	{
+		skip 'before 15.5 and 16.1, the reader of WAL reserves memory for a whole record at its first page', 1
+		  if $name =~ /huge old row/ && ($version < 150005 || $version == 160000);
+		is(outcome($table, $sql), $expected, $name);
+	}
 }
 is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'value not cached'"), 0, 'no row has run the relay out of memory');
 is($t->present('packed:0'), 'packed:0', 'what a savepoint has rolled back purges nothing');
