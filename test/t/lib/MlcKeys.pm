@@ -6,6 +6,7 @@ use strict;
 use warnings;
 use parent 'MlcTest';
 
+use List::Util qw(sum0);
 use MlcWait;
 
 # Those of attach_pages().  The last two could have no guard in their hash slots.
@@ -41,6 +42,33 @@ sub present
 	my ($self, @keys) = @_;
 
 	return join ',', grep { $self->redis->command('EXISTS', $_) } @keys;
+}
+
+# The server's file, which ends with the cluster's record.
+sub record
+{
+	my ($self) = @_;
+
+	return join '', map { PostgreSQL::Test::Utils::slurp_file($_) } glob $self->node->data_dir . '/mlcache/*.used';
+}
+
+# Until the stored record has these masters, and all their moves.  A loss before that purges all.
+sub wait_for_record
+{
+	my ($self) = @_;
+	my $moving = qr/^cmdstat_cluster\|(?:setslot|syncslots|addslots|addslotsrange|failover):calls=(\d+)/m;
+
+	for my $master (grep { MlcCluster::knows_master($_, $_) } $self->redis->masters)
+	{
+		$self->wait_for('the record', sub {
+			my $moves = sum0($master->command('INFO', 'commandstats') =~ /$moving/g);
+
+			return $self->record =~ /cluster record\0(\d+).* $master->{port} 1 -1 \d+ $moves /s
+			  && "$1" eq $master->command('FCALL', 'mlc_record_number', 0, $self->ns, 0)
+			  && $master->command('FCALL', 'mlc_state', 0, $self->ns)->[4];
+		});
+	}
+	return;
 }
 
 # So many keys that purges go on between deliveries.

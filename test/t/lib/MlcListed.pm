@@ -6,8 +6,6 @@ use strict;
 use warnings;
 use parent 'MlcKeys';
 
-use List::Util qw(sum0);
-
 # patient => 1: once fault points are set, no master is set aside for a stall, which would
 # send batches twice.
 sub new
@@ -52,30 +50,11 @@ sub wait_listed
 		sub { $self->cost("SELECT mlcache.invalidate_tag('none')", 'exists') < 100 });
 }
 
-# The server's file, which ends with the cluster's record.
-sub record
-{
-	my ($self) = @_;
-
-	return join '', map { PostgreSQL::Test::Utils::slurp_file($_) } glob $self->node->data_dir . '/mlcache/*.used';
-}
-
-# Until the stored record has these masters, and all their moves.  A loss before that purges all.
 sub wait_recorded
 {
 	my ($self) = @_;
-	my $moving = qr/^cmdstat_cluster\|(?:setslot|syncslots|addslots|addslotsrange|failover):calls=(\d+)/m;
 
-	for my $master (grep { MlcCluster::knows_master($_, $_) } $self->redis->masters)
-	{
-		$self->wait_for('the record', sub {
-			my $moves = sum0 $master->command('INFO', 'commandstats') =~ /$moving/g;
-
-			return $self->record =~ /cluster record\0(\d+).* $master->{port} 1 -1 \d+ $moves /s
-			  && "$1" eq $master->command('FCALL', 'mlc_record_number', 0, $self->ns, 0)
-			  && $master->command('FCALL', 'mlc_state', 0, $self->ns)->[4];
-		});
-	}
+	$self->wait_for_record;
 	return $self->quiesce;
 }
 

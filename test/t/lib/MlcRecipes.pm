@@ -176,6 +176,8 @@ sub replace_in_cluster
 	my ($t) = @_;
 
 	$t->redis->move_slot($t->redis->slot('mlc:events'), $t->redis->owner(0));
+	$t->wait_for_record;
+	$t->redis->wait_replicated($t->redis->owner(0));
 	$t->redis->fail_over($t->redis->owner(0));
 	return $t->use_redis($t->redis);
 }
