@@ -246,11 +246,20 @@ mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was)
 		!mlc_node_is_unchanged(was, &is);
 }
 
-List *
-mlc_node_slotless_masters(const char *text)
+static bool
+has_node(List *nodes, const MlcNode *wanted)
 {
-	List	   *masters = NIL;
+	foreach_ptr(MlcNode, node, nodes)
+	{
+		if (mlc_cluster_same_node(node, wanted))
+			return true;
+	}
+	return false;
+}
 
+List *
+mlc_node_add_slotless_masters(List *masters, const char *text)
+{
 	foreach_ptr(char, line, split(text, "\r\n"))
 	{
 		List	   *fields = split(line, " ");
@@ -270,7 +279,8 @@ mlc_node_slotless_masters(const char *text)
 			continue;
 		*colon = '\0';
 		node->port = (int) strtol(colon + 1, NULL, 10);
-		masters = lappend(masters, node);
+		if (!has_node(masters, node))
+			masters = lappend(masters, node);
 	}
 	return masters;
 }

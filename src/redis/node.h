@@ -70,8 +70,8 @@ extern MlcNodeStatus *mlc_node_ask_outsider(const MlcRedisOptions *options, cons
 /* May keys of an open slot have left the node, which had this status?  Asks INFO, and waits. */
 extern bool mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was);
 
-/* The masters (MlcNode) in a text of CLUSTER NODES that are up and own no slot. */
-extern List *mlc_node_slotless_masters(const char *text);
+/* Adds the masters in a text of CLUSTER NODES that are up and own no slot to a list of MlcNode, each once. */
+extern List *mlc_node_add_slotless_masters(List *masters, const char *text);
 
 /* Has CLUSTER NODES shown this slot as open?  A status that was parsed has only its open_slot. */
 extern bool mlc_node_has_open(const MlcNodeStatus *status, int slot);

@@ -34,7 +34,6 @@ typedef struct MlcSurvey
 	bool		is_asked;		/* answers are due */
 	bool		is_new;			/* record.c has yet to act on them */
 	bool		is_final;		/* it came after all catch-ups */
-	char	   *nodes_text;		/* the last answer to CLUSTER NODES, or NULL */
 
 	/* The last one that was answered. */
 	MemoryContext context;
@@ -124,6 +123,7 @@ typedef struct MlcMaster
 
 	/* survey.c */
 	MlcNodeStatus status;
+	char	   *nodes_text;		/* its last answer to CLUSTER NODES, or NULL */
 	bool		is_restricted;
 	bool		seeks_strays;	/* in the next survey */
 	bool		is_surveyed;	/* over its present connection */

@@ -63,13 +63,13 @@ mlc_survey_greet(MlcMaster *master)
 static bool
 read_nodes(MlcTarget *target, MlcReply *reply, void *arg)
 {
-	MlcGroup   *group = mlc_master(target)->group;
+	MlcMaster  *master = mlc_master(target);
 
-	if (!mlc_node_read_nodes(&mlc_master(target)->status, reply))
+	if (!mlc_node_read_nodes(&master->status, reply))
 		return false;
-	if (group->survey.nodes_text)
-		pfree(group->survey.nodes_text);
-	group->survey.nodes_text = MemoryContextStrdup(group->destination.context, reply->str);
+	if (master->nodes_text)
+		pfree(master->nodes_text);
+	master->nodes_text = MemoryContextStrdup(target->context, reply->str);
 	return true;
 }
 
@@ -177,6 +177,23 @@ add_status(MlcSurvey *survey, const MlcNodeStatus *status)
 		survey->restless = llast(survey->nodes);
 }
 
+/*
+ * The masters without hash slots that any target knows of.  Gossip reaches the targets at different times,
+ * and a former target that was missing from one survey would be a stranger that has given keys away in the next.
+ */
+static List *
+find_outsiders(MlcGroup *group)
+{
+	List	   *outsiders = NIL;
+
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		if (master->is_surveyed && master->nodes_text)
+			outsiders = mlc_node_add_slotless_masters(outsiders, master->nodes_text);
+	}
+	return outsiders;
+}
+
 bool
 mlc_survey_collect(MlcGroup *group)
 {
@@ -217,7 +234,7 @@ mlc_survey_collect(MlcGroup *group)
 		survey->may_miss_strays |= master->status.foreign_keys > 0;
 		survey->is_counted &= master->status.fcalls > 0;
 	}
-	foreach_ptr(MlcNode, node, survey->is_whole && survey->nodes_text ? mlc_node_slotless_masters(survey->nodes_text) : NIL)
+	foreach_ptr(MlcNode, node, survey->is_whole ? find_outsiders(group) : NIL)
 		add_status(survey, mlc_node_ask_outsider(&group->destination.server->options, node));
 	MemoryContextSwitchTo(old);
 

@@ -46,13 +46,13 @@ sub wait_for
 
 sub meet
 {
-	my ($self, $node) = @_;
-	my $first = $self->{nodes}[0];
+	my ($self, $node, $member) = @_;
 	my $bus;
 
-	return if $node == $first;
+	$member //= $self->{nodes}[0];
+	return if $node == $member;
 	($bus) = $node->command('CLUSTER', 'NODES') =~ /:\d+@(\d+)[^\n]*myself/;
-	$first->command('CLUSTER', 'MEET', '127.0.0.1', $node->{port}, $bus);
+	$member->command('CLUSTER', 'MEET', '127.0.0.1', $node->{port}, $bus);
 }
 
 sub knows
