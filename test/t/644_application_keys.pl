@@ -43,7 +43,7 @@ sub log_of_sample
 	my ($call, $code) = @_;
 	my $holder = $t->hold('preview-scanned');
 	my $caller = MlcJob->new($t);
-	my $position = -s $t->node->logfile;
+	my $position = $t->log_position;
 
 	$caller->submit("SET mlcache.fault_points = 'preview-scanned=wait'; SELECT mlcache.$call");
 	$t->wait_held('preview-scanned');
