@@ -45,7 +45,7 @@ sub grow
 	my $node = $cluster->add_node;
 
 	$cluster->move_slot($cluster->slot($key), $node);
-	$cluster->wait_ok;
+	$cluster->wait_ok(0);
 	return $node;
 }
 
@@ -54,6 +54,7 @@ is(logins(), 30, 'a new master has its own');
 
 my $added;
 
+$t->wait_for_record;
 $t->without_relay(sub { $added = grow($logins[1]) });
 is(logins(), 30, '...also if it came while no relay ran');
 

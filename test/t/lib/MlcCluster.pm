@@ -109,7 +109,7 @@ sub wait_ok
 	$self->wait_for('the cluster to be up',
 		sub { !grep { $_->command('CLUSTER', 'INFO') !~ /cluster_state:ok/ } $self->running });
 	$self->wait_for('the replicas',
-		sub { $replicas == grep { $_->info('replication', 'master_link_status') // '' eq 'up' }
+		sub { $replicas == grep { ($_->info('replication', 'master_link_status') // '') eq 'up' }
 			  grep { $_->info('replication', 'role') eq 'slave' } $self->running });
 }
 
