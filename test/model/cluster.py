@@ -320,7 +320,7 @@ class Model:
             s = change(s, n, entry=entry and entry._replace(was_missed=True))
         masters = tuple(Master(m.entry, m.index, has_received=m.has_received and n == s.targets)
                         for n, m in enumerate(s.masters))
-        if (record, masters) != (s.record, s.masters):
+        if s.record.kind != 'good' or masters[:s.targets] != s.masters[:s.targets]:
             s = change_snapshot(s, has_number=False)
         return s._replace(record=record, masters=masters)
 

@@ -241,14 +241,17 @@ have_strays_returned(const MlcGroup *group, const MlcMaster *lost)
 	return false;
 }
 
-/* A survey may lack a master that has given its last hash slot away, or has just got its first. */
+/*
+ * A survey may lack a master that has given its last hash slot away, or has just got its first.  It must
+ * still run, and if it was no target, no keys may have left it.
+ */
 static bool
-still_runs(const MlcGroup *group, MlcNodeStatus *was)
+is_accounted_for(const MlcGroup *group, MlcNodeStatus *was)
 {
 	MlcNode		address = {was->host, was->port, 0};
 	MlcNodeStatus *is = mlc_node_ask_outsider(&group->destination.server->options, &address);
 
-	return is && is->process == was->process;
+	return is && is->process == was->process && (was->is_target || is->departures == was->departures);
 }
 
 static bool
@@ -287,7 +290,7 @@ is_in_doubt(const MlcGroup *group)
 			has_moved |= !mlc_node_is_unchanged(was, is);
 			losses += is->flushes > was->flushes && is->is_target;
 		}
-		else if (survey->is_whole && (was->is_target || was->open_slot != MLC_NO_SLOT) && (lost || !still_runs(group, was)))
+		else if (survey->is_whole && (was->is_target || was->open_slot != MLC_NO_SLOT) && (lost || !is_accounted_for(group, was)))
 			return true;
 	}
 	has_moved |= lost && !has_predecessor;
@@ -357,6 +360,20 @@ purge_all(MlcGroup *group)
 	return is_done;
 }
 
+static char *
+print_targets(List *nodes)
+{
+	List	   *targets = NIL;
+
+	foreach_ptr(MlcNodeStatus, node, nodes)
+	{
+		if (node->is_target)
+			targets = lappend(targets, node);
+	}
+	return mlc_node_print(targets);
+}
+
+/* A new number outdates every snapshot, and each replica until it has heard.  So other nodes alone cause none. */
 static void
 accept_survey(MlcGroup *group)
 {
@@ -365,8 +382,10 @@ accept_survey(MlcGroup *group)
 
 	if (!group->survey.may_miss_strays)
 		memset(&record->floor, 0, sizeof(MlcVersion));
-	if (record->withholds || strcmp(mlc_node_print(record->nodes), mlc_node_print(group->survey.nodes)) != 0)
+	if (record->withholds || strcmp(print_targets(record->nodes), print_targets(group->survey.nodes)) != 0)
 		store(group, Max(record->number + 1, now), group->survey.nodes);
+	else if (strcmp(mlc_node_print(record->nodes), mlc_node_print(group->survey.nodes)) != 0)
+		store(group, record->number, group->survey.nodes);
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
 		master->standing = MLC_MASTER_KNOWN;

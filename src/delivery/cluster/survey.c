@@ -188,7 +188,7 @@ find_outsiders(MlcGroup *group)
 
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
-		if (master->is_surveyed && master->nodes_text)
+		if (master->is_surveyed && !master->is_restricted && master->nodes_text)
 			outsiders = mlc_node_add_slotless_masters(outsiders, master->nodes_text);
 	}
 	return outsiders;
