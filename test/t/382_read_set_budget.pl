@@ -38,7 +38,9 @@ my $app = MlcRecorder->new($t);
 my $faults = "SELECT set_config('mlcache.fault_points', '%s', false)";
 my $inner = "SELECT mlcache.query('$total WHERE true')::json -> 0 ->> 'sum'";
 
-unlike($app->read('outer', sprintf($faults, 'budget-time=skip'), $inner), qr/^(hit|filled)/, 'nor is a recording around such a load stored');
+# The switch must be off before the next recording begins, whose budget may be reviewed at any statement.
+unlike($app->read('outer', sprintf($faults, 'budget-time=skip'), $inner, sprintf($faults, '')), qr/^(hit|filled)/,
+	'nor is a recording around such a load stored');
 like($app->read('outer', sprintf($faults, ''), $inner), qr/^filled: .*9000/, 'as it is otherwise');
 $app->stop;
 $t->stop;
