@@ -10,7 +10,7 @@
 # Source test/lib/env.sh first.
 
 # A new release gets a line here, and a walk in test/release.
-MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4 1.5 1.6 1.7)
+MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4 1.5 1.6 1.7 1.8)
 # shellcheck disable=SC2034
 declare -A MLC_COMMITS=(
 	[1.0]=d09c537da78acc375ea7493e438fb478774a8b94
@@ -21,6 +21,7 @@ declare -A MLC_COMMITS=(
 	[1.5]=d928976d883449dc6a5ed4df554a1e48240e6af0
 	[1.6]=bf6b54ef5daab8df3f020f8bda78e5da1d92e19e
 	[1.7]=351e12ed0dbf12553bbe405b6f3f5c0526fda2da
+	[1.8]=8d18149429e7f4c53c610a29291c7b66a86bea72
 )
 
 # The TAP files whose numbers begin with a pattern.
