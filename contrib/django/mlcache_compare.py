@@ -79,12 +79,16 @@ class Command(BaseCommand):
             self.stderr.write(f"a value was not decoded: {type(error).__name__}")
             return None
 
-    def look(self, table: str, template: str, keys: list[str]) -> dict[tuple[str, ...], str]:
-        """Returns a line for each finding, by its key, field and cached value."""
-        copies = {key: self.read(stored) for key, stored in zip(keys, self.redis.mget(keys))
-                  if stored is not None and "\0" not in key}
+    def look(self, table: str, template: str, keys: list[str]) -> dict[tuple[Any, ...], str]:
+        """Returns a line for each finding, by its key, field and stored bytes.
+
+        The JSON would not do, since an encrypted field is another each time.
+        """
+        stored = {key: value for key, value in zip(keys, self.redis.mget(keys))
+                  if value is not None and "\0" not in key}
+        copies = {key: self.read(value) for key, value in stored.items()}
         with self.database.cursor() as cursor:
             self.notices.clear()
             cursor.execute(COMPARE, [table, template, json.dumps(copies)])
-            return {(row[0], row[2], copies[row[0]]):
+            return {(row[0], row[2], stored[row[0]]):
                     " ".join(str(cell) for cell in row if cell is not None) for row in cursor}

@@ -104,14 +104,19 @@ class MlcacheCompare extends Command
         });
     }
 
-    // Returns a line for each finding, by its key, field and cached value.
+    // Returns a line for each finding, by its key, field and stored bytes.
+    // The JSON would not do, since an object may give another each time.
     private function look(array $keys): array
     {
+        $stored = [];
+        foreach ($keys as $key) {
+            $stored[$key] = md5((string) $this->store->connection()->executeRaw(['GET', $key]));
+        }
         $copies = $this->read($keys);
         $arguments = [$this->argument('table'), $this->argument('template'), json_encode((object) $copies)];
         $lines = [];
         foreach ($this->compare($arguments) as $row) {
-            $lines[serialize([$row->key, $row->field, $copies[$row->key]])] = rtrim(implode(' ', (array) $row));
+            $lines[serialize([$row->key, $row->field, $stored[$row->key]])] = rtrim(implode(' ', (array) $row));
         }
         return $lines;
     }

@@ -7,12 +7,15 @@ class MlcacheCompare
   BATCH = 2000 # keys that vote together
   MOST_BYTES = 65_536 # of one value, so that a batch fits into a jsonb
   COMPARE = 'SELECT key, class, field, equal, compared FROM mlcache.compare($1, $2, $3)'
+  PLACEHOLDER = /\{([^{}]+)\}/
+  VERSION = /(?:(\d+)-)?(\d{20}|\d{14})\b/ # a count, and a time
 
   # @param table [String]
   # @param template [String]
   def initialize(table, template)
     @table = table
     @template = template
+    @model = Class.new(ActiveRecord::Base) { self.table_name = table }
     @database = ActiveRecord::Base.connection.raw_connection
     @database.exec('SET client_min_messages = notice')
     @database.set_notice_processor { |notice| @notices << notice }
@@ -35,31 +38,59 @@ class MlcacheCompare
 
   private
 
-  # A record gives its columns as it would store them, so an enum is a number again.
   def plain(value)
     case value
-    when ActiveRecord::Base
-      attributes = value.instance_variable_get(:@attributes)
-      value.attribute_names.to_h { |name| [name, plain(attributes[name].value_for_database)] }
+    when ActiveRecord::Base then columns_of(value)
     when ActiveRecord::ConnectionAdapters::PostgreSQL::OID::Array::Data then value.values
+    when Time then value.iso8601(6)
     when Hash then value.transform_values { |inner| plain(inner) }
     when Array then value.map { |inner| plain(inner) }
     else value
     end
   end
 
+  # A record gives its columns as it has loaded them, so an enum is a number, and nothing is encrypted anew.
+  def columns_of(record)
+    attributes = record.instance_variable_get(:@attributes)
+    record.attribute_names.to_h do |name|
+      attribute = attributes[name]
+      [name, plain(attribute.changed? ? attribute.value_for_database : attribute.original_value_for_database)]
+    end
+  end
+
+  # @return [ActiveRecord::Relation, nil] the rows of a key, or nil if it does not match the template
+  def rows_of(key)
+    literals = @template.split(PLACEHOLDER, -1).each_slice(2).map { |text, _name| Regexp.escape(text) }
+    values = key.match(/\A#{literals.join('(.*)')}\z/m)&.captures
+    @model.where(@template.scan(PLACEHOLDER).flatten.zip(values).to_h.slice(*@model.column_names)) if values
+  end
+
+  # fetch(record) stores the record's updated_at as the entry's version, and fetch(relation) the count too.
+  # Once the rows have another version, Rails takes the entry for a miss.
+  def superseded?(key, entry)
+    versions = entry.version.to_s.scan(VERSION)
+    rows = rows_of(key) if versions.any? && @model.column_names.include?('updated_at')
+    return false if rows.nil?
+
+    current = rows.maximum(:updated_at)&.utc&.strftime('%Y%m%d%H%M%S%6N').to_s
+    versions.none? { |count, time| current.start_with?(time) && (count.nil? || count.to_i == rows.count) }
+  end
+
   # Unlike read, read_entry takes the whole key, ignores versions, and deletes no expired entry.
   # JSON that was written with `raw: true` has no envelope.
-  def entry_of(key)
-    raw = Rails.cache.send(:read_entry, key, raw: true)
-    raw && raw.value.b.start_with?('{', '[') ? raw : Rails.cache.send(:read_entry, key)
+  def entry_of(key, stored)
+    Rails.cache.send(:read_entry, key, raw: stored.start_with?('{', '['))
   end
 
   # @return [Array, nil] the key and its JSON, which is nil for a value that cannot be handed over
-  def read(key)
-    entry = entry_of(key)
+  def read(key, stored)
+    entry = entry_of(key, stored)
     return if entry.nil? || entry.expired?
 
+    if superseded?(key, entry)
+      @superseded += 1
+      return
+    end
     json = plain(entry.value).to_json
     [key, (json if json.bytesize <= MOST_BYTES)]
   rescue StandardError, SystemStackError => e
@@ -67,12 +98,17 @@ class MlcacheCompare
     [key, nil]
   end
 
-  # @return [Hash] a line for each finding, by its key, field and cached value
+  # The JSON would not tell whether a value is the same as before, since an encrypted field is another each time.
+  # @return [Hash] a line for each finding, by its key, field and stored bytes
   def look(keys)
-    copies = keys.filter_map { |key| read(key) if key.valid_encoding? && !key.include?("\0") }.to_h
+    keys = keys.select { |key| key.valid_encoding? && !key.include?("\0") }
+    stored = keys.empty? ? {} : keys.zip(Rails.cache.redis.with { |redis| redis.mget(*keys) }).to_h.compact
+    @superseded = 0
+    copies = stored.filter_map { |key, bytes| read(key, bytes.b) }.to_h
     @notices = []
+    @notices << "#{@superseded} entries were left out, since their rows have another version\n" if @superseded.positive?
     rows = @database.exec_params(COMPARE, [@table, @template, copies.to_json]).values
-    rows.to_h { |row| [[row[0], row[2], copies[row[0]]], row.compact.join(' ')] }
+    rows.to_h { |row| [[row[0], row[2], stored[row[0]]], row.compact.join(' ')] }
   end
 end
 

@@ -57,7 +57,9 @@ $t->sql(<<'SQL');
 CREATE TABLE bookings (id int PRIMARY KEY, guest text, fare numeric(8, 2), paid bool, state int, code uuid, day date, made_at timestamptz, wish text,
 	extras jsonb DEFAULT '{"bed": [1, "é"]}', rooms int[] DEFAULT '{1,2}');
 INSERT INTO bookings SELECT g, 'Zoë ' || g, g * 1.1, g % 2 = 0, g % 2, md5(g::text)::uuid, date '2024-03-01' + g,
-	timestamptz '2024-01-01' + g * interval '7 days 1.234567 s', CASE WHEN g <= 20 THEN repeat('quiet ', 50 * g) END FROM generate_series(1, 40) g
+	timestamptz '2024-01-01' + g * interval '7 days 1.234567 s', CASE WHEN g <= 20 THEN repeat('quiet ', 50 * g) END FROM generate_series(1, 40) g;
+CREATE TABLE members AS SELECT g AS id, 1 AS plan, '555' AS phone, timestamp '2024-01-01 10:00:00.12' AS updated_at FROM generate_series(1, 20) g;
+ALTER TABLE members ADD PRIMARY KEY (id)
 SQL
 start($_)->() for sort keys %programs;
 $t->sql(<<'SQL');
@@ -71,7 +73,8 @@ UPDATE bookings SET made_at = made_at + '1 hour' WHERE id = 7;
 UPDATE bookings SET wish = NULL WHERE id = 8;
 DELETE FROM bookings WHERE id = 9;
 UPDATE bookings SET extras = '{}', rooms = '{1,3}' WHERE id = 10;
-UPDATE bookings SET id = id
+UPDATE bookings SET id = id;
+UPDATE members SET plan = 2, updated_at = updated_at + (id - 1) * interval '1 ms' WHERE id <= 2
 SQL
 for my $prefix (sort keys %programs)
 {
@@ -83,6 +86,15 @@ for my $prefix (sort keys %programs)
 	is(join(', ', grep { !/differs guest/ } @{ findings($prefix, 'summary') }), '2 differs fare, 9 orphan', '...and a formatted value is never stale');
 	like($remarks, qr/39 keys: .*1 orphan.*never compared: code/s, '...the totals are printed') if $prefix !~ /keyv/;
 }
+like(start($_, 'bookings', "${_}sealed:{id}")->(), qr/sealed:2 stale fare/, "$programs{$_}[1]: a value may give other JSON each time")
+  for ':1:', 'laravel_database_laravel_cache:';
+like(start('shop:', 'members', 'shop:sealed/{id}')->(), qr{sealed/2 stale plan}, 'so may a record of Rails');
+for my $kind (qw(members hash))
+{
+	is(start('shop:', 'members', "shop:$kind/{id}")->(), "shop:$kind/1 stale plan 18 19\n", "$kind: an entry is stale only if Rails would serve its version");
+	like($remarks, qr/1 entries were left out.*18 fresh, 1 stale/s, '...and the other is counted');
+}
+like(start('shop:', 'members', 'shop:own/{id}')->(), qr{own/2 stale plan}, 'a version that is no time hides nothing');
 like(start(':1:', 'bookings', ':1:query:{id}')->(), qr/query:2 stale fare/, 'a QuerySet is compared');
 like(start('shop:', 'bookings', 'shop:raw:{id}')->(), qr/raw:2 stale fare/, 'so is a raw value of Rails');
 like(start($_, 'bookings', 'booking:{id}')->(), qr/No key matches/, "$programs{$_}[1]: a missing prefix is pointed out")

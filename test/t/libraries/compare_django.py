@@ -19,6 +19,13 @@ settings.configure(
 django.setup()
 
 
+class Sealed:
+    """Gives another text each time, as an encrypted field does."""
+
+    def __str__(self) -> str:
+        return os.urandom(4).hex()
+
+
 class Booking(models.Model):
     name = models.TextField(db_column="guest")
     fare = models.DecimalField(max_digits=8, decimal_places=2)
@@ -42,5 +49,6 @@ if sys.argv[1:]:
 else:
     for each in Booking.objects.all():
         cache.set(f"booking:{each.id}", {"booking": each}, None)
+        cache.set(f"sealed:{each.id}", {"booking": each, "phone": Sealed()}, None)
         cache.set(f"query:{each.id}", Booking.objects.filter(id=each.id), None)
         cache.set(f"summary:{each.id}", {"guest": f"Dear {each.name}", "fare": each.fare}, None)

@@ -11,6 +11,15 @@ class Booking extends Illuminate\Database\Eloquent\Model
     protected $hidden = ['code'];
 }
 
+// Gives another text each time, as an encrypted field does.
+class Sealed implements JsonSerializable
+{
+    public function jsonSerialize(): string
+    {
+        return bin2hex(random_bytes(4));
+    }
+}
+
 $database = new Illuminate\Database\Capsule\Manager();
 $database->addConnection(['driver' => 'pgsql', 'database' => 'postgres']);
 $database->bootEloquent();
@@ -28,5 +37,6 @@ if ($argc > 1) {
 }
 foreach (Booking::all() as $each) {
     $store->forever("booking:$each->id", ['booking' => $each]);
+    $store->forever("sealed:$each->id", ['booking' => $each, 'phone' => new Sealed()]);
     $store->forever("summary:$each->id", ['guest' => "Dear $each->guest", 'fare' => $each->fare]);
 }

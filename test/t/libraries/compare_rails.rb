@@ -13,6 +13,19 @@ class Booking < ActiveRecord::Base
   enum state: { asked: 0, held: 1, gone: 2 }
 end
 
+# Encrypts with a new random vector each time.
+class Sealed < ActiveRecord::Type::String
+  def serialize(value)
+    "#{SecureRandom.hex(4)}#{value}"
+  end
+end
+
+# Its entries have versions.
+class Member < ActiveRecord::Base
+  self.cache_versioning = true
+  attribute :phone, Sealed.new
+end
+
 if ARGV.any?
   require_relative '../../../contrib/rails/mlcache_compare'
 else
@@ -20,5 +33,11 @@ else
     Rails.cache.write("booking:#{each.id}", { booking: each })
     Rails.cache.write("raw:#{each.id}", each.to_json, raw: true)
     Rails.cache.write("summary:#{each.id}", { guest: "Dear #{each.guest}", fare: each.fare })
+  end
+  Member.find_each do |each|
+    Rails.cache.fetch(each) { each }
+    Rails.cache.fetch("hash/#{each.id}", version: each.cache_version) { each.attributes }
+    Rails.cache.fetch("own/#{each.id}", version: 2) { each }
+    Rails.cache.write("sealed/#{each.id}", each.tap { each.phone = 'new' })
   end
 end
