@@ -78,7 +78,7 @@ BEGIN
 
     -- Redis knows a sidecar by the form of its namespace, and forgets those that have gone.
     CALL sidecar.create_server('redis', 'mlcache', redis.options - 'db' - 'user' || jsonb_build_object(
-        'username', redis.options -> 'user',
+        'username', coalesce(redis.options ->> 'username', redis.options ->> 'user'),
         'url', concat(redis.scheme, '://', redis.hosts, redis.path, '?db=' || (redis.options ->> 'db')),
         'namespace', 'sidecar.' || replace(gen_random_uuid()::text, '-', '')));
 END $$;

@@ -19,7 +19,7 @@ RETURN (
     SELECT coalesce(jsonb_object_agg(relation, columns), '{}') FROM (
         SELECT relation, jsonb_object_agg(attname, coalesce(local.type, 'sidecar.label')) AS columns
         FROM sidecar.dblink('main', format(
-            'SET statement_timeout = ''30 s'';
+            'SET LOCAL statement_timeout = ''30 s'';
              SELECT relation, attname, typoutput::oid FROM unnest(%L::text[]) relation, parse_ident(relation) name
              JOIN pg_namespace n ON nspname = name[1] JOIN pg_class c ON relnamespace = n.oid AND relname = name[2]
              JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 JOIN pg_type t ON t.oid = atttypid', relations))

@@ -3,12 +3,13 @@ import contextlib
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import unittest
 import urllib.parse
 
 from mlctest import LONG, PATIENCE, main, until
-from world import PASSWORD, WORK, Network, Primary, Sidecar, cache, execute, fill
+from world import PASSWORD, WORK, Network, Pooler, Primary, Sidecar, cache, execute, fill
 
 RULES = re.search(r"```text\n(# table.*?)```", pathlib.Path("sidecar.md").read_text("utf-8"), re.S)[
     1
@@ -146,6 +147,26 @@ class Start(unittest.TestCase):
             MLCACHE_REDIS_URL_FILE=str(WORK / "url"),
         ).healthy()
         until(lambda: is_connected("raw"), "the login")
+
+    @unittest.skipUnless(shutil.which("pgbouncer"), "there is no pgbouncer")
+    def test_pooler_keeps_its_session(self):
+        cache.execute_command("ACL", "SETUSER", "named", "on", ">hush", "~*", "&*", "+@all")
+        pooler = Pooler(primary)
+        self.addCleanup(pooler.stop)
+        before = pooler.session()
+        sidecar = self.start(
+            primary,
+            "product pooled:{id}",
+            NO_DEADLINES,
+            MLCACHE_PRIMARY_URL=pooler.url,
+            MLCACHE_REDIS_URL=os.environ["MLC_REDIS_URL"] + "?username=named&password=hush",
+        )
+        self.assert_is_told(sidecar, "past any pooler")
+        until(lambda: is_connected("named"), "the login")
+        preview = "SELECT without_row FROM mlcache.preview('product', 'other:{id}')"
+        fill("other:1", "other:2")
+        self.assertEqual(sidecar.sql(preview), 1)
+        self.assertEqual(pooler.session(), before)
 
     def test_nameless_user_and_read_only_root(self):
         volume = WORK / "volume"

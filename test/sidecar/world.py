@@ -223,6 +223,38 @@ class Network:
         asyncio.run_coroutine_threadsafe(abort(), self.loop).result()
 
 
+class Pooler(Server):
+    """A PgBouncer in transaction mode, with one session that all its clients share."""
+
+    login = {"user": "cache", "dbname": "shop"}
+
+    def __init__(self, primary):
+        self.dir, self.port = WORK / f"pooler{next(numbers)}", primary.port
+        self.url = f"postgres://cache@/shop?host={self.dir}&port={self.port}"
+        self.dir.mkdir()
+        (self.dir / "ini").write_text(
+            f"[databases]\nshop = host={primary.dir} port={primary.port} user=cache\n"
+            f"[pgbouncer]\nlisten_port = {self.port}\nunix_socket_dir = {self.dir}\n"
+            "auth_type = any\npool_mode = transaction\ndefault_pool_size = 1\n"
+            "ignore_startup_parameters = replication\n"
+        )
+        with self.dir.with_suffix(".log").open("w") as log:
+            self.process = subprocess.Popen(["pgbouncer", self.dir / "ini"], stdout=log, stderr=log)
+        atexit.register(self.stop)
+        until(self.session, "the pooler", despite=(psycopg2.OperationalError,))
+
+    def stop(self):
+        self.process.kill()
+        self.process.wait()
+
+    def session(self):
+        """What the next client finds."""
+        return self.sql(
+            "SELECT json_object_agg(name, setting) FROM pg_settings"
+            " WHERE name <> 'application_name'"
+        )
+
+
 class Sidecar(Server):
     login = {"user": "postgres", "dbname": "postgres"}
     port = 5432

@@ -7,6 +7,9 @@
  * Waits for the primary go through the latch, so they can be cancelled.
  * A connection string holds the password, so it goes into no message.
  *
+ * A pooler hands a session on to the application.  So behind one, each query brings its settings
+ * with it, and they end with its transaction.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -28,6 +31,7 @@
 #include "storage/latch.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 
 #define PATIENCE 30000			/* ms for an answer */
 #define SENDER_TIMEOUT MLC_UPSTREAM_LIMIT(2 * PATIENCE, 20)
@@ -43,6 +47,7 @@
 #define SETTINGS \
 	"('tcp_keepalives_idle', '15'), ('tcp_keepalives_interval', '5'), ('tcp_keepalives_count', '9')," \
 	" ('client_connection_check_interval', '2s'), ('wal_sender_timeout', '%1$d'), ('idle_session_timeout', '%1$d')," \
+	" ('idle_in_transaction_session_timeout', '%1$d')," \
 	" ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'), ('jit', 'off')," \
 	" ('max_parallel_workers_per_gather', '0'), ('synchronous_commit', 'off'), ('client_min_messages', 'error')," \
 	" ('default_transaction_isolation', 'read committed'), ('quote_all_identifiers', 'off')"
@@ -104,7 +109,7 @@ mlc_login_conninfo(Oid serverid, Oid owner)
 void
 mlc_login_fail(MlcLogin *conn)
 {
-	ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s", pchomp(PQerrorMessage(conn)))));
+	ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s", pchomp(PQerrorMessage(conn->pg)))));
 }
 
 static void
@@ -121,7 +126,7 @@ await_socket(MlcLogin *conn, int event, int64 deadline)
 {
 	do
 	{
-		int			events = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | event, PQsocket(conn),
+		int			events = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | event, PQsocket(conn->pg),
 											   Min(Max(deadline - mlc_clock_ms(), 0), PATIENCE), PG_WAIT_EXTENSION);
 
 		ResetLatch(MyLatch);
@@ -132,10 +137,28 @@ await_socket(MlcLogin *conn, int event, int64 deadline)
 	return false;
 }
 
+/* Settings that the primary's version lacks are left out. */
+static char *
+settings_query(bool is_local)
+{
+	char	   *settings = psprintf(SETTINGS, SENDER_TIMEOUT);
+
+	foreach_format(format)
+	{
+		if (format->pinned && !MLC_FAULT_SKIP("remote-formats"))
+			settings = psprintf("%s, ('%s', '%s')", settings, format->name, format->pinned);
+	}
+	return psprintf("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET %s search_path = pg_catalog, pg_temp;"
+					" SELECT set_config(name, value, %s) FROM (VALUES %s) s(name, value) WHERE current_setting(name, true) IS NOT NULL",
+					is_local ? "LOCAL" : "SESSION", is_local ? "true" : "false", settings);
+}
+
 void
 mlc_login_send(MlcLogin *conn, const char *query)
 {
-	if (!PQsendQuery(conn, query))
+	if (conn->is_pooled)
+		query = psprintf("%s; %s", settings_query(true), query);
+	if (!PQsendQuery(conn->pg, query))
 		mlc_login_fail(conn);
 }
 
@@ -144,11 +167,11 @@ mlc_login_await(MlcLogin *conn, int timeout)
 {
 	int64		deadline = timeout < 0 ? PG_INT64_MAX : mlc_clock_ms() + timeout;
 
-	while (PQisBusy(conn))
+	while (PQisBusy(conn->pg))
 	{
 		if (!await_socket(conn, WL_SOCKET_READABLE, deadline))
 			return false;
-		if (!PQconsumeInput(conn))
+		if (!PQconsumeInput(conn->pg))
 			mlc_login_fail(conn);
 	}
 	return true;
@@ -159,7 +182,7 @@ next_result(MlcLogin *conn)
 {
 	if (!mlc_login_await(conn, PATIENCE))
 		raise_timeout();
-	return PQgetResult(conn);
+	return PQgetResult(conn->pg);
 }
 
 /* A cancellation there must not pass for one of ours. */
@@ -168,7 +191,7 @@ raise_failure(MlcLogin *conn, PGresult *result)
 {
 	const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
 	const char *text = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
-	char	   *message = pchomp(text != NULL ? text : PQerrorMessage(conn));
+	char	   *message = pchomp(text != NULL ? text : PQerrorMessage(conn->pg));
 	int			code = ERRCODE_CONNECTION_FAILURE;
 
 	if (state != NULL && strlen(state) == 5 && strncmp(state, "57", 2) != 0)
@@ -220,36 +243,50 @@ mlc_login_ask(MlcLogin *conn, const char *query)
 	return mlc_login_rows(conn);
 }
 
-/* Settings that the primary's version lacks are left out. */
-static char *
-settings_query(void)
+/* A pooler makes up the process id that it tells a client at login. */
+static bool
+is_behind_pooler(MlcLogin *conn)
 {
-	char	   *settings = psprintf(SETTINGS, SENDER_TIMEOUT);
+	List	   *row = linitial(mlc_login_ask(conn, "SELECT pg_catalog.pg_backend_pid()"));
 
-	foreach_format(format)
+	return pg_strtoint32(linitial(row)) != PQbackendPID(conn->pg);
+}
+
+/* A pooler may ignore the request for replication.  A WAL sender is never shared. */
+static bool
+is_wal_sender(MlcLogin *conn)
+{
+	PGresult   *result;
+	bool		has_answered = false;
+
+	mlc_login_send(conn, "IDENTIFY_SYSTEM");
+	while ((result = next_result(conn)) != NULL)
 	{
-		if (format->pinned && !MLC_FAULT_SKIP("remote-formats"))
-			settings = psprintf("%s, ('%s', '%s')", settings, format->name, format->pinned);
+		has_answered |= PQresultStatus(result) == PGRES_TUPLES_OK;
+		PQclear(result);
 	}
-	return psprintf("SET search_path = pg_catalog, pg_temp; SELECT set_config(name, value, false) FROM (VALUES %s) s(name, value)"
-					" WHERE current_setting(name, true) IS NOT NULL", settings);
+	return has_answered;
 }
 
 /* Returns NULL, or why the primary refuses. */
 static char *
-log_in(MlcLogin *conn)
+log_in(MlcLogin *conn, bool replication)
 {
 	int64		deadline = mlc_clock_ms() + PATIENCE;
-	PostgresPollingStatusType status = PQstatus(conn) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
+	PostgresPollingStatusType status = PQstatus(conn->pg) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
 
-	for (; status != PGRES_POLLING_OK; status = PQconnectPoll(conn))
+	for (; status != PGRES_POLLING_OK; status = PQconnectPoll(conn->pg))
 	{
 		if (status == PGRES_POLLING_FAILED)
-			return pchomp(PQerrorMessage(conn));
+			return pchomp(PQerrorMessage(conn->pg));
 		if (!await_socket(conn, status == PGRES_POLLING_READING ? WL_SOCKET_READABLE : WL_SOCKET_WRITEABLE, deadline))
 			raise_timeout();
 	}
-	(void) mlc_login_ask(conn, settings_query());
+	if (replication && !is_wal_sender(conn))
+		return "the connection leads to no WAL sender";
+	conn->is_pooled = !replication && is_behind_pooler(conn);
+	if (!conn->is_pooled)
+		(void) mlc_login_ask(conn, settings_query(false));
 	return NULL;
 }
 
@@ -258,22 +295,23 @@ mlc_login_connect(const char *conninfo, bool replication, char **refusal)
 {
 	const char *const names[] = {"dbname", "replication", "fallback_application_name", "client_encoding", NULL};
 	const char *const values[] = {conninfo, replication ? "database" : "false", "mlcache reader", GetDatabaseEncodingName(), NULL};
-	MlcLogin   *conn = PQconnectStartParams(names, values, true);
+	MlcLogin   *conn = MemoryContextAllocZero(TopMemoryContext, sizeof(MlcLogin));
 	char	   *volatile reason = NULL;
 
+	conn->pg = PQconnectStartParams(names, values, true);
 	PG_TRY();
 	{
-		reason = log_in(conn);
+		reason = log_in(conn, replication);
 	}
 	PG_CATCH();
 	{
-		PQfinish(conn);
+		mlc_login_close(conn);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
 	if (reason == NULL)
 		return conn;
-	PQfinish(conn);
+	mlc_login_close(conn);
 	if (refusal == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
@@ -288,5 +326,8 @@ mlc_login_connect(const char *conninfo, bool replication, char **refusal)
 void
 mlc_login_close(MlcLogin *conn)
 {
-	PQfinish(conn);
+	if (conn == NULL)
+		return;
+	PQfinish(conn->pg);
+	pfree(conn);
 }

@@ -12,8 +12,12 @@
 
 #include "nodes/pg_list.h"
 
-/* libpq's PGconn. */
-typedef struct pg_conn MlcLogin;
+typedef struct MlcLogin
+{
+	struct pg_conn *pg;			/* libpq's PGconn */
+	bool		is_pooled;		/* others may get the session after each
+								 * transaction */
+} MlcLogin;
 
 /*
  * A column for a query that reads a primary's flush position, here in bytes.  A flush that ends at a

@@ -91,16 +91,13 @@ mlc_remote_probe_ask(MlcRemoteProbe *probe, const List *keys)
 	List	   *found = NIL;
 
 	if (probe->conn == NULL)
-	{
 		probe->conn = mlc_login_connect(probe->conninfo, false, NULL);
 
-		/*
-		 * For a column with few values the planner expects a scan to find
-		 * each at once, but a key may have no row.
-		 */
-		(void) mlc_login_ask(probe->conn, "SET enable_seqscan = off");
-	}
-	appendStringInfoString(query, "SELECT column1 FROM (VALUES ");
+	/*
+	 * For a column with few values the planner expects a scan to find each at
+	 * once, but a key may have no row.
+	 */
+	appendStringInfoString(query, "SET LOCAL enable_seqscan = off; SELECT column1 FROM (VALUES ");
 	for (int n = 0; n < list_length(keys); n++)
 	{
 		char	  **texts = list_nth(keys, n);

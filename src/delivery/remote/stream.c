@@ -70,7 +70,7 @@ mlc_walstream_inspect(MlcLogin *asker, const char *slot)
 	MlcPrimaryState state;
 	List	   *row;
 
-	if (PQserverVersion(asker) < OLDEST_PRIMARY * 10000)
+	if (PQserverVersion(asker->pg) < OLDEST_PRIMARY * 10000)
 		refuse_primary("it is too old", "Upgrade it to PostgreSQL " CppAsString2(OLDEST_PRIMARY) " or later.");
 	row = linitial(mlc_login_ask(asker, psprintf(STATE, slot)));
 	state.end_of_wal = strtou64(linitial(row), NULL, 10);
@@ -100,8 +100,8 @@ static void
 connect_sender(MlcWalStream *stream, MlcLogin *conn)
 {
 	stream->conn = conn;
-	stream->socket = PQsocket(conn);
-	stream->sender = PQbackendPID(conn);
+	stream->socket = PQsocket(conn->pg);
+	stream->sender = PQbackendPID(conn->pg);
 	name_slot(stream);
 }
 
@@ -181,7 +181,8 @@ connect_again(const char *conninfo)
 
 /*
  * wal2json takes its tables at the start, and a sender streams only once.  A copy of the slot goes on
- * where that stands, and waits for nobody.  The asker holds one while there is no sender.
+ * where that stands, and waits for nobody.  The asker holds one while there is no sender,
+ * inside a transaction, so that a pooler gives its session to nobody else.
  */
 static void
 replace_sender(MlcWalStream *stream, MlcLogin *asker, const char *conninfo)
@@ -189,6 +190,7 @@ replace_sender(MlcWalStream *stream, MlcLogin *asker, const char *conninfo)
 	char	   *parked = psprintf("%s_next", stream->slot);
 
 	MLC_FAULT("remote-next-slot");
+	(void) mlc_login_ask(asker, "BEGIN");
 	copy_slot(asker, stream->slot, parked);
 	end_sender(stream, asker);
 	if (MLC_FAULT_SKIP("remote-copy"))
@@ -201,7 +203,7 @@ replace_sender(MlcWalStream *stream, MlcLogin *asker, const char *conninfo)
 		connect_sender(stream, connect_again(conninfo));
 		copy_slot(stream->conn, parked, stream->slot);
 	}
-	(void) mlc_login_ask(asker, psprintf("SELECT pg_drop_replication_slot('%s')", parked));
+	(void) mlc_login_ask(asker, psprintf("SELECT pg_drop_replication_slot('%s'); COMMIT", parked));
 }
 
 void
@@ -255,9 +257,9 @@ receive(MlcWalStream *stream)
 
 	PQfreemem(stream->buffer);
 	stream->buffer = NULL;
-	len = PQgetCopyData(stream->conn, &stream->buffer, true);
+	len = PQgetCopyData(stream->conn->pg, &stream->buffer, true);
 	if (len == 0)
-		len = PQconsumeInput(stream->conn) ? PQgetCopyData(stream->conn, &stream->buffer, true) : -2;
+		len = PQconsumeInput(stream->conn->pg) ? PQgetCopyData(stream->conn->pg, &stream->buffer, true) : -2;
 	if (len == -2)
 		mlc_login_fail(stream->conn);
 	if (len == -1)
@@ -316,7 +318,7 @@ mlc_walstream_confirm(MlcWalStream *stream, bool ping)
 	pq_sendint64(&out, stream->received);	/* applied */
 	pq_sendint64(&out, GetCurrentTimestamp());
 	pq_sendbyte(&out, ping);
-	if (PQputCopyData(stream->conn, out.data, out.len) <= 0 || PQflush(stream->conn) != 0)
+	if (PQputCopyData(stream->conn->pg, out.data, out.len) <= 0 || PQflush(stream->conn->pg) != 0)
 		mlc_login_fail(stream->conn);
 	pfree(out.data);
 }
