@@ -14,6 +14,10 @@
 -- with which the names of editions and copies begin.  Where the two differ, a new
 -- epoch begins.  A worker from before the reload thus ends the new workers' epoch
 -- when it takes a purge that they cannot see.
+--
+-- A request shares its variables with its subrequests, so each of them overwrites
+-- $page.  The header filter therefore gives $page to whoever needs it next: the main
+-- request after auth_request, or a background update, which runs no cache_key().
 
 local pages = assert(ngx.shared.mlcache_pages, "lua_shared_dict mlcache_pages is missing")
 local purges = assert(ngx.shared.mlcache_purges, "lua_shared_dict mlcache_purges is missing")
@@ -26,6 +30,7 @@ local LOCK = "\1"   -- This and a page name the lock of its entry.
 local EPOCH = "\2"  -- In both dictionaries, this names the epoch.
 local ENTRY = "^(%x+) (%d+) (.*)$"  -- edition, clock, keys
 local MOST_KEYS = 32768     -- bytes
+local FROM_CACHE = {HIT = true, STALE = true, UPDATING = true}  -- $upstream_cache_status
 local HEADERS = {
     {"Surrogate-Key", "upstream_http_surrogate_key"},
     {"Cache-Tag", "upstream_http_cache_tag"},
@@ -34,13 +39,18 @@ local HEADERS = {
 
 local M = {}
 
-local epochs_begun = 0
+local names_made = 0
+
+-- $request_id alone would repeat in subrequests, if the configuration uses it too.
+local function new_name()
+    names_made = names_made + 1
+    return ngx.md5(ngx.var.request_id .. names_made)
+end
 
 local function epoch()
     local name = purges:get(EPOCH)
     if not name or name ~= pages:get(EPOCH) then
-        epochs_begun = epochs_begun + 1
-        name = ngx.encode_base64(ngx.md5_bin(ngx.var.request_id .. epochs_begun)):sub(1, 8)
+        name = new_name():sub(1, 12)
         assert(purges:safe_set(EPOCH, name))
         pages:set(EPOCH, name)
     end
@@ -108,31 +118,83 @@ end
 local function has_cache_in_front()
     local var = ngx.var
     return (var.http_mlcache_keys or own_mark()) ~= own_mark() or var.http_x_varnish or
-        var.http_cdn_loop or var.http_fastly_ff or var.http_x_amz_cf_id
+        var.http_x_vinyl or var.http_cdn_loop or var.http_fastly_ff or var.http_x_amz_cf_id
+end
+
+-- ngx.ctx is not shared with subrequests, and an internal redirect empties it.  But
+-- each of its tables lives as long as the main request, and so keeps the entry here.
+local families = setmetatable({}, {__mode = "v"})
+
+-- Returns what a main request and its subrequests know of each other:
+--   passes    how many locations have called cache_key() for the main request
+--   main      what it has asked for in the last of them
+--   answered  whether its response has begun
+--   last      what was asked for last, until $page is given back
+--   updating  the edition for which a background update may be about to start
+--   served    by target(), what was asked for and has got its response
+local function own_family()
+    local id = ngx.var.connection .. " " .. ngx.var.connection_requests
+    local family = families[id] or {passes = 0, served = {}}
+    families[id], ngx.ctx.mlcache_family = family, family
+    return family
+end
+
+local function target()
+    return ngx.var.uri .. "\n" .. (ngx.var.args or "")
 end
 
 -- In a subrequest, as of SSI, $request_uri is that of the page around it.
 local function fragment_of(page)
     local first, last = page:find(ngx.var.request_uri, 1, true)
     local rest = first and page:sub(1, first - 1) .. page:sub(last + 1) or page
-    return string.format("%s\n%s\n%s", rest, ngx.var.uri, ngx.var.args or "")
+    return rest .. "\n" .. target()
 end
 
--- Returns the value for proxy_cache_key.  "page" is what it would be without mlcache.
+-- A site that has given the variable another name has no $page to set.
+local function set_page(edition)
+    if ngx.var.page then
+        ngx.var.page = edition
+    end
+end
+
+-- The update is queued behind this subrequest, and must find its own $page.
+local function let_update_start(family)
+    if family.updating and ngx.get_phase() == "rewrite" then
+        set_page(family.updating)
+        ngx.sleep(0.001)
+        family.updating = nil
+    end
+end
+
+-- Returns the value for $page.  "page" is what proxy_cache_key would be without mlcache.
 function M.cache_key(page)
+    local family = own_family()
     if ngx.is_subrequest then
+        let_update_start(family)
         page = fragment_of(page)
-    elseif not ngx.var.http_mlcache_keys then
-        ngx.req.set_header("Mlcache-Keys", own_mark())
+    else
+        family.passes = family.passes + 1
+
+        -- error_page and try_files lead elsewhere, and leave $request_uri as it was.
+        if ngx.req.is_internal() then
+            page = page .. "\n" .. family.passes .. target()
+        end
+        if not ngx.var.http_mlcache_keys then
+            ngx.req.set_header("Mlcache-Keys", own_mark())
+        end
     end
     local current = epoch()
     page = current .. page
     local edition, since, keys = (pages:get(page) or ""):match(ENTRY)
     if not edition or is_purged(COPY .. current, keys, tonumber(since)) then
-        edition, since, keys = ngx.var.request_id, clock(), nil
+        edition, since, keys = new_name(), clock(), nil
     end
-    ngx.ctx.mlcache = {page = page, edition = edition, since = since, keys = keys}
-    return page .. " " .. edition
+    local asked = {page = page, edition = edition, since = since, keys = keys}
+    ngx.ctx.mlcache, family.last = asked, asked
+    if not ngx.is_subrequest then
+        family.main = asked
+    end
+    return edition
 end
 
 local function missing_from(known, keys)
@@ -169,28 +231,69 @@ end
 
 local function remember(asked, keys)
     -- A subrequest cannot add a header, so a Varnish behind may have hidden the keys.
-    if keys == "" and not ngx.var.http_mlcache_keys and ngx.var.upstream_http_x_varnish then
+    local var = ngx.var
+    if keys == "" and not var.http_mlcache_keys and
+        (var.upstream_http_x_varnish or var.upstream_http_x_vinyl) then
         return
     end
-    if asked.keys == nil then
+    if asked.keys ~= nil then
+        add_keys(asked, keys)
+    elseif not asked.ended then
         watch(keys)
         pages:set(asked.page, string.format("%s %d %s", asked.edition, asked.since, keys))
-    else
-        add_keys(asked, keys)
+    end
+end
+
+local function end_edition(asked)
+    asked.ended = true
+    pages:delete(asked.page)
+end
+
+-- The main request has its response.  If $page was not given back to it, it may
+-- have used the value of a subrequest.
+local function check_page(family, status)
+    if family.last and family.last ~= family.main then
+        end_edition(family.last)
+    end
+    if ngx.var.page == "" and FROM_CACHE[status] then
+        error("mlcache: a subrequest has emptied $page; move 'set $page' into the location")
+    end
+end
+
+-- "updated" is what this request has asked for, if a background update may follow.
+local function pass_page_on(family, updated)
+    local main_waits = family.main and not family.answered
+    if updated and main_waits then
+        -- Both come next and cannot share $page, so neither is served again.
+        end_edition(updated)
+        family.updating = new_name()
+    elseif updated then
+        family.updating = updated.edition
+    end
+    local edition = family.updating or family.main and family.main.edition
+    if edition then
+        set_page(edition)
+        family.last = nil
     end
 end
 
 -- The header filter: remembers the keys of an edition, and hides them from visitors.
 function M.remember()
-    if ngx.ctx.mlcache and ngx.var.upstream_cache_status then
-        remember(ngx.ctx.mlcache, keys_of_response())
-    elseif ngx.is_subrequest then
-        -- A background update or a slice has only the variables of its request.
-        local page, edition = (ngx.var.page or ""):match("^(.*) (%x+)$")
-        if page then
-            add_keys({page = page, edition = edition}, keys_of_response())
-        end
+    local family, asked, status = own_family(), ngx.ctx.mlcache, ngx.var.upstream_cache_status
+    if not ngx.is_subrequest then
+        family.answered = true
     end
+    if asked and status then
+        if not ngx.is_subrequest then
+            check_page(family, status)
+        end
+        remember(asked, keys_of_response())
+        family.served[target()] = asked
+    elseif status and family.served[target()] then
+        -- This is a background update or a slice.
+        add_keys(family.served[target()], keys_of_response())
+    end
+    pass_page_on(family, status == "STALE" and asked)
     local shown = has_cache_in_front()
     for _, header in ipairs(HEADERS) do
         if not shown then

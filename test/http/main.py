@@ -3,5 +3,5 @@ import sys
 
 import mlctest
 
-ALL = ["gateways", "sites", "cdns", "migrations", "copies", "recordings", "late"]
+ALL = ["gateways", "sites", "subrequests", "cdns", "migrations", "copies", "recordings", "late"]
 mlctest.main(module=None, argv=["http", *(sys.argv[1:] or ALL)], failfast=True, warnings="ignore")

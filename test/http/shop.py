@@ -36,6 +36,7 @@ class Page:
         self.path = f"/page/{uuid.uuid4()}"
         self.headers, self.body, self.max_age = list(headers), body, max_age
         self.made = self.revalidated = 0
+        self.status = lambda request: 200
         pages[self.path] = self
 
     def send(self, handler):
@@ -46,7 +47,7 @@ class Page:
             self.revalidated += 1
             return handler.answer(304, "", headers)
         self.made += 1
-        return handler.answer(200, self.body, headers)
+        return handler.answer(self.status(handler), self.body, headers)
 
 
 class Shop(Handler):
