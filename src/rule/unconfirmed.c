@@ -4,8 +4,8 @@
  *	  Which rules wait for a confirmation before they purge a Redis.
  *
  * Where the keys that a template matches seem not to be its own (audit/health/takeover.c), the relay
- * leaves out the purges that follow no change of rows: the first and the last.  A row of
- * mlcache.held_rule outlives its rule, since the relay comes to that last purge later.
+ * leaves out the purges that stand in for no known change: the first, the last, and those in doubt.
+ * A row of mlcache.held_rule outlives its rule, since the relay comes to that last purge later.
  *
  *-------------------------------------------------------------------------
  */

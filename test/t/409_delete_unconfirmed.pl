@@ -38,6 +38,27 @@ $t->messages($attach);
 like($t->messages($attach =~ s/'session'/'talk'/r), $held, 'an unconfirmed rule vouches for no other');
 $t->without_relay("SELECT mlcache.detach('talk', 'session:{id}')");
 is(logins(), $all, '...and the next relay knows that it was held');
+
+# Redis evicts the state while a change is on its way.
+sub lose_state
+{
+	my ($id) = @_;
+
+	$t->put("session:$id");
+	$redis->command('DEL', 'mlc:state:' . $t->ns);
+	return $t->sql("INSERT INTO session VALUES ($id)");
+}
+
+$t->sql("SELECT mlcache.pause('redis')");
+$t->wait_for('the pause', sub { $t->sql('SELECT state FROM mlcache.stat_servers') eq 'paused' });
+lose_state(2);
+$t->sql("SELECT mlcache.resume('redis')");
+is(logins() . $t->present('session:2'), $all, 'a lost state costs only the keys of changed rows');
+$t->without_relay(sub { lose_state(3) });
+is(logins() . $t->present('session:3'), $all, '...also under a new relay');
+$t->without_relay(sub { lose_state(4); $t->sql('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots') });
+is(logins() . $t->present('session:4'), '', '...but all if the slot is lost too');
+$t->put(@logins);
 $t->sql('ALTER SERVER redis RENAME TO cache');
 is(findings(), 1, 'the hold follows a rename');
 $t->sql('ALTER SERVER cache RENAME TO redis');

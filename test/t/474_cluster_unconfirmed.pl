@@ -1,4 +1,4 @@
-# Each master of a cluster has one first purge, which spares an unconfirmed rule however it is cut off.
+# A cluster's purges spare an unconfirmed rule, however they are cut off, unless changes are known to be lost.
 use strict;
 use warnings;
 use FindBin;
@@ -59,7 +59,23 @@ $t->without_relay(sub { $added = grow($logins[1]) });
 is(logins(), 30, '...also if it came while no relay ran');
 
 $added->command('DEL', states($added));
-$t->is_soon(sub { $t->present($logins[1]) }, '', 'a master that has lost its state has no second one');
+is(logins(), 30, 'a master that has only lost its state keeps them');
+
+$t->wait_for_record;
+my $position = $t->log_position;
+
+$t->put('session:1');
+$t->without_relay(sub {
+	$_->command('SAVE') for @masters[ 0, 1 ];
+	$cluster->restart(@masters[ 0, 1 ]);
+	$t->sql('INSERT INTO session VALUES (1)');
+});
+$t->wait_for_record;
+is($t->count_log(qr/is purged/, $position), 5, 'two restarts purge all masters');
+is(logins() . $t->present('session:1'), 30, '...which takes only the key of the changed row');
+
+$t->without_relay(sub { $added->command('HSET', states($added), 'applied', '000000010000000000000001') });
+$t->is_soon(sub { $t->present(@logins) }, '', 'a master that lacks changes for good costs them all');
 
 $t->stop;
 done_testing();

@@ -44,6 +44,7 @@
 static LogicalDecodingContext *decoding = NULL;
 static XLogRecPtr read_up_to = InvalidXLogRecPtr;	/* flushed, and read */
 static XLogRecPtr started_at = InvalidXLogRecPtr;
+static XLogRecPtr made_at = InvalidXLogRecPtr;
 static uint64 dead_rows = 0;
 static bool positioned = false; /* has a record been read since the rewind? */
 static XLogRecPtr oversize_at = InvalidXLogRecPtr;	/* has this read met such
@@ -152,6 +153,13 @@ create(const char *name)
 	FreeDecodingContext(ctx);
 	ReplicationSlotPersist();
 	(void) mlc_deaths_open(name);
+	made_at = mlc_slot_confirmed();
+}
+
+XLogRecPtr
+mlc_slot_made_at(void)
+{
+	return made_at;
 }
 
 void

@@ -23,6 +23,9 @@ extern const char *mlc_slot_name(Oid dbid);
  */
 extern bool mlc_slot_acquire(void);
 
+/* Where the slot began, if this process has made it.  Otherwise invalid. */
+extern XLogRecPtr mlc_slot_made_at(void);
+
 /*
  * Makes the acquired slot a failover slot, or none, as mlcache.failover_slot
  * says, and this server's own where it has come from another, so that it can be

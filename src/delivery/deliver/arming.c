@@ -63,6 +63,7 @@ struct MlcArming
 	int64		requested_at;
 	bool		copies_overdue;
 	MlcWithholding withholding;
+	MlcPurgeKind purge_kind;	/* of the last purge that was begun */
 	bool		was_slow;		/* it was dropped for that, and has not been
 								 * live since */
 };
@@ -117,7 +118,8 @@ start_over(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKi
 	ereport(LOG,
 			(errmsg("mlcache: server \"%s\" is purged", target->label),
 			 errdetail("%s", reason)));
-	if (kind == MLC_PURGED_FIRST)
+	target->arming->purge_kind = kind;
+	if (kind != MLC_PURGED_AGAIN)
 		mlc_joining_begin(target);
 	mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
 	if (!mlc_target_call(target, mlc_call_disarm(target->server->ns, nonce, system_identifier())) ||
@@ -362,16 +364,22 @@ begin_slices(MlcTarget *target, MlcVersion applied)
 	mlc_target_set_state(target, MLC_TARGET_DOWN);
 }
 
-/* A purge would take the keys of rules that are not confirmed, which is worse than a delay. */
 static bool
-may_purge_for_others(const MlcTarget *target)
+has_unconfirmed_rules(const MlcTarget *target)
 {
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
 	{
 		if (mlc_rulebook_is_held(rule, target->server->serverid))
-			return false;
+			return true;
 	}
-	return can_spare_others(target);
+	return false;
+}
+
+/* A purge would take the keys of rules that are not confirmed, which is worse than a delay. */
+static bool
+may_purge_for_others(const MlcTarget *target)
+{
+	return !has_unconfirmed_rules(target) && can_spare_others(target);
 }
 
 void
@@ -396,6 +404,62 @@ is_too_slow_to_catch_up(const MlcTarget *target, MlcVersion applied)
 	/* A purge in slices saves only the sending. */
 	return mlc_rewind_estimate(applied.lsn) - mlc_rewind_estimate(mlc_intake_position().lsn) > WORTH_SAVING ||
 		is_quicker_undivided(target);
+}
+
+/*
+ * Finds the position from which the target may lack changes.  Returns false if some of them are
+ * known to be lost, since they cannot be decoded again.
+ */
+static bool
+find_undelivered(MlcTarget *target, MlcStateAnswer *state, bool is_resumed, MlcVersion *from)
+{
+	if (gap(state, from) == NULL)
+		return true;
+
+	/*
+	 * Its state shows the loss, unless a purge that was cut off has cleared
+	 * that.
+	 */
+	if (state->sysid[0] != '\0' && !is_resumed)
+		return false;
+	if (target->state == MLC_TARGET_GIVEN_UP)
+		return false;
+	if (target->frontier->applied.lsn != InvalidXLogRecPtr)
+	{
+		*from = target->frontier->applied;
+		return from->lsn >= mlc_slot_confirmed();
+	}
+
+	/*
+	 * The slot keeps what an earlier relay has not delivered, unless it was
+	 * replaced.
+	 */
+	from->tli = mlc_intake_position().tli;
+	from->lsn = mlc_slot_confirmed();
+	return mlc_slot_made_at() <= mlc_joining_position(target);
+}
+
+/*
+ * Chooses the kind of a purge, and the position at which delivery goes on after it.  Without a known
+ * loss it spares unconfirmed rules, and the changes that it would have stood in for are delivered.
+ */
+static MlcPurgeKind
+plan_purge(MlcTarget *target, MlcStateAnswer *state, bool is_first, MlcVersion *position)
+{
+	MlcPurgeKind kind = is_first ? MLC_PURGED_FIRST : MLC_PURGED_AGAIN;
+	MlcVersion	from;
+
+	*position = mlc_intake_position();
+	if (!has_unconfirmed_rules(target))
+		return kind;
+
+	/* No change is owed to a Redis that has never had a state. */
+	if (is_first && state->sysid[0] == '\0')
+		return kind;
+	if (!find_undelivered(target, state, is_first, &from))
+		return kind;
+	position->lsn = Min(position->lsn, from.lsn);
+	return is_first ? MLC_PURGED_FIRST : MLC_PURGED_IN_DOUBT;
 }
 
 bool
@@ -425,10 +489,11 @@ mlc_arming_connect(MlcTarget *target, const char *purge_reason, MlcPurgeKind *pu
 	const char *reason;
 	bool		armed = false;
 	bool		pending;
+	bool		is_first;
 
 	if (mlc_target_is_emptying(target))
 	{
-		*purged = mlc_joining_is_pending(target, false) ? MLC_PURGED_FIRST : MLC_PURGED_AGAIN;
+		*purged = target->arming->purge_kind;
 		return mlc_arming_next_slice(target);
 	}
 	if (!mlc_tenure_claim(target) ||
@@ -447,21 +512,22 @@ mlc_arming_connect(MlcTarget *target, const char *purge_reason, MlcPurgeKind *pu
 		if (!mlc_tenure_stolen(target))
 			return false;
 		reason = "Another relay has armed it under this namespace.";
+
+		/* What that relay has applied says nothing about our changes. */
+		state->applied = "";
 	}
-	*purged = mlc_joining_is_pending(target, state->sysid[0] != '\0') ? MLC_PURGED_FIRST : MLC_PURGED_AGAIN;
+	is_first = mlc_joining_is_pending(target, state->sysid[0] != '\0');
+	*purged = reason ? plan_purge(target, state, is_first, &applied) : MLC_NOT_PURGED;
 	if (reason == NULL)
-	{
-		*purged = MLC_NOT_PURGED;
 		mlc_joining_end(target);
-	}
 
 	/* Such a purge stands in for lost commits, and is repeated like them. */
 	target->frontier->has_lost_keys |= *purged == MLC_PURGED_AGAIN;
 	target->frontier->was_outdated = reason == too_old || reason == too_slow;
 	if (reason && may_purge_in_slices(target))
-		begin_slices(target, mlc_intake_position());
+		begin_slices(target, applied);
 	if (reason)
-		return start_over(target, mlc_intake_position(), reason, *purged) && finish_connecting(target, false);
+		return start_over(target, applied, reason, *purged) && finish_connecting(target, false);
 	if (pending)
 		return begin(target, mlc_frontier_new_nonce(), applied) && finish_connecting(target, false);
 	return adopt(target, state, applied, &armed) && finish_connecting(target, armed);

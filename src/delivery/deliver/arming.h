@@ -18,6 +18,7 @@ typedef enum MlcPurgeKind
 {
 	MLC_NOT_PURGED,
 	MLC_PURGED_FIRST,			/* see joining.c */
+	MLC_PURGED_IN_DOUBT,		/* it has spared unconfirmed rules too */
 	MLC_PURGED_AGAIN
 } MlcPurgeKind;
 

@@ -4,8 +4,9 @@
  *	  Remembers durably which Redis processes of a server have had their first purge.
  *
  * A first purge follows no change of rows, so it spares the rules that are not confirmed
- * (rule/unconfirmed.c).  Any later one stands in for lost changes, and spares nothing.  Redis
- * cannot tell the two apart, since it has no state in either case.
+ * (rule/unconfirmed.c).  One that stands in for lost changes spares nothing.  Redis cannot tell
+ * the two apart, since it has no state in either case.  A later purge without a known loss is
+ * noted as a first one, so that it still spares those rules after it was cut off.
  *
  * The fact is the note in the record of the server (redis/visit.c): the end of WAL at the server's
  * first purge, and then each target's address behind a '+' if its own is over, or a '-' if not.
@@ -148,6 +149,12 @@ mlc_joining_review(const MlcServer *server)
 	JoiningNote note = read_note(server);
 
 	write_note(server, &note);
+}
+
+XLogRecPtr
+mlc_joining_position(const MlcTarget *target)
+{
+	return joined_at[target->number];
 }
 
 bool

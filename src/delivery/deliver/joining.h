@@ -22,6 +22,9 @@ extern bool mlc_joining_is_pending(MlcTarget *target, bool has_state);
 extern void mlc_joining_begin(MlcTarget *target);
 extern void mlc_joining_end(MlcTarget *target);
 
+/* The end of WAL at its server's first purge, once mlc_joining_is_pending() was asked.  Invalid: unknown. */
+extern XLogRecPtr mlc_joining_position(const MlcTarget *target);
+
 /* Did the first purge of a live server come after this commit? */
 extern bool mlc_joining_came_after(Oid server, XLogRecPtr lsn);
 
