@@ -86,6 +86,20 @@ for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f de
 	like($first, qr/^fare:\{id\} \d+ pric\xc3\xa9d's%s\?:\{p\} \d+$/, "$tool migrates and attaches");
 	is(run_tool(\@command, "\xef\xbb\xbf" . $rules =~ s/\n/\r\n/gr), $first, '...changes nothing for a BOM and CRLF');
 	like(run_tool(\@command, $rules =~ s/5 min/soon/r), qr/entry 1.*field "ttl"/, '...and fails on a bad file');
+	if ($tool ne 'psql')
+	{
+		my ($history, $row) = $tool eq 'Django' ? ('django_migrations (app, name, applied)', "'shop', '%d', now()") : ('schema_migrations', '%d');
+		my $altered = $rules =~ s/5 min/6 min/r;
+
+		is(run_tool(\@command, '[]'), $first, '...never prunes');
+		$t->sql(sprintf "INSERT INTO $history VALUES ($row)", 2);
+		is(run_tool(\@command, $altered), $first, '...and changes nothing after the migration of a newer release');
+
+		# A migration that was deleted from the code long ago.
+		$t->sql($tool eq 'Django' ? "UPDATE django_migrations SET id = 0 WHERE name = '2'" : "UPDATE schema_migrations SET version = 0 WHERE version = '2'");
+		run_tool(\@command, $altered);
+		is($t->sql('SELECT max(ttl) FROM mlcache.rules'), '00:06:00', '...but is not stopped by an old one');
+	}
 	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); DROP TABLE IF EXISTS fare, schema_migrations");
 }
 
