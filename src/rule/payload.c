@@ -87,6 +87,7 @@ mlc_payload_complete(MlcBinding *binding, HeapTuple newtuple, HeapTuple oldtuple
 	Datum	   *values = palloc(sizeof(Datum) * desc->natts);
 	bool	   *nulls = palloc(sizeof(bool) * desc->natts);
 	int			nkey = binding->rule->template->ncolumns;
+	bool		has_taken = false;
 
 	heap_deform_tuple(newtuple, desc, values, nulls);
 	for (int i = 0; i < nkey + binding->npayload; i++)
@@ -104,8 +105,9 @@ mlc_payload_complete(MlcBinding *binding, HeapTuple newtuple, HeapTuple oldtuple
 			break;
 		room -= toast_raw_datum_size(old);
 		values[at] = point_to(old);
+		has_taken = true;
 	}
-	return heap_form_tuple(desc, values, nulls);
+	return has_taken ? heap_form_tuple(desc, values, nulls) : newtuple;
 }
 
 /* Gives up before seconds and gigabytes are spent on what nobody will send. */

@@ -23,7 +23,7 @@ extern bool mlc_payload_lacks_key(MlcBinding *binding, HeapTuple tuple, TupleDes
 /*
  * Returns the new row of an update with the missing values of key and payload taken from the old
  * row, as far as that has them and they fit into room bytes uncompressed.  The result is in the
- * current context, and points into the old row.
+ * current context, and points into the old row.  It is newtuple itself if nothing was taken.
  */
 extern HeapTuple mlc_payload_complete(MlcBinding *binding, HeapTuple newtuple, HeapTuple oldtuple,
 									  TupleDesc desc, Size room);

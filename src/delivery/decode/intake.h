@@ -41,6 +41,9 @@ extern bool mlc_intake_is_outgrown(const MlcRule *rule);
 /* The rule that the transaction must purge for its size now, or NULL. */
 extern MlcRelayRule *mlc_intake_too_large(void);
 
+/* Has the transaction had to leave out values that it took from old rows? */
+extern bool mlc_intake_is_out_of_memory(void);
+
 /* Purges a rule in place of all its keys and tags in this transaction. */
 extern void mlc_intake_outgrow(MlcRelayRule *rule);
 

@@ -50,6 +50,9 @@ typedef struct MlcSink
 
 	/* A rule was given other servers, or one of them is being renamed. */
 	void		(*move) (const MlcRule *before, const MlcRule *after);
+
+	/* Have the transaction's values filled mlcache.relay_work_mem? */
+	bool		(*is_out_of_memory) (void);
 } MlcSink;
 
 /* Set by the relay around CreateDecodingContext(); NULL elsewhere. */

@@ -242,7 +242,7 @@ take_move(const MlcRule *before, const MlcRule *after)
 
 static MlcSink sink = {
 	mlc_intake_begin, take_event, take_commit, mlc_intake_roster, mlc_edge_listing, take_tags,
-	mlc_edge_has_pages, take_outgrown, is_outgrown, take_move
+	mlc_edge_has_pages, take_outgrown, is_outgrown, take_move, mlc_intake_is_out_of_memory
 };
 
 /*
