@@ -161,6 +161,9 @@ MLC_FINDING(OLD_REDIS_NOT_CLEARED, "old Redis not cleared", REDIS, WARNING, QUOT
 MLC_FINDING(ARMING_RAN_OUT, "arming ran out", REDIS, WARNING, ALERT, 10,
 			"A Redis master has stopped serving hits after its [`arming_timeout`](redis.md#options), because "
 			"the relay's second connection to it fails.")
+MLC_FINDING(STREAM_SHORT, "stream shorter than asked", REDIS, WARNING, NO_ALERT, 5,
+			"The stream of events has reached [its share of `maxmemory`](events.md#memory), and keeps fewer "
+			"events than the option `stream` says.")
 MLC_FINDING(SLOW_WAY_BACK, "slow way back", DOCUMENTS, WARNING, ALERT, 300,
 			"The [query that finds a changed row's documents](documents.md#ways-back) timed out or failed, so "
 			"all documents of that template were invalidated.")

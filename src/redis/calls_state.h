@@ -117,6 +117,12 @@ mlc_call_stream(const char *ns, int cap, bool here, MlcVersion version, const Li
 	return mlc_call("mlc_stream", "+", "sddvL", ns, cap, here, version, rules);
 }
 
+static inline MlcCall *
+mlc_call_stream_fit(const char *ns, int64 cap, int64 maxmemory)
+{
+	return mlc_call("mlc_stream_fit", "i", "sll", ns, cap, maxmemory);
+}
+
 #define MLC_ANY_TURN (-1)
 
 static inline MlcCall *

@@ -33,6 +33,7 @@
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/purge.h"
 #include "delivery/deliver/shape.h"
+#include "delivery/deliver/share.h"
 #include "delivery/deliver/stream.h"
 #include "delivery/deliver/tenure.h"
 #include "delivery/deliver/term.h"
@@ -239,7 +240,7 @@ static bool
 finish_connecting(MlcTarget *target, bool armed)
 {
 	if (!mlc_purge_remember(target) || !mlc_shape_tell_all(target) || !mlc_unfed_tell(target) ||
-		!mlc_frontier_read_clock(target) || !mlc_stream_resume(target))
+		!mlc_frontier_read_clock(target) || !mlc_share_connect(target) || !mlc_stream_resume(target))
 		return false;
 	go_live(target, armed);
 	target->frontier->began_at = target->frontier->applied;

@@ -16,6 +16,7 @@
 #include "delivery/deliver/incomplete.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/send.h"
+#include "delivery/deliver/share.h"
 #include "delivery/deliver/stream.h"
 #include "delivery/deliver/term.h"
 #include "redis/index.h"
@@ -43,7 +44,7 @@ has_expired(const MlcBatchEvent *event, int64 ttl)
 
 /*
  * Returns the event, or a removal in its place if its value has expired or is too large for
- * the target.  The stream has no use for the ttl of a rule.
+ * the target or its stream.  The stream has no use for the ttl of a rule.
  */
 static MlcBatchEvent *
 fit(MlcTarget *target, MlcBatchEvent *event, bool oom, bool streamed)
@@ -56,6 +57,7 @@ fit(MlcTarget *target, MlcBatchEvent *event, bool oom, bool streamed)
 		 !mlc_event_body_open(&body, event->payload, event->payloadlen)))
 		return event;
 	if (!has_expired(event, body.ttl) &&
+		(!streamed || mlc_share_fits(target, body.valuelen)) &&
 		mlc_size_fits(target->conn, event->key, event->keylen, body.value, body.valuelen))
 	{
 		if (!oom)

@@ -121,8 +121,8 @@ prune(MlcStreamLog *log)
 
 /* ---- connecting ---- */
 
-static bool
-has_stream(MlcTarget *target)
+bool
+mlc_stream_is_at(MlcTarget *target)
 {
 	return target->dialect->holds(target, MLC_STREAM, strlen(MLC_STREAM));
 }
@@ -133,7 +133,7 @@ mlc_stream_settle(MlcTarget *target)
 	MlcStreamLog *log = target->stream_log;
 	int64		last_turn = log && mlc_pipeline_met_refusal(target) ? log->answered : MLC_ANY_TURN;
 
-	return target->server->stream == 0 || !has_stream(target) ||
+	return target->server->stream == 0 || !mlc_stream_is_at(target) ||
 		mlc_target_call(target, mlc_call_streamed(target->server->ns, true, last_turn)) != NULL;
 }
 
@@ -212,7 +212,7 @@ mlc_stream_resume(MlcTarget *target)
 
 	foreach_ptr(MlcRelayRule, rule, streamed_rules(server))
 		ids = lappend(ids, psprintf("%d", rule->id));
-	call = mlc_call_stream(server->ns, (int) server->stream, has_stream(target), target->frontier->applied, ids);
+	call = mlc_call_stream(server->ns, (int) server->stream, mlc_stream_is_at(target), target->frontier->applied, ids);
 	return mlc_target_call(target, call) != NULL && (server->stream == 0 || read_record(target));
 }
 

@@ -15,6 +15,9 @@
 
 typedef struct MlcStreamLog MlcStreamLog;
 
+/* Is the stream's key on this target? */
+extern bool mlc_stream_is_at(MlcTarget *target);
+
 /*
  * Has Redis note that the stream has all that is applied there.  Call it before "applied" is
  * taken back.  Waits.  False: the target has failed.

@@ -26,6 +26,7 @@
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/reopen.h"
 #include "delivery/deliver/repeat.h"
+#include "delivery/deliver/share.h"
 #include "delivery/deliver/sibling.h"
 #include "delivery/deliver/void.h"
 #include "redis/claim.h"
@@ -108,6 +109,8 @@ send_in_background(MlcDestination *destination, bool behind)
 		}
 		if (tick && target->state == MLC_TARGET_ARMED && !target->aside)
 			mlc_readers_ask_evicted(target);
+		if (tick && mlc_target_is_reached(target))
+			mlc_share_review(target);
 		if (mlc_target_is_reached(target))
 			mlc_bulk_tidy(target);
 	}
