@@ -288,6 +288,12 @@ class Recorder:
         self.gateway.monitor.count_recorded(load.key, load.outcome)
         return stored
 
+    async def vouch(self, load: Load) -> list[str]:
+        """Returns the surrogate keys of a page that is not to be stored.  finish() must follow."""
+        if not load.verifies:
+            await self._payload(load, None)
+        return load.surrogate_keys
+
     def _is_drawn(self) -> bool:
         if not self.gateway.options.verify:
             return False

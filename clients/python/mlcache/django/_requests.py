@@ -1,4 +1,4 @@
-"""With the setting SNAPSHOT, gives one to each GET and HEAD, around all middleware."""
+"""Runs around all middleware: the snapshot of a GET or HEAD, and the headers for HTTP caches."""
 import functools
 from typing import Any, ContextManager
 
@@ -7,6 +7,7 @@ from django.core.handlers.base import BaseHandler
 from .._advice import advise
 from .._requests import READING, request
 from ._caches import stats
+from ._gateways import conclude
 from ._settings import current
 
 UNCHOSEN = ('each hit of mlcache asks Redis.  Add "SNAPSHOT": True to MLCACHE for hits from the'
@@ -28,12 +29,12 @@ def install() -> None:
     @functools.wraps(blocking)
     def get_response(handler: Any, request: Any) -> Any:
         with _around(request):
-            return blocking(handler, request)
+            return conclude(request, blocking(handler, request))
 
     @functools.wraps(awaiting)
     async def get_response_async(handler: Any, request: Any) -> Any:
         with _around(request):
-            return await awaiting(handler, request)
+            return conclude(request, await awaiting(handler, request))
 
     BaseHandler.get_response = get_response
     BaseHandler.get_response_async = get_response_async
