@@ -6,13 +6,14 @@
  * A key that is added again keeps its place, so that one which changes all the
  * time is not put off for ever.  If its purge began too early for the later
  * change, it goes to the end for another.  The empty key stands for all pages,
- * and is always the first.
+ * and is always the first.  MLC_PAGE_PREFIX stands for all recorded pages.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "http/backlog.h"
+#include "model/readtag.h"
 #include "utils/timestamp.h"
 
 typedef struct WaitingKey
@@ -38,6 +39,35 @@ mlc_backlog_init(MlcBacklog *backlog)
 	backlog->keys = hash_create("mlcache surrogate keys", 64, &ctl,
 								HASH_ELEM | HASH_STRINGS | HASH_CONTEXT);
 	dlist_init(&backlog->order);
+	backlog->page_keys = 0;
+}
+
+/* Is it the key of one recorded page, or that of them all? */
+static bool
+is_page_key(const char *key)
+{
+	size_t		len = strlen(MLC_PAGE_PREFIX);
+
+	if (strncmp(key, MLC_PAGE_PREFIX, len) != 0)
+		return false;
+	return key[len] == '\0' || (key[len] == ':' && strlen(key + len + 1) == 2 * MLC_READ_KEY_LEN);
+}
+
+static void
+take_out(MlcBacklog *backlog, WaitingKey *waiting)
+{
+	backlog->page_keys -= is_page_key(waiting->key);
+	dlist_delete(&waiting->link);
+	hash_search(backlog->keys, waiting->key, HASH_REMOVE, NULL);
+}
+
+/* Takes out a key for which the purge of a wider one answers. */
+static void
+absorb(MlcBacklog *backlog, WaitingKey *wider, WaitingKey *waiting)
+{
+	wider->last_due = Max(wider->last_due, waiting->last_due);
+	wider->mark = Max(wider->mark, waiting->mark);
+	take_out(backlog, waiting);
 }
 
 static WaitingKey *
@@ -52,8 +82,7 @@ pop(MlcBacklog *backlog)
 {
 	WaitingKey	copy = *first(backlog);
 
-	dlist_pop_head_node(&backlog->order);
-	hash_search(backlog->keys, copy.key, HASH_REMOVE, NULL);
+	take_out(backlog, first(backlog));
 	return copy;
 }
 
@@ -70,6 +99,7 @@ enter(MlcBacklog *backlog, const char *key, uint64 settled, uint64 due, uint64 m
 		waiting->mark = mark;
 		waiting->since = GetCurrentTimestamp();
 		dlist_push_tail(&backlog->order, &waiting->link);
+		backlog->page_keys += is_page_key(key);
 	}
 	waiting->last_due = Max(waiting->last_due, due);
 	waiting->mark = Max(waiting->mark, mark);
@@ -101,6 +131,44 @@ replace_by_all(MlcBacklog *backlog, uint64 settled, uint64 due, uint64 mark)
 		backlog->offered = 0;
 }
 
+/*
+ * Replaces the keys of recorded pages that are due by this reading with the one
+ * that they share, in the place of the oldest.  Those on offer stay, so that their
+ * purge still counts.
+ */
+static void
+replace_page_keys(MlcBacklog *backlog, uint64 due_by)
+{
+	WaitingKey *shared = hash_search(backlog->keys, MLC_PAGE_PREFIX, HASH_FIND, NULL);
+	bool		is_placed = false;
+	int			place = 0;
+	dlist_mutable_iter iter;
+
+	dlist_foreach_modify(iter, &backlog->order)
+	{
+		WaitingKey *waiting = dlist_container(WaitingKey, link, iter.cur);
+
+		is_placed |= waiting == shared;
+		if (place++ < backlog->offered || waiting == shared || !is_page_key(waiting->key))
+			continue;
+		if (waiting->last_due > due_by)
+			continue;
+		if (!is_placed)
+		{
+			shared = enter(backlog, MLC_PAGE_PREFIX, waiting->settled, waiting->due, waiting->mark);
+			if (iter.next == &shared->link)
+				iter.next = shared->link.next;
+			dlist_delete(&shared->link);
+			dlist_insert_before(&waiting->link, &shared->link);
+			shared->settled = Min(shared->settled, waiting->settled);
+			shared->due = Min(shared->due, waiting->due);
+			shared->since = waiting->since;
+			is_placed = true;
+		}
+		absorb(backlog, shared, waiting);
+	}
+}
+
 void
 mlc_backlog_add(MlcBacklog *backlog, const char *key, uint64 now, uint64 due,
 				uint64 mark, int limit)
@@ -110,8 +178,10 @@ mlc_backlog_add(MlcBacklog *backlog, const char *key, uint64 now, uint64 due,
 		now = Min(now, backlog->offered_at);
 	if (key)
 		(void) enter(backlog, key, now, due, mark);
-	if (key == NULL || hash_get_num_entries(backlog->keys) > limit)
+	if (key == NULL || hash_get_num_entries(backlog->keys) - backlog->page_keys > limit)
 		replace_by_all(backlog, now, due, mark);
+	else if (backlog->page_keys > limit)
+		replace_page_keys(backlog, PG_UINT64_MAX);
 }
 
 bool
@@ -124,10 +194,15 @@ List *
 mlc_backlog_offer(MlcBacklog *backlog, uint64 now, int most, int most_bytes)
 {
 	bool		all = first(backlog)->key[0] == '\0';
+	WaitingKey *shared = hash_search(backlog->keys, MLC_PAGE_PREFIX, HASH_FIND, NULL);
 	List	   *keys = NIL;
 	int			bytes = 0;
 	dlist_mutable_iter iter;
 
+	/* Once all recorded pages are to go, their own keys need not be sent. */
+	backlog->offered = 0;
+	if (!all && shared && shared->due <= now)
+		replace_page_keys(backlog, now);
 	backlog->offered_mark = first(backlog)->mark;
 	dlist_foreach_modify(iter, &backlog->order)
 	{
@@ -143,11 +218,8 @@ mlc_backlog_offer(MlcBacklog *backlog, uint64 now, int most, int most_bytes)
 		}
 		else if (waiting->key[0] != '\0' && waiting->last_due <= now)
 		{
-			/* The purge of all pages answers for this one. */
-			first(backlog)->last_due = Max(first(backlog)->last_due, waiting->last_due);
-			backlog->offered_mark = first(backlog)->mark = Max(first(backlog)->mark, waiting->mark);
-			dlist_delete(&waiting->link);
-			hash_search(backlog->keys, waiting->key, HASH_REMOVE, NULL);
+			absorb(backlog, first(backlog), waiting);
+			backlog->offered_mark = first(backlog)->mark;
 		}
 	}
 	backlog->offered = all ? 1 : list_length(keys);
@@ -221,8 +293,6 @@ mlc_backlog_remove(MlcBacklog *backlog, const char *key)
 	WaitingKey *waiting = hash_search(backlog->keys, key, HASH_FIND, NULL);
 
 	Assert(backlog->offered == 0);
-	if (waiting == NULL)
-		return;
-	dlist_delete(&waiting->link);
-	hash_search(backlog->keys, key, HASH_REMOVE, NULL);
+	if (waiting)
+		take_out(backlog, waiting);
 }

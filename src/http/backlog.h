@@ -22,6 +22,7 @@ typedef struct MlcBacklog
 {
 	HTAB	   *keys;
 	dlist_head	order;
+	int			page_keys;		/* how many are those of recorded pages */
 	int			offered;		/* so many of the first are being purged, */
 	uint64		offered_at;		/* since this reading */
 	uint64		offered_mark;	/* the highest of their marks */
@@ -32,7 +33,9 @@ extern void mlc_backlog_init(MlcBacklog *backlog);
 
 /*
  * Adds a key; NULL stands for all pages, and replaces the keys that wait.  So
- * does any key past the limit.  A key keeps the highest mark that it is given.
+ * does any key past the limit.  The keys of recorded pages are counted apart, and
+ * past the limit MLC_PAGE_PREFIX replaces only them.  A key keeps the highest mark
+ * that it is given.
  */
 extern void mlc_backlog_add(MlcBacklog *backlog, const char *key, uint64 now,
 							uint64 due, uint64 mark, int limit);

@@ -76,8 +76,9 @@ class AnyGateway:
         self.assertEqual(made_anew(), [True, True])
 
         declared = gateway.cached(1)
-        applied(commit(VOID_ALL))
-        self.assertEqual(made_anew(), [True, True])
+        for statement in (VOID_ALL, "SELECT mlcache.invalidate_tag('#p')"):
+            applied(commit(statement))
+            self.assertEqual(made_anew(), [True, True])
         self.assertEqual(gateway.page(1), declared)
 
 
@@ -105,6 +106,22 @@ class AnyCdn(Cdn):
         applied(commit(VOID_ALL))
         self.assertEqual(set(self.purged()), {own, shared})
         self.assertEqual(stat("errors"), 0)
+
+    def test_more_pages_than_the_backlog_holds_leave_the_pictures(self):
+        self.define(backlog=5)
+        applied(commit("ALTER SERVER edge OPTIONS (SET repeat_after '1')"))
+        for count in (6, 23):
+            for number in range(count):
+                record(f"/menu/{number}", counter(1))
+            self.account.calls.clear()
+            applied(commit("UPDATE product SET n = n + 1 WHERE id <= 5;"
+                           "UPDATE film SET n = n + 1 WHERE id = 1"))
+            until("the repetition", lambda: len(self.purged()) >= 12)
+            self.assertEqual(self.purged(),
+                             sorted(2 * ["#p", *(f"product:{i}" for i in range(1, 6))]))
+        _, (own, _) = record("/menu/0", counter(1))
+        applied(change(1))
+        self.assertEqual(self.account.calls[-1], [own])
 
 
 class Fastly(AnyCdn, unittest.TestCase):
