@@ -37,13 +37,30 @@ sub vcl_recv {
         return (synth(200, "mlcache: purged"));
     }
 
-    # A cache in front needs the keys, and would keep a page that was purged softly.
-    if (req.http.Mlcache-Keys || req.http.X-Varnish || req.http.CDN-Loop ||
-        req.http.Fastly-FF || req.http.X-Amz-Cf-Id) {
+    # A cache in front needs the keys.
+    if (req.http.Mlcache-Keys || req.http.X-Varnish || req.http.X-Vinyl ||
+        req.http.CDN-Loop || req.http.Fastly-FF || req.http.X-Amz-Cf-Id) {
         set req.http.Mlcache-Keys = "1";
-        if (var.global_get("mlcache_soft") ~ ".") {
-            set req.grace = 0s;
-        }
+    }
+}
+
+# A cache in front would keep a page that was purged softly.  This runs after the
+# site's vcl_recv, which may set a grace of its own.
+sub vcl_hash {
+    if (req.http.Mlcache-Keys && var.global_get("mlcache_soft") ~ ".") {
+        set req.grace = 0s;
+    }
+}
+
+sub vcl_backend_fetch {
+    # A gateway behind shows the keys only to a cache.
+    set bereq.http.Mlcache-Keys = "1";
+
+    # A page that was purged softly must be made again.  With a 304 the application
+    # would not record what it reads, nor send the keys that it has now.
+    if (!bereq.uncacheable && var.global_get("mlcache_soft") ~ ".") {
+        unset bereq.http.If-None-Match;
+        unset bereq.http.If-Modified-Since;
     }
 }
 
