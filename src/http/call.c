@@ -137,8 +137,12 @@ mlc_call_start(MlcHttpCall *call, const MlcHttpRequest *request)
 	SET(HEADERFUNCTION, keep_reason);
 	SET(HEADERDATA, &call->answer);
 	SET(NOSIGNAL, 1L);
-	if (request->http1)
-		SET(HTTP_VERSION, (long) CURL_HTTP_VERSION_1_1);
+
+	/*
+	 * After a timeout libcurl would keep a connection of HTTP/2, even if it
+	 * has gone silent.  HTTP/2 would also drop the header Connection.
+	 */
+	SET(HTTP_VERSION, (long) CURL_HTTP_VERSION_1_1);
 	if (request->proxy)
 	{
 		SET(PROXY, request->proxy);

@@ -19,7 +19,6 @@ typedef struct MlcHttpRequest
 	List	   *headers;		/* of "Name: value" */
 	const char *body;			/* NULL with GET */
 	const char *proxy;			/* a url; "": none; NULL: the environment's */
-	bool		http1;			/* HTTP/2 would drop the header Connection */
 	const char *ca_file;		/* NULL: the system's authorities */
 	int			timeout;		/* ms for all of it */
 	const char *aws_scope;		/* to sign it as libcurl names it, or NULL */

@@ -55,7 +55,6 @@ for_gateway(const MlcHttpServer *server, List *keys, MlcHttpRequest *request)
 	foreach(lc, keys)
 		appendStringInfo(&words, " %s", (char *) lfirst(lc));
 	request->method = "PURGE";
-	request->http1 = true;
 	add_header(request, "Connection", "mlcache-direct");
 	add_bearer(request, server->password);
 	if (keys == NIL)
@@ -120,7 +119,7 @@ static const MlcProvider providers[] = {
 	},
 	{
 		.kind = "nginx",.keys = 1000,.bytes = 7000,.burst = 100,
-		.rate = 30000,.backlog = 100000,
+		.rate = 30000,.backlog = 100000,.repeat_after = 1000,
 		.proof = "mlcache:purged",.lay_out = for_gateway
 	},
 	{
@@ -132,12 +131,14 @@ static const MlcProvider providers[] = {
 	{
 		.kind = "cloudflare",.keys = 100,.bytes = PG_INT32_MAX,.burst = 25,
 		.is_cdn = true,.rate = 5,.backlog = 2500,.repeat_after = 5000,
+		.vary_fix = "Put each header that pages vary by into the cache key, with a Cache Rule.",
 		.proof = "\"success\":true",.lay_out = for_cloudflare
 	},
 	{
 		.kind = "cloudfront",.keys = 150,.bytes = PG_INT32_MAX,.burst = 1,
 		.is_cdn = true,.bills_keys = true,
 		.rate = 60,.backlog = 3000,.repeat_after = 5000,
+		.vary_fix = "Put each header and cookie that pages vary by into the distribution's cache policy.",
 		.proof = "<Invalidation",.lay_out = for_cloudfront
 	}
 };

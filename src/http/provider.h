@@ -53,6 +53,7 @@ struct MlcProvider
 	bool		has_soft;
 	bool		is_cdn;			/* a purge of all takes pages without keys too */
 	bool		bills_keys;
+	const char *vary_fix;		/* if it ignores Vary by default: what to do */
 	int			rate;			/* this and the next two are defaults */
 	int			backlog;
 	int			repeat_after;

@@ -35,7 +35,8 @@
 #include "utils/memutils.h"
 
 #define FIRST_BACKOFF 50		/* ms */
-#define LONGEST_RETRY_AFTER 3600	/* s */
+#define LONGEST_CDN_PAUSE 3600	/* s */
+#define LONGEST_GATEWAY_PAUSE 10	/* s */
 #define TOO_MANY_KEYS "More keys were waiting than its backlog holds."
 #define KEY_SIZE 330			/* bytes in a backlog, roughly */
 #define SAVE_DISTANCE 1000		/* ms */
@@ -416,13 +417,27 @@ blame_keys(MlcPurger *purger, MlcHttpVerdict verdict)
 	return doubt == MLC_DOUBT_KEYS || purger->most < most;
 }
 
+/* For how many ms the answer's Retry-After is obeyed. */
+static int64
+pause_asked_for(const MlcHttpServer *server, const MlcHttpAnswer *answer, MlcHttpVerdict verdict)
+{
+	/* A maintenance page says it to search engines, and may end at any time. */
+	if (verdict != MLC_HTTP_THROTTLED)
+		return 0;
+
+	/* A gateway's limit is meant for visitors too. */
+	if (!server->provider->is_cdn)
+		return Min(answer->retry_after, LONGEST_GATEWAY_PAUSE) * 1000;
+	return Min(answer->retry_after, LONGEST_CDN_PAUSE) * 1000;
+}
+
 static void
 fail(MlcPurger *purger, const MlcHttpAnswer *answer, MlcHttpVerdict verdict,
 	 TimestampTz now)
 {
 	const MlcHttpServer *server = purger->server;
 	char	   *complaint = mlc_complaint_detail(server, answer, purger->keys == NIL);
-	int64		asked = Min(answer->retry_after, LONGEST_RETRY_AFTER) * 1000;
+	int64		asked = pause_asked_for(server, answer, verdict);
 
 	set_error(purger, complaint, now);
 	if (blame_keys(purger, verdict))

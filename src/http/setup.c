@@ -158,6 +158,16 @@ mlc_setup_check_http(void)
 			check = check->ok ? check_secret(server, call) : NULL;
 		if (check)
 			checks = lappend(checks, check);
+
+		/*
+		 * We cannot see the CDN's settings, so this is a caution and no
+		 * failure.
+		 */
+		if (server->provider->vary_fix)
+			checks = lappend(checks,
+							 make_check("Vary at", server, true,
+										psprintf("It ignores the header Vary by default, so tenants that share a url can get each other's pages. %s",
+												 server->provider->vary_fix), NULL));
 	}
 	return checks;
 }

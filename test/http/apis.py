@@ -28,6 +28,7 @@ class Account:
         self.refused = set()    # Keys that are called invalid.
         self.references = set()
         self.soft = False
+        self.protocol = None    # What TLS has agreed on.
         self.session_token = None
         self.scope = "purge_select purge_all"
         self.tells_scope = True
@@ -56,6 +57,7 @@ class Api(Handler):
 
     def do_POST(self):
         account = self.account = self.server.account
+        account.protocol = self.connection.selected_alpn_protocol()
         body = self.rfile.read(int(self.headers["Content-Length"]))
         kind, action = next((kind, self.path[len(path):]) for kind, path in PATHS.items()
                             if self.path.startswith(path))

@@ -17,6 +17,7 @@ subprocess.run("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -n
                check=True, capture_output=True)
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 TLS.load_cert_chain("api.crt", "api.key")
+TLS.set_alpn_protocols(["h2", "http/1.1"])
 PROBE = "mlcache:probe"
 
 
@@ -56,6 +57,11 @@ class AnyCdn(Cdn):
         applied(change(1))
         self.assertEqual(self.purged(), ["product:1"])
         self.assertEqual(stat("errors"), 3)
+
+    def test_vary_is_warned_of(self):
+        check = setup("Vary at edge") or {"ok": True, "detail": ""}
+        self.assertTrue(check["ok"])
+        self.assertEqual("each other's pages" in check["detail"], self.kind != "fastly")
 
     def test_a_refused_key_stops_nothing(self):
         self.account.refused = {"product:1"}
@@ -124,6 +130,10 @@ class Fastly(AnyCdn, unittest.TestCase):
         self.account.troubles = [400]
         applied(change(1))
         self.assertEqual(self.purged(), ["product:1"])
+
+    def test_http_2_is_not_offered(self):
+        """After a timeout, libcurl would go on using a silent connection of that kind."""
+        self.assertEqual(self.account.protocol, "http/1.1")
 
     def test_soft_and_all_key(self):
         self.define(soft=True, all_key="shop")

@@ -137,8 +137,35 @@ class Varnish(Site):
         until("the new key", lambda: "new" in varnish.ask(page.path).headers["Indexed"])
         self.assert_purged_by(varnish, page, "new")
 
+    def test_a_page_is_made_again_after_a_soft_purge(self):
+        varnish = self.gateway("varnish")
+        self.define(varnish, soft=True)
+        page = Page(("Surrogate-Key", "a"), body="same")
+        varnish.ask(page.path)
+        applied(invalidate("a"))
+        until("the refresh", lambda: varnish.ask(page.path) and page.made + page.revalidated > 1)
+        self.assertEqual(page.revalidated, 0)
+
 
 class Nginx(Site):
+    def test_purges_go_on_after_a_maintenance_page(self):
+        nginx = self.gateway("nginx")
+        self.define(nginx)
+        for product, status in ((1, 503), (2, 429)):
+            old, errors = nginx.cached(product)[0], stat("errors")
+            nginx.reload(lambda text, status=status: text.replace(
+                "server {", f"server {{ add_header Retry-After 3600 always; return {status};"))
+            version = change(product)
+            until("a failure", lambda errors=errors: stat("errors") > errors)
+            nginx.reload(str)
+            applied(version)
+            self.assertEqual(nginx.page(product)[0], old + 1)
+
+    def test_purges_are_repeated_by_default(self):
+        nginx = self.gateway("nginx")
+        applied(define_edge("nginx", nginx.url, repeat_after=None))
+        until("the repetition", lambda: stat("batches") == 2)
+
     def test_keys_and_secrets(self):
         nginx = self.gateway("nginx")
         self.define(nginx, password=None)
@@ -280,6 +307,20 @@ class Chains(Site):
     def test_nginx_before_varnish(self):
         back = self.gateway("varnish")
         self.check(self.gateway("nginx", behind=back), back, repeat_after=300, soft=True)
+
+    def test_the_sites_own_grace_is_not_for_a_cache_in_front(self):
+        back = self.gateway("varnish", lambda text: text + "sub vcl_recv { set req.grace = 5m; }")
+        self.define(back, soft=True)
+        old = back.cached(1)[0]
+        applied(change(1))
+        self.assertEqual(int(back.ask("/1", headers={"X-Vinyl": "1"}).text.split()[0]), old + 1)
+
+    def test_a_varnish_under_another_name_gets_the_keys(self):
+        back = self.gateway("nginx")
+        self.assertIn("Surrogate-Key", back.ask("/1", headers={"X-Vinyl": "1"}).headers)
+        front = self.gateway("varnish", lambda text: text + """
+            sub vcl_backend_fetch { unset bereq.http.X-Varnish; }""", back)
+        self.check(front, back)
 
     def test_varnish_before_nginx(self):
         back = self.gateway("nginx")

@@ -115,9 +115,9 @@ class AnyLines:
         until("the update", lambda: nginx.ask(page.path).text == "new")
 
     def test_a_subrequest_that_ends_without_the_header_filter(self):
-        who, pages = doorman(("Cache-Control", "private")), [keyed("a"), keyed("b")]
+        pages = [keyed("a"), keyed("b")]
         nginx = self.nginx(
-            {"= /who": f"error_page 404 = @plain; try_files /none =404; rewrite ^ {who.path} break;",
+            {"= /who": "error_page 404 = @plain; try_files /none =404;",
              **{page.path: "auth_request /who;" for page in pages}},
             "location @plain { if ($http_cookie) { return 204; } return 401; }")
         for _ in range(2):

@@ -115,7 +115,7 @@ def define_edge(kind, url, password="secret-1", server="edge", **options):
     sql(f"DROP SERVER IF EXISTS {server} CASCADE")
     options = {"kind": kind, "url": url, "repeat_after": 0, "timeout": 2000 * mlctest.PATIENCE,
                **options}
-    listed = ", ".join(f"{name} '{value}'" for name, value in options.items())
+    listed = ", ".join(f"{name} '{value}'" for name, value in options.items() if value is not None)
     create = f"CREATE SERVER {server} FOREIGN DATA WRAPPER mlcache OPTIONS ({listed});"
     if password is None:
         return commit(create)
