@@ -2,3 +2,17 @@
 
 -- complain if script is sourced in psql, rather than via ALTER EXTENSION
 \echo Use "ALTER EXTENSION mlcache UPDATE TO '1.9'" to load this file. \quit
+
+CREATE OR REPLACE FUNCTION mlcache.lock(name text, ttl interval DEFAULT '30 s',
+	wait interval DEFAULT '10 s', shared boolean DEFAULT false)
+RETURNS bigint
+AS 'MODULE_PATHNAME', 'mlc_sql_lock'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION mlcache.get_locked(key text, lock text DEFAULT NULL, ttl interval DEFAULT '30 s',
+	wait interval DEFAULT '10 s', shared boolean DEFAULT false)
+RETURNS text
+AS 'MODULE_PATHNAME', 'mlc_sql_get_locked'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.get_locked(text, text, interval, interval, boolean)
+IS 'does what lock() and then get() do. Without the name of a lock, it locks the key in all its spellings';

@@ -78,7 +78,11 @@ must_end(void)
 {
 	if (mlc_conflict_is_deferred())
 		return true;
-	if (timed.has_cancelled || GetCurrentTimestamp() >= timed.limit.deadline)
+	if (timed.has_cancelled)
+		return true;
+	if (timed.limit.only_waits && MyProc->waitLock == NULL)
+		return false;
+	if (GetCurrentTimestamp() >= timed.limit.deadline)
 		return true;
 	return timed.limit.yields && MyProc->waitLock != NULL;
 }

@@ -17,6 +17,8 @@ typedef struct MlcTimeLimit
 	TimestampTz deadline;
 	bool		yields;			/* also end if it waits for a heavyweight
 								 * lock, or replay waits for it */
+	bool		only_waits;		/* the deadline ends nothing but a wait for a
+								 * heavyweight lock */
 	bool		is_pure;		/* no subtransaction: the work holds only
 								 * memory */
 	bool		has_expired;	/* output: the error is the limit's own */

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "access/relation.h"
+#include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_type.h"
 #include "commands/defrem.h"
@@ -310,4 +311,53 @@ mlc_view_query(Oid view)
 				 errmsg("view \"%s\" is not as mlcache.attach_query() made it",
 						get_rel_name(view))));
 	return (Query *) restore_parameters((Node *) inner, from->quals);
+}
+
+typedef struct CollationSearch
+{
+	int			parameter;
+	Oid			found;
+} CollationSearch;
+
+static bool
+find_loose_collation(Node *node, void *arg)
+{
+	CollationSearch *search = arg;
+	Oid			collation;
+
+	if (node == NULL)
+		return false;
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, find_loose_collation, arg, 0);
+	collation = IsA(node, OpExpr) ? ((OpExpr *) node)->inputcollid : InvalidOid;
+	if (OidIsValid(collation) && !get_collation_isdeterministic(collation))
+	{
+		foreach_ptr(Node, operand, ((OpExpr *) node)->args)
+		{
+			Node	   *bare = strip_implicit_coercions(operand);
+
+			if (IsA(bare, Param) && ((Param *) bare)->paramkind == PARAM_EXTERN && ((Param *) bare)->paramid == search->parameter)
+			{
+				search->found = collation;
+				return true;
+			}
+		}
+	}
+	return expression_tree_walker(node, find_loose_collation, arg);
+}
+
+Oid
+mlc_view_loose_collation(Oid view, int parameter)
+{
+	Relation	relation = try_relation_open(view, AccessShareLock);
+	CollationSearch search = {parameter, InvalidOid};
+	Query	   *outer;
+
+	if (relation == NULL)
+		return InvalidOid;
+	outer = copyObject(get_view_query(relation));
+	relation_close(relation, AccessShareLock);
+	if (outer->jointree->quals && IsA(outer->jointree->quals, FuncExpr))
+		(void) find_loose_collation(restore_parameters((Node *) outer, outer->jointree->quals), &search);
+	return search.found;
 }

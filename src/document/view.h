@@ -39,6 +39,12 @@ extern Oid	mlc_view_create(const MlcDraft *draft, const char *shape);
 /* The query that makes the document, with $n for the parameters. */
 extern Query *mlc_view_query(Oid view);
 
+/*
+ * The nondeterministic collation under which the query compares $parameter, or InvalidOid.
+ * It keeps no lock.
+ */
+extern Oid	mlc_view_loose_collation(Oid view, int parameter);
+
 /* A copy of any view's query, with its relations locked. */
 extern Query *mlc_view_definition(Oid view);
 

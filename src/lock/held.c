@@ -140,7 +140,7 @@ mlc_held_cover(const char *name)
 /* ---------- transitions ---------- */
 
 MlcHeld *
-mlc_held_add(const char *name, bool shared, int64 ttl, bool *start)
+mlc_held_add(const char *name, bool shared, bool is_alias, int64 ttl, bool *start)
 {
 	MlcHeld    *lock = hash_search(mlc_held, name, HASH_ENTER, NULL);
 	MlcLockCell *cell;
@@ -148,7 +148,7 @@ mlc_held_add(const char *name, bool shared, int64 ttl, bool *start)
 	memset(&lock->cell, 0, sizeof(MlcHeld) - offsetof(MlcHeld, cell));
 	lock->shared = shared;
 	lock->level = GetCurrentTransactionNestLevel();
-	lock->cell = cell = mlc_registry_claim(mlc_registry_keeper(), start);
+	lock->cell = cell = mlc_registry_claim(mlc_registry_keeper(), is_alias, start);
 	strlcpy(cell->name, name, sizeof(cell->name));
 	strlcpy(cell->owner, owner, sizeof(cell->owner));
 	cell->serial = ++last_serial;

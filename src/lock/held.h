@@ -68,7 +68,7 @@ extern MlcHeld *mlc_held_cover(const char *name);
  * A new one with a pending cell.  It is the transaction's until it is granted, so whatever
  * ends the statement ends it too.  *start and errors: as mlc_registry_claim().
  */
-extern MlcHeld *mlc_held_add(const char *name, bool shared, int64 ttl, bool *start);
+extern MlcHeld *mlc_held_add(const char *name, bool shared, bool is_alias, int64 ttl, bool *start);
 
 /* It has been taken, for the transaction or the session. */
 extern void mlc_held_grant(MlcHeld *lock, int64 token, bool xact);

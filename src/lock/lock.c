@@ -167,7 +167,7 @@ take(const MlcLockRequest *request, MlcRemoteAnswer *answer)
 	do
 	{
 		bool		start = false;
-		MlcHeld    *lock = mlc_held_add(request->name, request->shared, request->ttl, &start);
+		MlcHeld    *lock = mlc_held_add(request->name, request->shared, request->is_alias, request->ttl, &start);
 
 		if (start && !mlc_keeper_start(mlc_registry_keeper()))
 			mlc_process_report_lack(ERROR, MLC_KEEPER_TYPE, MyDatabaseId, "Nobody could renew the lock.", mlc_process_advice(0));
@@ -213,8 +213,24 @@ acquire_new(const MlcLockRequest *request)
 	MlcRemoteAnswer answer;
 	MlcHeld    *lock = take(request, &answer);
 
+	if (request->is_tentative && is_worth_asking_again(answer))
+		return 0;
 	mlc_remote_need_answer(answer);
 	return lock ? finish_taking(lock, request->xact) : 0;
+}
+
+/*
+ * A caller cannot know that it holds an alias, so a shared one must not refuse an exclusive
+ * request.  An exclusive lock on a name below it keeps out all other holders just as well.
+ */
+static int64
+acquire_below(const MlcLockRequest *request)
+{
+	MlcLockRequest below = *request;
+
+	below.name = psprintf("%s:~", request->name);
+	below.is_alias = true;
+	return mlc_lock_acquire(&below);
 }
 
 /* Takes once more what this session holds. */
@@ -223,11 +239,15 @@ acquire_again(const MlcLockRequest *request, MlcHeld *lock)
 {
 	mlc_held_check(lock);
 	if (lock->shared && !request->shared)
+	{
+		if (request->xact && (request->is_alias || lock->cell->is_alias))
+			return acquire_below(request);
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("lock \"%s\" is held in shared mode", lock->name),
 				 errdetail("Two holders that both ask for more would wait for each other."),
 				 errhint("Release it first, or take it exclusively from the start.")));
+	}
 	mlc_held_enter(lock, request->xact);
 	return (int64) pg_atomic_read_u64(&lock->cell->token);
 }
@@ -249,7 +269,8 @@ is_below(MlcHeld *lock, const char *path, const MlcLockRequest *request)
 	return is_in_path(lock->name, path) &&
 		(lock->sessions > 0) == !request->xact &&
 		(lock->level > 0) == request->xact &&
-		lock->shared == request->shared;
+		lock->shared == request->shared &&
+		lock->cell->is_alias == request->is_alias;
 }
 
 /*
@@ -601,8 +622,8 @@ mlc_lock_expect_programs(void)
 	mlc_segment_wake_launcher();
 }
 
-void
-mlc_lock_check_name(const char *name)
+const char *
+mlc_lock_name_error(const char *name)
 {
 	size_t		len = strlen(name);
 	const char *wrong = NULL;
@@ -616,6 +637,14 @@ mlc_lock_check_name(const char *name)
 	for (const char *p = name; *p && !wrong; p++)
 		if ((unsigned char) *p < ' ' || *p == 0x7f || *p == '{' || *p == '}')
 			wrong = "It must not contain braces or control characters.";
+	return wrong;
+}
+
+void
+mlc_lock_check_name(const char *name)
+{
+	const char *wrong = mlc_lock_name_error(name);
+
 	if (wrong)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),

@@ -20,7 +20,14 @@ typedef struct MlcLockRequest
 	int64		wait;			/* ms; 0: not at all */
 	bool		shared;
 	bool		xact;			/* ends with the transaction */
+	bool		is_alias;		/* see lock/pair.c; aliases are counted apart,
+								 * for mlcache.max_locks and for escalation */
+	bool		is_tentative;	/* a longer wait follows, so a Redis that is
+								 * worth asking again counts as busy */
 } MlcLockRequest;
+
+/* Why this cannot name a lock, as a sentence; NULL if it can. */
+extern const char *mlc_lock_name_error(const char *name);
 
 /* ERROR 22023 unless the name is a path of 1 to 255 bytes. */
 extern void mlc_lock_check_name(const char *name);

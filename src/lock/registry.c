@@ -27,12 +27,19 @@ MlcLockShared *mlc_lock_shared = NULL;
 
 static MlcKeeper *my_keeper = NULL;
 
+/* Each lock may have an alias. */
+static int
+count_cells(void)
+{
+	return 2 * mlc_max_locks;
+}
+
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	mlc_lock_shared = memory;
 	mlc_lock_shared->lock = &locks->lock;
-	mlc_lock_shared->ncells = mlc_max_locks;
+	mlc_lock_shared->ncells = count_cells();
 }
 
 void
@@ -40,7 +47,7 @@ mlc_registry_init(void)
 {
 	static MlcArea area = {.name = "mlcache locks",.tranche = "mlcache_locks",.attach = attach};
 
-	area.on_demand = add_size(offsetof(MlcLockShared, cells), mul_size(mlc_max_locks, sizeof(MlcLockCell)));
+	area.on_demand = add_size(offsetof(MlcLockShared, cells), mul_size(count_cells(), sizeof(MlcLockCell)));
 	mlc_area_want(&area);
 }
 
@@ -135,25 +142,27 @@ vacate_overdue(void)
 }
 
 MlcLockCell *
-mlc_registry_claim(MlcKeeper *keeper, bool *start)
+mlc_registry_claim(MlcKeeper *keeper, bool is_alias, bool *start)
 {
 	MlcLockCell *cell = NULL;
+	int		   *claimed = &mlc_lock_shared->nclaimed[is_alias];
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	while (mlc_lock_shared->first_vacant == mlc_max_locks && vacate_overdue() &&
-		   mlc_lock_shared->first_vacant == mlc_max_locks)
+	while (*claimed == mlc_max_locks && vacate_overdue() && *claimed == mlc_max_locks)
 	{
 		LWLockRelease(mlc_lock_shared->lock);
 		mlc_process_nap(1);
 		LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	}
-	if (mlc_lock_shared->first_vacant < mlc_max_locks)
+	if (*claimed < mlc_max_locks)
 	{
+		(*claimed)++;
 		cell = &mlc_lock_shared->cells[mlc_lock_shared->first_vacant];
 		mlc_lock_shared->nused = Max(mlc_lock_shared->nused, mlc_lock_shared->first_vacant + 1);
 		mlc_lock_shared->first_vacant += 1 + cell->skip;
 		cell->dbid = MyDatabaseId;
 		cell->pid = MyProcPid;
+		cell->is_alias = is_alias;
 		cell->missed = 0;
 		pg_atomic_write_u64(&cell->token, 0);
 		pg_atomic_write_u64(&cell->deadline, 0);
@@ -167,7 +176,7 @@ mlc_registry_claim(MlcKeeper *keeper, bool *start)
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("too many locks are held"),
 				 errdetail("The sessions of this server can hold %d locks at a time.",
-						   mlc_lock_shared->ncells),
+						   mlc_max_locks),
 				 errhint("Increase mlcache.max_locks and restart the server.")));
 	return cell;
 }
@@ -211,6 +220,7 @@ void
 mlc_registry_vacate_locked(MlcLockCell *cell)
 {
 	pg_atomic_write_u32(&cell->state, MLC_LOCK_VACANT);
+	mlc_lock_shared->nclaimed[cell->is_alias]--;
 	cell->serial = 0;
 	cell->skip = mlc_lock_shared->first_vacant - (cell - mlc_lock_shared->cells) - 1;
 	mlc_lock_shared->first_vacant = cell - mlc_lock_shared->cells;

@@ -57,6 +57,7 @@ typedef struct MlcLockCell
 	uint64		missed;			/* lock; that of the keeper's last errand */
 	int64		serial;			/* of this acquisition, in Redis */
 	bool		shared;
+	bool		is_alias;		/* lock; see lock/pair.c */
 	bool		xact;			/* ends with the transaction */
 	int64		ttl;			/* ms */
 	pg_atomic_uint64 token;		/* 0: not drawn yet */
@@ -116,6 +117,7 @@ typedef struct MlcLockShared
 	int			ncells;
 	int			nused;			/* lock; the cells from here on have always
 								 * been vacant */
+	int			nclaimed[2];	/* lock; cells in use, by is_alias */
 	int			first_vacant;	/* lock; ncells: none */
 	bool		crowded;		/* launcher: idle keepers are to make room */
 	pg_atomic_uint32 nkeepers;
@@ -147,7 +149,7 @@ extern MlcKeeper *mlc_registry_find_keeper(void);
  * that have ended it waits, a second at most.  *start: nobody has started a
  * keeper; the caller is to.
  */
-extern MlcLockCell *mlc_registry_claim(MlcKeeper *keeper, bool *start);
+extern MlcLockCell *mlc_registry_claim(MlcKeeper *keeper, bool is_alias, bool *start);
 
 /* Fills an errand.  For the cell's session, or under the lock. */
 extern void mlc_registry_errand(MlcLockCell *cell, int64 ttl,

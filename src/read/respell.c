@@ -90,6 +90,13 @@ mlc_respell_key(const char *key, uint32 keylen, MlcRule **rule)
 	return NULL;
 }
 
+bool
+mlc_respell_means_no_row(const ErrorData *error)
+{
+	return ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_DATA_EXCEPTION ||
+		error->sqlerrcode == ERRCODE_CHECK_VIOLATION || error->sqlerrcode == ERRCODE_INSUFFICIENT_PRIVILEGE;
+}
+
 static void
 load(void *arg)
 {
@@ -112,13 +119,7 @@ mlc_respell_load(MlcRead *read)
 		return;
 	row.keylen = strlen(row.key);
 	error = mlc_subxact_try(load, &row);
-
-	/*
-	 * A value that its column cannot hold, or a role without rights, means a
-	 * free key.
-	 */
-	if (error && ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_DATA_EXCEPTION &&
-		error->sqlerrcode != ERRCODE_CHECK_VIOLATION && error->sqlerrcode != ERRCODE_INSUFFICIENT_PRIVILEGE)
+	if (error && !mlc_respell_means_no_row(error))
 		ReThrowError(error);
 	if (error || row.value == NULL)
 		return;

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * sql/lock.c
- *	  SQL: lock_acquire, lock_acquire_xact, lock_release, lock_renew,
+ *	  SQL: lock, get_locked, lock_acquire, lock_acquire_xact, lock_release, lock_renew,
  *	  lock_holders, lock_token, lock_namespace, lock_check, stat_get_locks.
  *
  *-------------------------------------------------------------------------
@@ -11,13 +11,18 @@
 #include "access/xact.h"
 #include "base/clock.h"
 #include "base/interval.h"
+#include "base/timelimit.h"
+#include "catalog/pg_type.h"
 #include "fmgr.h"
 #include "funcapi.h"
 #include "lock/barrier.h"
 #include "lock/fence.h"
 #include "lock/lock.h"
+#include "lock/pair.h"
 #include "lock/remote.h"
 #include "miscadmin.h"
+#include "read/canonical.h"
+#include "rule/spi.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
 #include "utils/builtins.h"
@@ -25,6 +30,8 @@
 #include "utils/timestamp.h"
 #include "utils/tuplestore.h"
 
+PG_FUNCTION_INFO_V1(mlc_sql_lock);
+PG_FUNCTION_INFO_V1(mlc_sql_get_locked);
 PG_FUNCTION_INFO_V1(mlc_sql_lock_acquire);
 PG_FUNCTION_INFO_V1(mlc_sql_lock_acquire_xact);
 PG_FUNCTION_INFO_V1(mlc_sql_lock_release);
@@ -37,16 +44,19 @@ PG_FUNCTION_INFO_V1(mlc_stat_get_locks);
 
 #define MAX_TTL ((int64) 86400 * 1000)	/* ms */
 
+/* The keeper locks the tables of tokens now and then, which must not fail a short wait. */
+#define MIN_FENCE_WAIT 250		/* ms */
+
 static char *
-need_name(FunctionCallInfo fcinfo)
+need_name(FunctionCallInfo fcinfo, int n)
 {
 	text	   *name;
 
-	if (PG_ARGISNULL(0))
+	if (PG_ARGISNULL(n))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("the name of a lock must not be NULL")));
-	name = PG_GETARG_TEXT_PP(0);
+	name = PG_GETARG_TEXT_PP(n);
 	return text_to_cstring(name);
 }
 
@@ -70,26 +80,160 @@ need_ms(FunctionCallInfo fcinfo, int n, const char *what, int64 min)
 	return ms;
 }
 
+/* The arguments ttl, wait and shared begin at position n. */
+static MlcLockRequest
+read_request(FunctionCallInfo fcinfo, const char *name, int n, bool xact)
+{
+	MlcLockRequest request = {.name = name,.xact = xact};
+
+	request.ttl = need_ms(fcinfo, n, "ttl", 100);
+	request.wait = need_ms(fcinfo, n + 1, "wait", 0);
+	request.shared = !PG_ARGISNULL(n + 2) && PG_GETARG_BOOL(n + 2);
+	return request;
+}
+
+static void
+count_lock(uint64 start_ns)
+{
+	if (mlc_segment_my_relay() == NULL)
+		(void) mlc_segment_claim(MyDatabaseId); /* the counters go by it */
+	mlc_stats_since(MLC_TIME_LOCK, start_ns);
+}
+
 static Datum
 acquire(FunctionCallInfo fcinfo, bool xact)
 {
-	MlcLockRequest request;
-	int64		token;
-	uint64		start;
+	MlcLockRequest request = read_request(fcinfo, need_name(fcinfo, 0), 1, xact);
+	uint64		start = mlc_clock_ns();
+	int64		token = mlc_lock_acquire(&request);
 
-	request.name = need_name(fcinfo);
-	request.ttl = need_ms(fcinfo, 1, "ttl", 100);
-	request.wait = need_ms(fcinfo, 2, "wait", 0);
-	request.shared = !PG_ARGISNULL(3) && PG_GETARG_BOOL(3);
-	request.xact = xact;
-	start = mlc_clock_ns();
-	token = mlc_lock_acquire(&request);
 	if (token == 0)
 		PG_RETURN_NULL();
-	if (mlc_segment_my_relay() == NULL)
-		(void) mlc_segment_claim(MyDatabaseId); /* the counters go by it */
-	mlc_stats_since(MLC_TIME_LOCK, start);
+	count_lock(start);
 	PG_RETURN_INT64(token);
+}
+
+/*
+ * Returns the one text that a query selects, or NULL.  As a statement of its own, the query gets
+ * a new snapshot, and needs the caller's privileges on the function that it calls.
+ */
+static text *
+select_text(const char *query, int nargs, Oid *types, Datum *values)
+{
+	Datum		result;
+	bool		isnull;
+
+	SPI_connect();
+	if (SPI_execute_plan(mlc_spi_plan(query, nargs, types), values, NULL, false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not run \"%s\"", query);
+	result = SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull);
+	result = isnull ? (Datum) 0 : SPI_datumTransfer(result, false, -1);
+	SPI_finish();
+	return (text *) DatumGetPointer(result);
+}
+
+static void
+check_token(void *arg)
+{
+	const MlcNamedToken *held = arg;
+	Oid			types[] = {TEXTOID, INT8OID};
+	Datum		values[] = {CStringGetTextDatum(held->name), Int64GetDatum(held->token)};
+
+	(void) select_text("SELECT mlcache.fence_check($1, $2)::pg_catalog.text", lengthof(types), types, values);
+}
+
+static void
+report_busy(const char *name, const char *busy, Datum wait)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+			 errmsg("lock \"%s\" was not free within %s", name, DatumGetCString(DirectFunctionCall1(interval_out, wait))),
+			 busy ? errhint("SELECT * FROM mlcache.lock_holders(%s);", quote_literal_cstr(busy)) :
+			 errdetail("An earlier holder has called mlcache.fence_check(), and its transaction is still open.")));
+}
+
+/* A holder that has stalled past its ttl keeps the check waiting, so that counts against the wait too. */
+static void
+check_token_until(const char *name, MlcNamedToken *held, TimestampTz deadline, Datum wait)
+{
+	TimestampTz earliest = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), MIN_FENCE_WAIT);
+
+	/* Each error is raised at once, which saves a subtransaction and its ID. */
+	MlcTimeLimit limit = {.deadline = Max(deadline, earliest),.only_waits = true,.is_pure = true};
+	ErrorData  *error = mlc_timelimit_catch(&limit, check_token, held);
+
+	if (limit.has_expired)
+		report_busy(name, NULL, wait);
+	if (error)
+		ReThrowError(error);
+}
+
+/* Takes a transaction's lock, and its alias unless that is NULL.  Returns the lock's checked token. */
+static int64
+lock_and_check(FunctionCallInfo fcinfo, int n, const char *name, const char *alias)
+{
+	MlcLockRequest request = read_request(fcinfo, name, n, true);
+	Datum		wait = PG_GETARG_DATUM(n + 1);
+	TimestampTz deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), request.wait);
+	uint64		start = mlc_clock_ns();
+	MlcNamedToken tokens[2] = {{.name = name}};
+	const char *busy = NULL;
+
+	if (alias)
+		busy = mlc_pair_acquire(&request, alias, tokens);
+	else if ((tokens[0].token = mlc_lock_acquire(&request)) == 0)
+		busy = name;
+	if (busy)
+		report_busy(name, busy, wait);
+	count_lock(start);
+	check_token_until(name, &tokens[0], deadline, wait);
+	if (alias)
+		check_token_until(name, &tokens[1], deadline, wait);
+	return tokens[0].token;
+}
+
+static void
+require_read_committed(void)
+{
+	if (IsolationUsesXactSnapshot())
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("this lock needs READ COMMITTED"),
+				 errdetail("The transaction's snapshot is older than the lock, and may lack the last holder's commit."),
+				 errhint("Call mlcache.lock_acquire() before BEGIN, and then mlcache.fence_check().")));
+}
+
+/* mlcache.lock(name, ttl, wait, shared): the token. */
+Datum
+mlc_sql_lock(PG_FUNCTION_ARGS)
+{
+	require_read_committed();
+	PG_RETURN_INT64(lock_and_check(fcinfo, 1, need_name(fcinfo, 0), NULL));
+}
+
+/* mlcache.get_locked(key, lock, ttl, wait, shared): the value, or NULL. */
+Datum
+mlc_sql_get_locked(PG_FUNCTION_ARGS)
+{
+	bool		locks_key = PG_ARGISNULL(1);
+	Oid			type = TEXTOID;
+	Datum		key = PG_GETARG_DATUM(0);
+	const char *name;
+	const char *alias;
+	text	   *value = NULL;
+
+	mlc_segment_require();
+	require_read_committed();
+	name = need_name(fcinfo, locks_key ? 0 : 1);
+	alias = locks_key ? mlc_canonical_key(name) : NULL;
+	if (alias && strcmp(alias, name) == 0)
+		alias = NULL;
+	(void) lock_and_check(fcinfo, 2, name, alias);
+	if (!PG_ARGISNULL(0))
+		value = select_text("SELECT mlcache.get($1)", 1, &type, &key);
+	if (value == NULL)
+		PG_RETURN_NULL();
+	PG_RETURN_TEXT_P(value);
 }
 
 /* mlcache.lock_acquire(name, ttl, wait, shared): token, or NULL. */
@@ -110,7 +254,7 @@ mlc_sql_lock_acquire_xact(PG_FUNCTION_ARGS)
 Datum
 mlc_sql_lock_release(PG_FUNCTION_ARGS)
 {
-	mlc_lock_release(need_name(fcinfo));
+	mlc_lock_release(need_name(fcinfo, 0));
 	PG_RETURN_VOID();
 }
 
@@ -118,7 +262,7 @@ mlc_sql_lock_release(PG_FUNCTION_ARGS)
 Datum
 mlc_sql_lock_renew(PG_FUNCTION_ARGS)
 {
-	char	   *name = need_name(fcinfo);
+	char	   *name = need_name(fcinfo, 0);
 	int64		ttl = PG_ARGISNULL(1) ? 0 : need_ms(fcinfo, 1, "ttl", 100);
 
 	PG_RETURN_TIMESTAMPTZ(mlc_lock_renew(name, ttl));
@@ -165,7 +309,7 @@ Datum
 mlc_sql_lock_holders(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
-	char	   *name = need_name(fcinfo);
+	char	   *name = need_name(fcinfo, 0);
 	ListCell   *lc;
 
 	mlc_segment_require();
