@@ -160,15 +160,15 @@ info_number(const char *info, const char *field)
 
 /*
  * The bytes that may still be stored.  A full Redis holds up delivery, unless it
- * evicts entries that expire.  One that does not tell is taken to have room.
+ * can evict these entries, which takes a ttl.  One that does not tell is taken to have room.
  */
 static double
-room_of(MlcLink *node)
+room_of(MlcLink *node, const MlcRule *rule)
 {
 	MlcReply   *info = mlc_command_simple(node->conn, "INFO", "memory", NULL);
 
 	if (info == NULL || info->type != MLC_REPLY_STRING || info_number(info->str, "\nmaxmemory:") == 0 ||
-		strstr(info->str, "\nmaxmemory_policy:volatile-"))
+		(rule->ttl > 0 && strstr(info->str, "\nmaxmemory_policy:volatile-")))
 		return ROUND_BYTES + (double) MaxAllocSize;
 	return info_number(info->str, "\nmaxmemory:") * MEMORY_SHARE - info_number(info->str, "\nused_memory:");
 }
@@ -177,7 +177,7 @@ room_of(MlcLink *node)
 static void
 queue_fills(MlcRefillRound *round, MlcLink *node)
 {
-	double		room = room_of(node);
+	double		room = room_of(node, round->rule);
 
 	for (int i = 0; i < round->nrows; i++)
 	{

@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "audit/health/eviction.h"
 #include "audit/health/takeover.h"
 #include "base/compat.h"
 #include "base/interval.h"
@@ -170,9 +171,11 @@ mlc_attach(PG_FUNCTION_ARGS)
 	attach.negative_ttl = mlc_arg_ttl(fcinfo, 11, "negative_ttl");
 	attach.stale = mlc_arg_ttl(fcinfo, 13, "stale");
 	attach.nservers = mlc_arg_names(fcinfo, 12, "servers", &attach.servers);
+	mlc_eviction_survey();
 	doubts = mlc_takeover_sample(&attach, NULL);
 	rule = mlc_attach_rule(&attach, result_row(fcinfo));
 	mlc_takeover_check(&attach, doubts);
+	mlc_eviction_warn(&attach);
 	PG_RETURN_DATUM(rule);
 }
 
@@ -265,9 +268,11 @@ mlc_sql_alter_rule(PG_FUNCTION_ARGS)
 
 	PreventCommandIfReadOnly("alter_rule()");
 	attach = altered_rule(fcinfo, false);
+	mlc_eviction_survey();
 	doubts = mlc_takeover_sample(&attach, NULL);
 	rule = mlc_locks_call(alter_rule, fcinfo);
 	mlc_takeover_check(&attach, doubts);
+	mlc_eviction_warn(&attach);
 	PG_RETURN_DATUM(rule);
 }
 

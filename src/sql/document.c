@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "audit/health/eviction.h"
 #include "audit/health/takeover.h"
 #include "catalog/pg_type.h"
 #include "ddl/document.h"
@@ -134,9 +135,12 @@ static Datum
 store_document(const MlcDeclaration *declaration, PGFunction store, FunctionCallInfo fcinfo)
 {
 	List	   *doubts = mlc_takeover_sample(&declaration->rule, declaration);
-	List	   *sources = (List *) DatumGetPointer(mlc_locks_call(store, fcinfo));
+	List	   *sources;
 
+	mlc_eviction_survey();
+	sources = (List *) DatumGetPointer(mlc_locks_call(store, fcinfo));
 	mlc_takeover_check(&declaration->rule, doubts);
+	mlc_eviction_warn(&declaration->rule);
 	tell_missing_indexes(declaration->rule.key);
 	return return_sources(fcinfo, sources);
 }

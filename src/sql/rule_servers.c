@@ -7,7 +7,10 @@
  */
 #include "postgres.h"
 
+#include "audit/health/eviction.h"
 #include "audit/health/takeover.h"
+#include "base/list.h"
+#include "ddl/attach.h"
 #include "ddl/rule_servers.h"
 #include "fmgr.h"
 #include "miscadmin.h"
@@ -29,8 +32,16 @@ mlc_sql_set_servers(PG_FUNCTION_ARGS)
 
 	mlc_segment_require();
 	PreventCommandIfReadOnly("set_servers()");
+	mlc_eviction_survey();
 	meetings = mlc_takeover_before();
 	count = mlc_rule_servers_set(key, relid, servers, nservers);
 	mlc_takeover_after(meetings);
+	foreach_ptr(MlcRule, rule, mlc_rule_all())
+	{
+		MlcAttach	attach = mlc_attach_describe(rule);
+
+		if (strcmp(rule->key, key) == 0 && !mlc_rule_is_source(rule) && (!OidIsValid(relid) || rule->relid == relid))
+			mlc_eviction_warn(&attach);
+	}
 	PG_RETURN_INT32(count);
 }

@@ -234,5 +234,16 @@ $t->sql('UPDATE "Order" SET n = 4 WHERE id = 500');
 $t->wait_applied;
 is($t->stat('errors'), $errors, 'so changes are still delivered');
 
+# This policy makes room only for entries that expire.
+$redis->command('CONFIG', 'SET', 'maxmemory-policy', 'volatile-lru');
+$t->apply("SELECT mlcache.detach('big')");
+$t->wait_for('no finding', sub { findings() eq '' });
+$t->sql("SELECT mlcache.attach('big', key => 'big:{id}', action => 'replicate')");
+$t->wait_for('a finding', sub { findings() ne '' });
+unlike($redis->command('INFO', 'errorstats'), qr/OOM/, 'without a ttl it also stops under volatile-lru');
+$t->sql("SELECT mlcache.alter_rule('big', ttl => '1 h')");
+wait_complete('big:{id}');
+cmp_ok($redis->info('stats', 'evicted_keys'), '>', 0, '...and with one it lets Redis evict');
+
 $t->stop;
 done_testing();

@@ -26,9 +26,8 @@
 
 #define PATIENCE 1000			/* ms that a Redis may take */
 
-/* The value of a line "name:value" of INFO; "" where there is none. */
-static char *
-field(const char *info, const char *name)
+char *
+mlc_look_field(const char *info, const char *name)
 {
 	size_t		len = strlen(name);
 	const char *p = info;
@@ -47,7 +46,7 @@ field(const char *info, const char *name)
 static int64
 number(const char *info, const char *name)
 {
-	return strtoll(field(info, name), NULL, 10);
+	return strtoll(mlc_look_field(info, name), NULL, 10);
 }
 
 /* ms since 1970, as TIME answers; 0: not an answer. */
@@ -110,7 +109,7 @@ look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 
 	/* some services refuse INFO to functions; this holds for three looks */
 	if (info && info->type == MLC_REPLY_STRING && strstr(info->str, "maxmemory_policy:allkeys-"))
-		(void) mlc_call_ask(conn, mlc_call_policy(field(info->str, "maxmemory_policy"), 15000));
+		(void) mlc_call_ask(conn, mlc_call_policy(mlc_look_field(info->str, "maxmemory_policy"), 15000));
 	if (info)
 		mlc_buffer_look(conn, server);
 	host = mlc_conn_host(conn);
@@ -129,9 +128,9 @@ look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 		look->clock_ms = redis_time(time) - our_time(before + (after - before) / 2);
 	if (info->type != MLC_REPLY_STRING)
 		return true;
-	strlcpy(look->policy, field(info->str, "maxmemory_policy"),
+	strlcpy(look->policy, mlc_look_field(info->str, "maxmemory_policy"),
 			sizeof(look->policy));
-	strlcpy(look->run_id, field(info->str, "run_id"), sizeof(look->run_id));
+	strlcpy(look->run_id, mlc_look_field(info->str, "run_id"), sizeof(look->run_id));
 	look->used = number(info->str, "used_memory");
 	look->max = number(info->str, "maxmemory");
 	look->rss = number(info->str, "used_memory_rss");
