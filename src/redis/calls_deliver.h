@@ -126,7 +126,7 @@ mlc_call_purge(const char *ns, const MlcCursor *cursor, const char *count, const
 static inline MlcCall *
 mlc_call_tidy(const char *ns, const MlcCursor *cursor, const char *count)
 {
-	return mlc_call("mlc_tidy", "[si", "sss", ns, mlc_cursor_text(cursor), count);
+	return mlc_call("mlc_tidy", "[si", "sssd", ns, mlc_cursor_text(cursor), count, true);
 }
 
 static inline MlcCall *

@@ -338,6 +338,32 @@ class Tag(LibraryTest):
         self.assertEqual(self.fcall("mlc_tidy", [], "db", "0", 1000), ["0", 1])
         self.assertEqual(self.r.exists("mlc:tag:other:t:t"), 1)
 
+    def scans_to_tidy(self):
+        self.r.config_resetstat()
+        self.fcall("mlc_tidy", [], "db", "0", 1000, 1)
+        return "cmdstat_scan" in self.r.info("commandstats")
+
+    def test_tidy_scans_only_while_there_are_tags(self):
+        self.assertFalse(self.scans_to_tidy())
+        self.fcall("mlc_enter", ["mlc:tag:other:t:t"], "k", 1)
+        self.assertFalse(self.scans_to_tidy())
+        self.set(ttl=60000)
+        self.assertTrue(self.scans_to_tidy())
+        self.load(self.r)               # the library forgets, as in a restart
+        self.assertTrue(self.scans_to_tidy())
+        self.r.delete("k", "mlc:{k}")
+        self.r.zadd(T, {"k": 1})
+        self.assertTrue(self.scans_to_tidy())
+        self.assertEqual(self.r.exists(T), 0)
+        self.assertTrue(self.scans_to_tidy())
+        self.assertFalse(self.scans_to_tidy())
+
+    def test_free_keys_are_tidied_without_a_scan(self):
+        self.fcall("mlc_enter", [FREE], "dead", 1)
+        self.wait_past(self.now() + 1)
+        self.assertFalse(self.scans_to_tidy())
+        self.assertEqual(self.r.exists(FREE), 0)
+
     # -- patterns
 
     def test_purge_by_version(self):

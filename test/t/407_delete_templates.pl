@@ -32,7 +32,7 @@ sub keys_of
 	return split /\n/, $t->sql("SELECT DISTINCT unnest(ARRAY[$keys]) FROM item WHERE $rows");
 }
 
-# How many times a statement has Redis scanned.  The tidying of tags, which goes on always, is left out.
+# How many times a statement has Redis scanned.  Scans for mlcache's own keys are left out.
 sub scans
 {
 	my ($sql) = @_;

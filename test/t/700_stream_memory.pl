@@ -1,4 +1,5 @@
-# The stream keeps to its share of maxmemory, and unchanged long values purge nothing.
+# The stream keeps to its share of maxmemory, unchanged long values purge nothing, and an idle Redis
+# is left alone.
 use strict;
 use warnings;
 use FindBin;
@@ -37,6 +38,31 @@ sub reconnect
 	return;
 }
 
+# It is scanned only while there are tags.  The stream's master stands for all.
+sub idle_redis
+{
+	my ($kind) = @_;
+	my $indexes = sub { return scalar @{ $redis->command('KEYS', 'mlc:*tag:*:t:*') } };
+
+	$redis->command(qw(CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 10000));
+	$redis->command(qw(SLOWLOG RESET));
+	my @commands;
+	$t->wait_for('two steps', sub {
+		@commands = map { "@{ $_->[3] }" } @{ $redis->command(qw(SLOWLOG GET -1)) };
+		return grep({ /^FCALL mlc_tidy/ } @commands) >= 2;
+	});
+	is(join(' ', grep { /^SCAN/ } @commands), '', "$kind: without tags an idle Redis is not scanned");
+	$redis->command(qw(CONFIG SET slowlog-log-slower-than -1));
+	$redis->command(qw(SLOWLOG RESET));
+
+	my ($key) = grep { $kind eq 'single' || $t->redis->owner($t->redis->slot($_)) == $redis } map { "brief:$_" } 1 .. 30;
+	$t->apply("SELECT mlcache.set('$key', 'x', tags => '{t}')");
+	is($indexes->(), 1, "$kind: a tag has an index");
+	$t->apply("SELECT mlcache.delete('$key')");
+	$t->is_soon($indexes, 0, "$kind: which is tidied away after its last key");
+	return;
+}
+
 for my $kind (qw(cluster single))
 {
 	$t->stop if $t;
@@ -66,6 +92,7 @@ SQL
 	is(scalar(grep { length $_->{payload} < 100_000 } events('0-0')), 0, "$kind: with the rows");
 	set_maxmemory(0);
 	$t->is_soon($short, 0, "$kind: more memory ends the finding");
+	idle_redis($kind);
 }
 
 set_maxmemory(16);

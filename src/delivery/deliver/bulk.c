@@ -166,7 +166,7 @@ mlc_bulk_purge(MlcTarget *target, const char *prefix, const char *glob,
 	return good;
 }
 
-/* The scan goes round for ever, so a new target may begin where an old one stopped. */
+/* The scan goes round while there are indexes, so a new target may begin where an old one stopped. */
 typedef struct Tidying
 {
 	MlcCursor	cursor;

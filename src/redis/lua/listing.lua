@@ -49,7 +49,19 @@ do
 		return rest ~= '' and rest or nil
 	end
 
+	-- A namespace may have a colon, so this counts by what it has before the first.
+	local writes = {}
+
+	-- -> a number that grows whenever an index of the namespace is written that only a scan can find.
+	function listing.writes(ns)
+		return writes[match(ns, '^[^:]*')] or 0
+	end
+
 	function listing.add(index)
+		local head = match(index, '^mlc:tag:([^:]*).*:[tk]:') or match(index, '^mlc:state:{%d+}tag:([^:]*)')
+		if head then
+			writes[head] = (writes[head] or 0) + 1
+		end
 		update(index, with)
 	end
 

@@ -330,23 +330,62 @@ local function mlc_get_tagged(keys, args)
 	return answer
 end
 
--- 0 keys; ns, cursor, count: one step of a scan for indexes, each of which is
--- looked after a little.  Dead holders of locks go too.  -> {next cursor, members that went}.
-local function mlc_tidy(keys, args)
-	need_keys(keys, 0, 0)
-	need_args(args, 3, 3)
-	local ns = need_name('namespace', args[1])
-	local cursor, indexes = scan(args, (tags[ns] and 'mlc:state:{*}tag:' or 'mlc:tag:') .. ns .. ':*')
-	local now, went = now_ms(), 0
-	held.sweep(tags[ns] and '{' .. ns .. '}' or ns, now)
-	for _, index in ipairs(indexes) do
-		local some = trim(index, now, 10 * TRIM)
-		if some > 0 then
-			listing.drop_if_empty(index)
+do
+	local scans = {}		-- by namespace: listing.writes() when its last scan began, and whether that met an index
+
+	-- Is there a reason to begin a scan?  The state's field "indexed" outlasts this library's
+	-- memory.  It stays until a whole scan has met no index.
+	local function begin_scan(ns)
+		local writes = listing.writes(ns)
+		local state = try_in_slot('HMGET', state_key(ns), 'nonce', 'indexed')
+		if not state[2] and writes == (scans[ns] and scans[ns].writes or 0) then
+			return false
 		end
-		went = went + some
+		if state[1] and not state[2] then
+			redis.call('HSET', state_key(ns), 'indexed', 1)
+		end
+		scans[ns] = {writes = writes, has_met = false}
+		return true
 	end
-	return {cursor, went}
+
+	-- A step of a scan that is made only while there may be indexes.  On one Redis, that of the
+	-- free keys needs none.
+	local function scan_if_needed(args, pattern)
+		local ns, cursor, found = args[1], '0', {}
+		local free = not tags[ns] and 'mlc:tag:' .. ns .. ':f'
+		if args[2] ~= '0' or begin_scan(ns) then
+			cursor, found = scan(args, free and 'mlc:tag:' .. ns .. ':[tk]:*' or pattern)
+			local current = scans[ns] or {has_met = true}
+			current.has_met = current.has_met or #found > 0
+			if cursor == '0' and not current.has_met then
+				try_in_slot('HDEL', state_key(ns), 'indexed')
+			end
+		end
+		found[#found + 1] = free or nil
+		return cursor, found
+	end
+
+	-- 0 keys; ns, cursor, count [, only if needed (0/1)]: one step of a scan for indexes, each of which
+	-- is looked after a little.  Dead holders of locks go too.  -> {next cursor, members that went}.
+	local function mlc_tidy(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 3, 4)
+		local ns = need_name('namespace', args[1])
+		local step = args[4] and need_flag('only if needed', args[4]) and scan_if_needed or scan
+		local cursor, indexes = step(args, (tags[ns] and 'mlc:state:{*}tag:' or 'mlc:tag:') .. ns .. ':*')
+		local now, went = now_ms(), 0
+		held.sweep(tags[ns] and '{' .. ns .. '}' or ns, now)
+		for _, index in ipairs(indexes) do
+			local some = trim(index, now, 10 * TRIM)
+			if some > 0 then
+				listing.drop_if_empty(index)
+			end
+			went = went + some
+		end
+		return {cursor, went}
+	end
+
+	register('mlc_tidy', mlc_tidy, 'allow-oom')
 end
 
 -- ---------- tags: an index for each slot ----------
@@ -492,7 +531,6 @@ local function mlc_enter(keys, args)
 end
 
 register('mlc_get_tagged', mlc_get_tagged, 'allow-oom')
-register('mlc_tidy', mlc_tidy, 'allow-oom')
 register('mlc_set', mlc_set)
 register('mlc_unset', mlc_unset)
 register('mlc_untag', mlc_untag, 'allow-oom')
