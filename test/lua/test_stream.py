@@ -45,6 +45,17 @@ class Stream(LibraryTest):
         self.fcall(*self.call(1), "invalidate key 1 1 3000", V(300), *range(3000))
         self.assertIn(self.r.xlen(STREAM), range(1000, 1200))
 
+    def test_namespaces_have_one_share_between_them(self):
+        self.addCleanup(self.r.config_set, "maxmemory", 0)
+        self.r.config_set("maxmemory", 20_000_000)
+        for i in range(200):
+            self.fcall("mlc_stream_add", [STREAM], ("db", "other")[i % 2], "", 0, 1000, V(100), "",
+                       "update key 1 2 1", V(200), "k", "x" * 50_000)
+            # A lower cap trims nothing until its namespace appends.
+            self.assertEqual(self.fcall("mlc_stream_fit", [], "idle", 1, 20_000_000), 0)
+        self.assertEqual(self.r.xlen(STREAM), 79)
+        self.assertEqual(self.fcall("mlc_stream_fit", [], "db", 1000, 20_000_000), 79)
+
     def test_a_call_waits_for_its_turn(self):
         self.refuses("MLCCAS", *self.call(2))
         self.fcall(*self.call(1))

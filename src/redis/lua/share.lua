@@ -65,8 +65,8 @@ do
 	end
 
 	local function keep_older(ledger, count)
-		count = math.max(math.floor(count), 0)
-		if count < ledger.older_count then
+		if ledger.older_count > 0 and count < ledger.older_count then
+			count = math.max(math.floor(count), 0)
 			ledger.older_bytes = ledger.older_bytes * count / ledger.older_count
 			ledger.older_count = count
 		end
@@ -140,8 +140,10 @@ do
 		if ledger.cut_at and (maxmemory == 0 or maxmemory > ledger.cut_at) then
 			ledger.cut_at = nil
 		end
-		local length = shorten(ledger, cap)
+		-- Only appending trims to a cap, and another namespace may have a higher one.
+		local length = shorten(ledger, math.huge)
 		local count = ledger.older_count + ledger.count
-		return length, ledger.cut_at and math.max(count, 1) or 0, format('%.0f %.0f', count, ledger.older_bytes + ledger.bytes)
+		local is_short = ledger.cut_at and count < cap
+		return length, is_short and math.max(count, 1) or 0, format('%.0f %.0f', count, ledger.older_bytes + ledger.bytes)
 	end
 end
