@@ -98,86 +98,128 @@ audit_node(MlcAudit *audit, MlcRule *rule, MlcLink *server, MlcLink *link,
 /* ---- L1 ---- */
 
 /*
- * What L1 has.  The relay closes a key there before it sends its batch, so what
- * any server has applied L1 has, too.
+ * A comparison of lines of L1.  The relay closes a key there before it sends its batch, so
+ * what any server has applied L1 has, too.
  */
+typedef struct LineAudit
+{
+	MlcAudit   *audit;
+	MlcRule    *rule;
+	MemoryContext context;
+	MlcAudit	own;			/* what is fresh is no copy in Redis, and not
+								 * counted as one */
+	MlcRemote	remote;
+	MlcWalk		walk;			/* begun with the first lines */
+} LineAudit;
+
+static void
+begin_lines(LineAudit *self, MlcAudit *audit, MlcRule *rule)
+{
+	memset(self, 0, sizeof(LineAudit));
+	self->audit = audit;
+	self->rule = rule;
+	self->context = AllocSetContextCreate(CurrentMemoryContext, "mlcache audit", ALLOCSET_DEFAULT_SIZES);
+	self->own = *audit;
+	memset(self->own.counts, 0, sizeof(self->own.counts));
+	self->own.unsettled = self->own.told_checked = self->own.told_violations = 0;
+	self->remote.server = "L1";
+}
+
+static void
+compare_lines(LineAudit *self, MlcL1Copy *lines, int n)
+{
+	List	   *servers = mlc_link_all(self->rule->nservers, self->rule->servers);
+	MlcCopy    *copies = palloc(sizeof(MlcCopy) * n);
+
+	if (servers == NIL)
+		return;
+	if (self->walk.rows == NULL)
+	{
+		MemoryContext old = MemoryContextSwitchTo(self->context);
+
+		self->remote.serverid = ((MlcLink *) linitial(servers))->serverid;
+		mlc_walk_begin(&self->walk, &self->own, self->rule, &self->remote);
+		MemoryContextSwitchTo(old);
+	}
+	for (int i = 0; i < n; i++)
+	{
+		mlc_copy_key(&copies[i], lines[i].key, lines[i].keylen);
+		mlc_copy_from_l1(&copies[i], self->rule, &lines[i].hit);
+	}
+	mlc_walk_compare(&self->walk, copies, n);
+	mlc_walk_settle(&self->walk, true);
+}
+
+static void
+end_lines(LineAudit *self)
+{
+	MlcAudit   *audit = self->audit;
+
+	if (self->walk.rows)
+		mlc_rows_close(self->walk.rows);
+	for (int i = MLC_VERDICT_FRESH + 1; i < MLC_VERDICTS; i++)
+	{
+		audit->counts[i] += self->own.counts[i];
+		audit->told_checked += self->own.counts[i];
+		audit->told_violations += self->own.counts[i];
+	}
+	audit->unsettled += self->own.unsettled;
+	audit->has_unloaded |= self->own.has_unloaded;
+	MemoryContextDelete(self->context);
+}
+
 void
 mlc_audit_l1(MlcAudit *audit, MlcRule *rule, MlcL1Copy *lines, int n)
 {
-	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext,
-												  "mlcache audit",
-												  ALLOCSET_DEFAULT_SIZES);
-	MemoryContext old = MemoryContextSwitchTo(context);
-	List	   *servers = mlc_link_all(rule->nservers, rule->servers);
-	MlcAudit	own = *audit;
-	MlcRemote	remote;
-	MlcCopy    *copies;
-	MlcWalk		walk;
+	LineAudit	self;
+	MemoryContext old;
 
-	/* what is fresh is no copy in Redis, and not counted as one */
-	memset(own.counts, 0, sizeof(own.counts));
-	own.unsettled = own.told_checked = own.told_violations = 0;
-	if (servers != NIL)
-	{
-		memset(&remote, 0, sizeof(remote));
-		remote.serverid = ((MlcLink *) linitial(servers))->serverid;
-		remote.server = "L1";
-		mlc_walk_begin(&walk, &own, rule, &remote);
-		copies = palloc(sizeof(MlcCopy) * n);
-		for (int i = 0; i < n; i++)
-		{
-			mlc_copy_key(&copies[i], lines[i].key, lines[i].keylen);
-			mlc_copy_from_l1(&copies[i], rule, &lines[i].hit);
-		}
-		mlc_walk_compare(&walk, copies, n);
-		mlc_walk_settle(&walk, true);
-		mlc_rows_close(walk.rows);
-	}
-	for (int i = MLC_VERDICT_FRESH + 1; i < MLC_VERDICTS; i++)
-	{
-		audit->counts[i] += own.counts[i];
-		audit->told_checked += own.counts[i];
-		audit->told_violations += own.counts[i];
-	}
-	audit->unsettled += own.unsettled;
-	audit->has_unloaded |= own.has_unloaded;
+	begin_lines(&self, audit, rule);
+	old = MemoryContextSwitchTo(self.context);
+	compare_lines(&self, lines, n);
 	MemoryContextSwitchTo(old);
-	MemoryContextDelete(context);
+	end_lines(&self);
 }
 
-/* All lines of a rule, but for those that have been seen. */
+/* All lines of a rule, but for those that have been seen.  One plan serves them all. */
 static void
 walk_l1(MlcAudit *audit, MlcRule *rule, const MlcSeen *seen)
 {
-	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext,
-												  "mlcache audit L1",
-												  ALLOCSET_DEFAULT_SIZES);
-	MemoryContext old = MemoryContextSwitchTo(context);
+	LineAudit	self;
+	MemoryContext context;
+	MemoryContext old;
 	MlcL1Cursor cursor = {0};
-	int			n = 0;
+	int			step = 0;
 
-	while (n >= 0)
+	begin_lines(&self, audit, rule);
+	context = AllocSetContextCreate(self.context, "mlcache audit L1", ALLOCSET_DEFAULT_SIZES);
+	old = MemoryContextSwitchTo(context);
+	while (step >= 0)
 	{
 		MlcL1Copy  *lines;
-		MlcL1Copy  *sample;
+		int			n = 0;
 		int			nsample = 0;
 
-		CHECK_FOR_INTERRUPTS();
 		MemoryContextReset(context);
-		lines = palloc(sizeof(MlcL1Copy) * MLC_WALK_ROWS);
-		sample = palloc(sizeof(MlcL1Copy) * MLC_WALK_ROWS);
-		n = mlc_l1_walk(&cursor, rule->id, lines, MLC_WALK_ROWS);
+		lines = palloc(sizeof(MlcL1Copy) * 2 * MLC_WALK_ROWS);
+
+		/* A step covers few buckets, and each query opens all partitions. */
+		while (n < MLC_WALK_ROWS && (step = mlc_l1_walk(&cursor, rule->id, lines + n, MLC_WALK_ROWS)) >= 0)
+		{
+			CHECK_FOR_INTERRUPTS();
+			n += step;
+		}
 		for (int i = 0; i < n; i++)
 			mlc_seen_expect(seen, mlc_seen_hash(lines[i].key, lines[i].keylen));
 		for (int i = 0; i < n; i++)
 			if (mlc_walk_in_sample(audit, lines[i].key, lines[i].keylen) &&
 				!mlc_seen_has(seen, mlc_seen_hash(lines[i].key, lines[i].keylen)))
-				sample[nsample++] = lines[i];
+				lines[nsample++] = lines[i];
 		if (nsample > 0)
-			mlc_audit_l1(audit, rule, sample, nsample);
+			compare_lines(&self, lines, nsample);
 	}
 	MemoryContextSwitchTo(old);
-	MemoryContextDelete(context);
+	end_lines(&self);
 }
 
 /* A part of a rule's audit that may fail alone. */
