@@ -326,6 +326,13 @@ mlc_copy_digest(const MlcCopy *copy)
 	return digest;
 }
 
+/* A foreign table has no xmin, so the contents count too. */
+uint64
+mlc_row_digest(const MlcRow *row)
+{
+	return row->state == MLC_ROW_FOUND ? hash_bytes_extended((const unsigned char *) row->payload, (int) row->len, row->xmin) : 0;
+}
+
 const char *
 mlc_verdict_name(MlcVerdict verdict)
 {

@@ -128,6 +128,9 @@ extern Jsonb *mlc_copy_parse_json(const char *text, size_t len);
 /* Tells two readings of the same key apart. */
 extern uint64 mlc_copy_digest(const MlcCopy *copy);
 
+/* Tells two versions of a row apart. */
+extern uint64 mlc_row_digest(const MlcRow *row);
+
 extern const char *mlc_verdict_name(MlcVerdict verdict);
 
 #endif							/* MLC_AUDIT_COPY_H */

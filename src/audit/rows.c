@@ -20,14 +20,17 @@
 #include "access/tableam.h"
 #include "audit/rows.h"
 #include "base/compat.h"
+#include "base/list.h"
 #include "base/redact.h"
 #include "base/subxact.h"
 #include "catalog/pg_inherits.h"
+#include "catalog/pg_type.h"
 #include "ddl/unique.h"
 #include "delivery/remote/probe.h"
 #include "executor/spi.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
+#include "parser/parse_coerce.h"
 #include "read/load.h"
 #include "rule/access.h"
 #include "rule/disguise.h"
@@ -44,6 +47,8 @@
 #include "utils/snapmgr.h"
 
 #define MOST_READINGS 64		/* of one key */
+#define LARGEST_OPAQUE 2000		/* stored bytes of a bytea or the like that is
+								 * read */
 
 /* A column of the key. */
 typedef struct Column
@@ -68,11 +73,15 @@ struct MlcRows
 	int			ncolumns;
 	Column		columns[MLC_KEY_MAX_COLUMNS];
 	bool		exact;			/* equal keys have equal texts */
+	bool		unique;			/* an index gives a key one row at most */
 	bool		comparable;
 	bool		has_failed;		/* the loader, and that has been said */
 	bool		probes;			/* it only asks whether there are rows */
 	bool		is_sample;		/* no audit: its keys may be anybody's */
 	bool		as_caller;		/* not as the owner */
+	bool		as_texts;		/* payloads have the columns' texts */
+	bool		by_id;			/* its template is the primary key, and gives
+								 * no keys */
 	bool		hidden;			/* row security applies even to the owner */
 	SPIPlanPtr	plan;			/* of the join; NULL: key by key */
 	MlcRemoteProbe *remote;		/* takes the place of the join */
@@ -87,6 +96,20 @@ struct MlcRows
 #define ATT_PAYLOAD 4
 #define JOIN_NUMBER 5
 
+/*
+ * Planning takes the square of the partitions, so their join is planned once.  That plan knows
+ * no keys, so it must be one that suits any: a lookup in the unique index for each.
+ */
+static bool
+plans_once(MlcRows *rows)
+{
+	if (rows->relation->rd_rel->relkind != RELKIND_PARTITIONED_TABLE || !rows->unique || rows->probes)
+		return false;
+
+	/* A policy may keep the join from using the index. */
+	return !rows->as_caller || !mlc_access_hides_rows(rows->rule, GetUserId());
+}
+
 /* Usually as the owner; and the few keys of a page are looked up, whatever it costs. */
 static void
 put_on(MlcDisguise *disguise, MlcRows *rows)
@@ -95,10 +118,16 @@ put_on(MlcDisguise *disguise, MlcRows *rows)
 	{
 		GetUserIdAndSecContext(&disguise->userid, &disguise->sec_context);
 		disguise->nestlevel = mlc_disguise_pin_formats();
-		return;
 	}
-	mlc_disguise_put_on(disguise, rows->rule->relid);
-	if (rows->probes)
+	else
+		mlc_disguise_put_on(disguise, rows->rule->relid);
+
+	/*
+	 * The planner counts all partitions for each key, and would have each
+	 * page compiled.
+	 */
+	(void) set_config_option("jit", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	if (rows->probes || (rows->as_caller && !plans_once(rows)))
 		return;					/* there may be no index */
 	(void) set_config_option("enable_hashjoin", "off", PGC_USERSET,
 							 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
@@ -106,12 +135,34 @@ put_on(MlcDisguise *disguise, MlcRows *rows)
 							 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 }
 
+static bool
+may_read(const MlcRows *rows, AttrNumber attnum)
+{
+	return pg_class_aclcheck(rows->rule->relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK ||
+		pg_attribute_aclcheck(rows->rule->relid, attnum, GetUserId(), ACL_SELECT) == ACLCHECK_OK;
+}
+
+/* Of a type such as bytea or geometry, whose large values no comparison can use, only small ones are read. */
+static void
+append_text(Form_pg_attribute attribute, StringInfo query)
+{
+	const char *name = quote_identifier(NameStr(attribute->attname));
+	Oid			type = getBaseType(attribute->atttypid);
+
+	appendStringInfoString(query, "CASE ");
+	if (TypeCategory(type) == TYPCATEGORY_USER && type != JSONOID && type != JSONBOID)
+		appendStringInfo(query, "WHEN pg_catalog.pg_column_size(r.%s) OPERATOR(pg_catalog.>) %d THEN '(large)' ", name, LARGEST_OPAQUE);
+
+	/* IS NOT NULL would look at the fields of a composite value. */
+	appendStringInfo(query, "WHEN r.%s IS DISTINCT FROM NULL THEN pg_catalog.concat(r.%s) END AS %s", name, name, name);
+}
+
 /*
- * The select list for the caller's own join, which groups by key since no index need be unique.
+ * The select list for a join that gives texts, which groups by key since no index need be unique.
  * A key with several rows gets a null.  Columns come as text, so that no cast to json is run.
  */
 static void
-append_caller_targets(MlcRows *rows, StringInfo query)
+append_text_targets(MlcRows *rows, StringInfo query)
 {
 	MlcRule    *rule = rows->rule;
 	bool		has_xmin = rows->relation->rd_rel->relkind != RELKIND_FOREIGN_TABLE &&
@@ -121,11 +172,14 @@ append_caller_targets(MlcRows *rows, StringInfo query)
 					 " CASE WHEN pg_catalog.count(*) OPERATOR(pg_catalog.=) 1"
 					 " THEN pg_catalog.min((SELECT pg_catalog.row_to_json(t.*)::pg_catalog.text FROM (SELECT ",
 					 has_xmin ? "pg_catalog.min(r.xmin::pg_catalog.text)" : "'0'");
-	for (int i = 0; i < rule->ncolumns; i++)
+	for (int i = 0, n = 0; i < RelationGetNumberOfAttributes(rows->relation); i++)
 	{
-		const char *name = quote_identifier(rule->columns[i]);
+		Form_pg_attribute attribute = TupleDescAttr(RelationGetDescr(rows->relation), i);
 
-		appendStringInfo(query, "%sCASE WHEN r.%s IS NOT NULL THEN pg_catalog.concat(r.%s) END AS %s", i > 0 ? ", " : "", name, name, name);
+		if (attribute->attisdropped || !may_read(rows, attribute->attnum))
+			continue;
+		appendStringInfoString(query, n++ > 0 ? ", " : "");
+		append_text(attribute, query);
 	}
 	appendStringInfoString(query, ") t)) END, k.n");
 	for (int i = 0; i < rows->ncolumns && !rows->exact; i++)
@@ -148,8 +202,8 @@ join_query(MlcRows *rows)
 			appendStringInfo(&query, ", pg_catalog.concat(r.%s) COLLATE pg_catalog.\"C\"",
 							 quote_identifier(rule->template->columns[i]));
 	}
-	else if (rows->as_caller)
-		append_caller_targets(rows, &query);
+	else if (rows->as_texts)
+		append_text_targets(rows, &query);
 	else
 	{
 		appendStringInfoString(&query, "SELECT r.xmin, r.ctid, r.tableoid, ");
@@ -178,7 +232,7 @@ join_query(MlcRows *rows)
 			appendStringInfo(&query, " AND r.%s OPERATOR(pg_catalog.=) ANY ($%d)",
 							 quote_identifier(rule->template->columns[i]), i + 1);
 	}
-	appendStringInfoString(&query, rows->as_caller ? ") GROUP BY k.n" : ")");
+	appendStringInfoString(&query, rows->as_texts ? ") GROUP BY k.n" : ")");
 	return query.data;
 }
 
@@ -204,7 +258,8 @@ prepare_join(MlcRows *rows)
 		if (!OidIsValid(types[i]))
 			return;				/* key by key, then */
 	}
-	rows->plan = check_plan(rows, SPI_prepare(join_query(rows), rows->ncolumns, types));
+	rows->plan = check_plan(rows, SPI_prepare_cursor(join_query(rows), rows->ncolumns, types,
+													 plans_once(rows) ? CURSOR_OPT_GENERIC_PLAN : 0));
 }
 
 static void
@@ -232,7 +287,7 @@ look_at_columns(MlcRows *rows)
 		column->typmod = att->atttypmod;
 
 		/* A SELECT would not run the checks of a domain as the caller. */
-		if (rows->as_caller)
+		if (rows->as_texts)
 			column->type = getBaseTypeAndTypmod(column->type, &column->typmod);
 		column->array_type = get_array_type(column->type);
 		get_typlenbyvalalign(att->atttypid, &column->len, &column->byval,
@@ -244,8 +299,8 @@ look_at_columns(MlcRows *rows)
 		rows->exact = rows->exact &&
 			mlc_equal_is_exact(att->atttypid, att->attcollation);
 	}
-	rows->comparable = rows->as_caller || rows->rule->loader != NULL ||
-		mlc_unique_covers(rows->relation, binding.attnums, rows->ncolumns);
+	rows->unique = mlc_unique_covers(rows->relation, binding.attnums, rows->ncolumns);
+	rows->comparable = rows->as_caller || rows->rule->loader != NULL || rows->unique;
 }
 
 static MlcRows *
@@ -259,7 +314,7 @@ open_rows(MlcRule *rule, bool probes, bool as_caller)
 	MlcDisguise disguise;
 
 	rows->rule = rule;
-	rows->as_caller = as_caller;
+	rows->as_caller = rows->as_texts = as_caller;
 	rows->context = context;
 	rows->batch = AllocSetContextCreate(context, "mlcache audit batch",
 										ALLOCSET_DEFAULT_SIZES);
@@ -301,6 +356,41 @@ mlc_rows_open_as_caller(MlcRule *rule)
 	return open_rows(rule, false, true);
 }
 
+MlcRows *
+mlc_rows_open_by_id(MlcRows *parent, List *names)
+{
+	MemoryContext old = MemoryContextSwitchTo(parent->context);
+	MlcRows    *rows = palloc0(sizeof(MlcRows));
+	MlcTemplate *template = palloc0(sizeof(MlcTemplate));
+	bool		is_readable = true;
+	MlcDisguise disguise;
+
+	foreach_ptr(char, name, names)
+		template->columns[template->ncolumns++] = name;
+	rows->rule = palloc0(sizeof(MlcRule));
+	rows->rule->id = parent->rule->id;
+	rows->rule->relid = parent->rule->relid;
+	rows->rule->template = template;
+	rows->relation = parent->relation;
+	rows->context = parent->context;
+	rows->batch = AllocSetContextCreate(rows->context, "mlcache audit batch", ALLOCSET_DEFAULT_SIZES);
+	rows->as_caller = parent->as_caller;
+	rows->as_texts = rows->by_id = true;
+	look_at_columns(rows);
+
+	/* Any spelling of an id will do. */
+	rows->exact = true;
+	put_on(&disguise, rows);
+	rows->hidden = mlc_access_hides_rows(rows->rule, GetUserId());
+	foreach_ptr(char, name, names)
+		is_readable &= may_read(rows, get_attnum(rows->rule->relid, name));
+	if (is_readable)
+		prepare_join(rows);
+	mlc_disguise_take_off(&disguise);
+	MemoryContextSwitchTo(old);
+	return rows->plan ? rows : NULL;
+}
+
 void
 mlc_rows_close(MlcRows *rows)
 {
@@ -316,6 +406,18 @@ bool
 mlc_rows_are_comparable(MlcRows *rows)
 {
 	return rows->comparable;
+}
+
+bool
+mlc_rows_are_unique(MlcRows *rows)
+{
+	return rows->unique;
+}
+
+bool
+mlc_rows_have_exact_keys(MlcRows *rows)
+{
+	return rows->exact;
 }
 
 /* ---- from keys to values ---- */
@@ -411,7 +513,7 @@ read_keys(void *arg)
 			reading->texts[i] = OutputFunctionCall(&column->output, value);
 			keys->values[i][keys->nkeys] = value;
 		}
-		if (!renders_again(keys->rows, reading->texts, reading->copy))
+		if (!keys->rows->by_id && !renders_again(keys->rows, reading->texts, reading->copy))
 			continue;
 		if (reading->copy->row.state == MLC_ROW_FOREIGN)
 			reading->copy->row.state = MLC_ROW_NONE;
@@ -459,7 +561,7 @@ take_row(MlcRows *rows, HeapTuple tuple, MlcCopy **copies)
 	bool		isnull;
 	int64		number = DatumGetInt64(SPI_getbinval(tuple, desc, rows->probes ? 1 : JOIN_NUMBER, &isnull));
 	MlcCopy    *copy = copies[number - 1];
-	bool		has_many = rows->as_caller && heap_attisnull(tuple, ATT_PAYLOAD, desc);
+	bool		has_many = rows->as_texts && heap_attisnull(tuple, ATT_PAYLOAD, desc);
 
 	if (!rows->exact && !has_many)
 	{
@@ -568,40 +670,84 @@ report_failure(const MlcRule *rule, const MlcCopy *copy, const ErrorData *error)
 				 errdetail("The first is \"%.*s\".", (int) copy->keylen, copy->key)));
 }
 
-void
-mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
+/* Frees the last batch.  Switches to the context of the next, and returns the former one. */
+static MemoryContext
+begin_batch(MlcRows *rows)
 {
-	KeyBatch	keys = {.rows = rows};
-	ErrorData  *error;
-	MemoryContext old;
-	MlcDisguise disguise;
-
 	if (rows->table)
 		SPI_freetuptable(rows->table);
 	rows->table = NULL;
-	if (!rows->comparable && !rows->probes)
-		return;
 	MemoryContextReset(rows->batch);
-	old = MemoryContextSwitchTo(rows->batch);
-	for (int i = 0; i < n; i++)
-		take_apart(&keys, &copies[i]);
-	keys.wanted = palloc(sizeof(MlcCopy *) * list_length(keys.readings));
+	return MemoryContextSwitchTo(rows->batch);
+}
+
+/* Converts the readings to values, and asks for their rows if that takes one query. */
+static void
+look_up(KeyBatch *keys)
+{
+	MlcRows    *rows = keys->rows;
+	ErrorData  *error;
+	MlcDisguise disguise;
+
+	keys->wanted = palloc(sizeof(MlcCopy *) * list_length(keys->readings));
 	for (int i = 0; i < rows->ncolumns; i++)
-		keys.values[i] = palloc(sizeof(Datum) * list_length(keys.readings));
+		keys->values[i] = palloc(sizeof(Datum) * list_length(keys->readings));
 
 	put_on(&disguise, rows);
-	for (; (error = mlc_subxact_try(read_keys, &keys)) != NULL; keys.next++)
+	for (; (error = mlc_subxact_try(read_keys, keys)) != NULL; keys->next++)
 	{
 		int			class = ERRCODE_TO_CATEGORY(error->sqlerrcode);
 
 		if (class != ERRCODE_DATA_EXCEPTION && class != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION)
 			ReThrowError(error);
 	}
-	if (rows->remote && keys.nkeys > 0)
-		ask_primary(rows, &keys);
-	else if (rows->plan && keys.nkeys > 0)
-		join(rows, keys.wanted, keys.nkeys, keys.values);
+	if (rows->remote && keys->nkeys > 0)
+		ask_primary(rows, keys);
+	else if (rows->plan && keys->nkeys > 0)
+		join(rows, keys->wanted, keys->nkeys, keys->values);
 	mlc_disguise_take_off(&disguise);
+}
+
+void
+mlc_rows_load_by_id(MlcRows *rows, char **const *ids, MlcCopy *copies, int n)
+{
+	KeyBatch	keys = {.rows = rows};
+	MemoryContext old = begin_batch(rows);
+
+	for (int i = 0; i < n; i++)
+	{
+		KeyReading *reading = palloc(sizeof(KeyReading));
+
+		copies[i].row = (MlcRow)
+		{
+			.state = MLC_ROW_FOREIGN
+		};
+		reading->copy = &copies[i];
+		memcpy(reading->texts, ids[i], sizeof(char *) * rows->ncolumns);
+		keys.readings = lappend(keys.readings, reading);
+	}
+	look_up(&keys);
+	for (int i = 0; i < n && rows->hidden; i++)
+	{
+		if (copies[i].row.state == MLC_ROW_NONE)
+			copies[i].row.state = MLC_ROW_UNKNOWN;
+	}
+	MemoryContextSwitchTo(old);
+}
+
+void
+mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
+{
+	KeyBatch	keys = {.rows = rows};
+	ErrorData  *error;
+	MemoryContext old;
+
+	if (!rows->comparable && !rows->probes)
+		return;
+	old = begin_batch(rows);
+	for (int i = 0; i < n; i++)
+		take_apart(&keys, &copies[i]);
+	look_up(&keys);
 	for (keys.next = 0; !rows->plan && (error = mlc_subxact_try(load_keys, &keys)) != NULL; keys.next++)
 	{
 		/* The next key would wait for the same lock. */

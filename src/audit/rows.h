@@ -26,10 +26,23 @@ extern MlcRows *mlc_rows_open_probe(MlcRule *rule);
 
 /*
  * The same under the caller's own privileges and policies, for a rule that need not be stored.
- * A payload has the texts of rule->columns.
+ * A payload has the texts of the columns that she may read.
  */
 extern MlcRows *mlc_rows_open_as_caller(MlcRule *rule);
 extern void mlc_rows_close(MlcRows *rows);
+
+/*
+ * Begins to read the same table, as the same role, by the named columns of its primary key.
+ * Payloads have texts, as above.  It is closed with parent.  Returns NULL if the role may not
+ * read those columns, or if their types cannot be looked up.
+ */
+extern MlcRows *mlc_rows_open_by_id(MlcRows *parent, List *names);
+
+/*
+ * Sets only the row of each copy, with the active snapshot.  ids[i] has the texts of its primary
+ * key.  The state is FOREIGN if the types refuse them, and UNKNOWN if a policy may hide the row.
+ */
+extern void mlc_rows_load_by_id(MlcRows *rows, char **const *ids, MlcCopy *copies, int n);
 
 /*
  * Reads the rows of those copies that need one, with the active snapshot.
@@ -39,6 +52,12 @@ extern void mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n);
 
 /* Can anybody say what the keys of the rule should hold? */
 extern bool mlc_rows_are_comparable(MlcRows *rows);
+
+/* Does a unique index give each key one row at most? */
+extern bool mlc_rows_are_unique(MlcRows *rows);
+
+/* Do equal values of the key's columns have equal texts? */
+extern bool mlc_rows_have_exact_keys(MlcRows *rows);
 
 /*
  * May the table be walked over, row by row?  Where the row is what is cached.

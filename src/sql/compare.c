@@ -58,20 +58,13 @@ static char *last_totals = NULL;
 
 /* ---- privileges ---- */
 
-static bool
-may_read(Oid relid, const char *column)
-{
-	return pg_class_aclcheck(relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK ||
-		(column ? pg_attribute_aclcheck(relid, get_attnum(relid, column), GetUserId(), ACL_SELECT) :
-		 pg_attribute_aclcheck_all(relid, GetUserId(), ACL_SELECT, ACLMASK_ANY)) == ACLCHECK_OK;
-}
-
 static void
 check_readable(Oid relid)
 {
 	char		kind = get_rel_relkind(relid);
 
-	if (!may_read(relid, NULL))
+	if (pg_class_aclcheck(relid, GetUserId(), ACL_SELECT) != ACLCHECK_OK &&
+		pg_attribute_aclcheck_all(relid, GetUserId(), ACL_SELECT, ACLMASK_ANY) != ACLCHECK_OK)
 		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_TABLE, get_rel_name(relid));
 	if (kind != RELKIND_PARTITIONED_TABLE && kind != RELKIND_FOREIGN_TABLE &&
 		(kind != RELKIND_RELATION || find_inheritance_children(relid, NoLock) != NIL))
@@ -94,17 +87,6 @@ check_server(const MlcRule *rule, const ForeignServer *server)
 				 mlc_keyspace_shows_names(server->serverid) ? errhint("Pass the values as the argument \"copies\".") :
 				 errhint("GRANT mlcache_admin TO %s; -- or pass the values as the argument \"copies\"",
 						 quote_identifier(GetUserNameFromId(GetUserId(), false)))));
-}
-
-static void
-choose_columns(MlcRule *rule, const MlcRowColumns *columns)
-{
-	rule->columns = palloc(sizeof(char *) * columns->count);
-	for (int i = 0; i < columns->count; i++)
-	{
-		if ((columns->sorted[i].comparator || columns->sorted[i].is_nested) && may_read(rule->relid, columns->sorted[i].name))
-			rule->columns[rule->ncolumns++] = columns->sorted[i].name;
-	}
 }
 
 /* ---- the result ---- */
@@ -138,19 +120,14 @@ report(void *arg, const MlcOutcome *outcome)
 	call->counts[outcome->class]++;
 	if (outcome->class == MLC_VALUE_ORPHAN)
 		put_row(call, outcome, NULL);
-	foreach_ptr(MlcFieldMatch, match, outcome->class == MLC_VALUE_CHANGED ? NIL : outcome->matches)
-	{
-		if (!match->is_equal)
-			put_row(call, outcome, match);
-	}
+	foreach_ptr(MlcFieldMatch, match, outcome->differences)
+		put_row(call, outcome, match);
 }
 
 static void
 say_totals(const CompareCall *call)
 {
-	const MlcRowColumns *columns = call->comparison.columns;
 	StringInfo	counts = makeStringInfo();
-	StringInfo	never = makeStringInfo();
 	int64		total = 0;
 	char	   *former = last_totals;
 	char	   *message;
@@ -162,13 +139,8 @@ say_totals(const CompareCall *call)
 			appendStringInfo(counts, "%s" INT64_FORMAT " %s", total > 0 ? ", " : ": ", call->counts[i], class_names[i]);
 		total += call->counts[i];
 	}
-	for (int i = 0; i < columns->count && total > 0; i++)
-	{
-		if (!columns->sorted[i].was_compared && !columns->sorted[i].identifies)
-			appendStringInfo(never, "%s%s", never->len > 0 ? ", " : "", quote_identifier(columns->sorted[i].name));
-	}
 	message = psprintf("comparison with \"%s\": " INT64_FORMAT " keys%s", get_rel_name(call->walk.rule->relid), total, counts->data);
-	detail = never->len > 0 ? psprintf("Columns that were never compared: %s.", never->data) : NULL;
+	detail = total > 0 ? mlc_columns_left_out(call->comparison.columns) : NULL;
 	last_totals = MemoryContextStrdup(TopMemoryContext, detail ? psprintf("%s\n%s", message, detail) : message);
 	if (former)
 		pfree(former);
@@ -256,9 +228,9 @@ mlc_sql_compare(PG_FUNCTION_ARGS)
 	check_readable(attach.relid);
 	rule = call.walk.rule = mlc_check_key(&attach);
 	links = given ? lappend(NIL, NULL) : links_to(&attach, rule);
-	call.comparison.columns = mlc_object_columns(rule);
-	choose_columns(rule, call.comparison.columns);
+	call.comparison.columns = mlc_columns_of(rule);
 	call.comparison.rows = mlc_rows_open_as_caller(rule);
+	call.comparison.members = mlc_members_open(rule, call.comparison.rows, call.comparison.columns);
 	call.comparison.given = given;
 	call.comparison.by_vote = true;
 	call.comparison.report = report;

@@ -71,14 +71,16 @@ $redis->command('RPUSH', 'u:8', 'x');
 is($t->sql("SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlcache.audit('users')"),
 	'u:2 stale, u:7 stale, u:77 orphan, user_Bob orphan', 'the audit finds orphans and fields that differ');
 like($t->messages("SELECT mlcache.audit('users')"),
-	qr/11 cached keys compared: 2 fresh, 2 stale, 2 orphan, 5 not comparable/, '...and counts what it cannot read');
+	qr/11 cached keys compared: 2 stale, 2 orphan, 7 not comparable/, '...and counts what it cannot read');
 $t->set_conf('mlcache.audit_rate = 1000');
 $t->wait_log(qr/cached copy "u:2" on server "redis" is stale/);
 
 # Only a later round can find this, so the first has ended then.
 $redis->command('SET', 'u:1', '{"age": 29}');
 $t->wait_log(qr/cached copy "u:1" on server "redis" is stale/);
-$redis->command('SET', 'u:1', '{"age": 30}');
+$redis->command('SET', 'u:1', '{"name": "Ann Lee", "active": true, "age": 30}');
+$redis->command('HSET', 'u:6', 'age', 30);
+$redis->command('SET', 'u:4', '{"age": "thirty"}');
 $t->set_conf('mlcache.audit_rate = 0');
 unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/is orphan/,
 	'...the auditor logs stale values, but no key without a row');

@@ -36,6 +36,12 @@ sub fill
 $t->sql("CREATE TYPE mood AS ENUM ('glad', 'sad'); CREATE DOMAIN amount AS numeric");
 for my $case (
 	[ 'amount', '1.50', fresh => '1.5', fresh => '"1.500"', stale => '1.51', stale => 'null', 'not comparable' => '"$1.50"', 'not comparable' => '1e9999' ],
+	[ 'numeric', '5000000000000000000001', fresh => '"5.000000000000000000001e21"', differs => '"5000000000000001000001"', differs => '5e21' ],
+	[ 'numeric', '0', fresh => '"0.00"', differs => '"1e-99999"', differs => '"1e-9999999999"' ],
+	[ 'numeric', 'NaN', fresh => '"NaN"', 'not comparable' => '1' ],
+	[ 'inet', '::1', fresh => '"::1"', 'not comparable' => '"::2"', 'not comparable' => 'null' ],
+	[ 'text', '{"a": 1}', fresh => '{"a": 1}', differs => '{"a": 2}' ],
+	[ 'text', '12', fresh => '12', 'not comparable' => '13' ],
 	[ 'bigint', '9007199254740993', fresh => '"9007199254740993"', differs => '9007199254740992', stale => '7' ],
 	[ 'numeric(8,2)', '2.00', differs => '1.999', differs => '"1.995"', stale => '1.99' ],
 	[ 'int', '2', differs => '2.7', stale => '3' ],
@@ -48,16 +54,18 @@ for my $case (
 	[ 'numeric[]', '{{1.50,NULL}}', fresh => '[[1.5, null]]', fresh => '"{{1.5,NULL}}"', differs => '[[1.5, 0]]', differs => '[1.5]', differs => '"{"' ],
 	[ 'inet[]', '{::1}', fresh => '["::1"]', differs => '["::2"]', differs => '[]' ],
 	[ 'jsonb[]', '{[1]}', fresh => '[[1]]', differs => '[[2]]' ],
-	[ 'real', '0.1', fresh => '0.10000000149011612', stale => '0.11' ],
-	[ 'float8', '52.520008', fresh => '52.520008', differs => '52.520009' ],
+	[ 'real', '0.1', fresh => '0.10000000149011612', differs => '0.10000001', stale => '0.11' ],
+	[ 'float8', '52.520008', fresh => '52.520008', differs => '52.520009', differs => '52.52000800000001' ],
 	[ 'bool', 'true', fresh => '1', fresh => '"True"', stale => 'false' ],
 	[ 'mood', 'glad', differs => '"Glad"', stale => '"sad"', 'not comparable' => '0' ],
 	[ 'text', 'A rather long line of text', differs => '"a rather long line of"', differs => '"A rath..."', stale => '"A"' ],
 	[ 'uuid', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', fresh => '"A0EEBC999C0B4EF8BB6D6BB9BD380A11"' ],
-	[ 'date', '2024-03-01', fresh => '"2024-02-29T18:30:00.000Z"', stale => '"2024-03-02"', 'not comparable' => '"1/3/2024"' ],
+	[ 'date', '2024-03-01', fresh => '"2024-02-29T18:30:00.000Z"', differs => '"2024-02-29T11:00:00.000Z"', differs => '"2024-03-01T10:00:00.000Z"',
+		stale => '"2024-03-02"', 'not comparable' => '"1/3/2024"' ],
 	[ 'time', '10:00:00', fresh => '"2000-01-01T10:00:00.000Z"', stale => '"11:00:00"' ],
 	[ 'timestamp', '2024-03-01 10:00:00.6', differs => '"2024-03-01T15:45:01Z"', stale => '"2024-03-01 10:01:00"', stale => '"2024-03-02 10:00:00"' ],
 	[ 'timestamptz', '2024-03-01 10:00:00.1234Z', fresh => '"2024-03-01T06:30:00.123-03:30"', differs => '"2024-03-01 11:00:00"',
+		'not comparable' => '"2024-03-01T10:00:00Z"', differs => '"2024-03-01T10:00:00.000Z"', differs => '"2024-03-01T10:00:00.124Z"',
 		stale => '"2024-03-01T11:00:00.123Z"', stale => '"2024-03-01T10:00:00.456Z"' ])
 {
 	my ($type, $stored, @pairs) = @$case;
@@ -67,14 +75,14 @@ for my $case (
 	{
 		like($t->messages("SET DateStyle = German; SELECT mlcache.compare('one', 'o:{id}',"
 				  . qq{ jsonb_object_agg('o:' || id, one) || '{"o:11": {"id": 11, "x": $cached}}') FROM one}),
-			$class eq 'fresh' ? qr/11 fresh$/ : qr/10 fresh, 1 $class$/, "$type: $cached is $class");
+			$class eq 'fresh' ? qr/11 fresh$/ : qr/10 fresh, 1 $class$/m, "$type: $cached is $class");
 	}
 	$t->sql('DROP TABLE one');
 }
 
 like($t->messages("BEGIN; CREATE TABLE one AS SELECT g AS id, timestamp '2024-03-01' AS x FROM generate_series(1, 11) g;"
 		  . " SELECT mlcache.compare('one', 'o:{id}', jsonb_object_agg('o:' || id, jsonb_build_object('id', id, 'x', x + '5:45'))) FROM one"),
-	qr/11 fresh$/, 'all times may be in another zone');
+	qr/11 differs$/, 'times that may be in another zone are not fresh');
 
 # JSON has no NaN and no infinity, so JavaScript writes a null.  Local midnight was once at any minute.
 for my $case ([ 'float8', '1', 'NaN', 'null' ], [ 'timestamptz', '2024-03-01', 'infinity', 'null' ], [ 'text', 'a', '', 'null' ],
@@ -97,8 +105,24 @@ is($t->sql(given_as($_)), $stale, "the row is found in $_")
   q{v || '{"_id": 0, "maker": {"model": "x", "seats": 0, "day_rate": 0}}'}, q{jsonb_build_object('a', '{"model": "x", "seats": 0}'::jsonb, 'car', v)},
   q{(repeat('[', 15) || v || repeat(']', 15))::jsonb};
 like($t->messages(given_as($_)), qr/20 keys: 20 not comparable/, "but not in $_")
-  for q{v || '{"id": 0}'}, "jsonb_build_array(v - 'id')", q{(repeat('[', 16) || v || repeat(']', 16))::jsonb}, q{repeat('[', 100000)},
+  for q{jsonb_build_array(v || '{"id": 0}')}, q{'{"id": 0, "seats": 4}'::jsonb}, "jsonb_build_array(v - 'id')", q{(repeat('[', 16) || v || repeat(']', 16))::jsonb}, q{repeat('[', 100000)},
   q{v || jsonb_build_object('pad', repeat('x', 1048576))}, q{'{"id": "\u0000"}'::text}, 'NULL::int';
+is($t->sql(given_as(q{v || '{"id": 0}'}, 'id = 2')), 'car:2 differs id 0 1', 'a key may hold another row');
+is($t->sql("BEGIN; UPDATE car SET id = 22 WHERE id = 2; SELECT $lines FROM mlcache.compare('car', 'm:{model}', (SELECT jsonb_object_agg('m:' || (v ->> 'Model'), $_) FROM cached))"),
+	'm:Model 1 stale day_rate 18 19, m:Model 2 stale id 19 20', "...which is stale if it once had that key: $_")
+  for 'v', "v - 'Model'";
+
+# The first and the last value are seen before and after all that hold the column.
+for my $case ([ 4, 'v', 'differs', 'differs' ], [ 0, 'v', '', '' ], [ 0, q{v || jsonb_build_object('seats', 0)}, 'differs', 'differs' ], [ 'NULL', 'v', '', '' ])
+{
+	my ($seats, $tenth, @classes) = @$case;
+	my $found = $t->sql("BEGIN; UPDATE car SET seats = $seats WHERE id IN (2, 20); "
+		  . given_as("CASE WHEN id IN (2, 20) THEN v - 'seats' WHEN id = 10 THEN $tenth ELSE v END"));
+
+	is_deeply([ map { $found =~ /car:$_ (\w+) seats/ ? $1 : '' } 2, 20 ], \@classes, "a field is left out, its column is $seats, and another value is $tenth");
+}
+like($t->messages(given_as(q{CASE id WHEN 2 THEN v || '{"seats": "four"}' ELSE v END})),
+	qr/18 fresh, 1 stale, 1 not comparable\n.*could not be compared in full: seats\./, 'a field that cannot be read is counted and named');
 is($t->sql(given_as('v', 'id <= 10')), 'car:1 differs day_rate 9 10', 'nine equal values prove nothing');
 is($t->sql(given_as("v - 'id' - 'seats'")), 'car:1 differs day_rate 19 20', 'nor does a copy of few columns');
 like($t->sql("BEGIN; UPDATE car SET day_rate = 0 WHERE id <= $_->[0]; " . given_as('v')), $_->[1], "$_->[0] of 20 rows have changed")
@@ -121,7 +145,7 @@ my $policy = 'ALTER TABLE car ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURIT
 for my $case (
 	[ '', given_as('v'), qr/permission denied for table car/ ],
 	[ 'GRANT SELECT (day_rate) ON car TO app', given_as('v'), qr/permission denied for table car/ ],
-	[ 'GRANT SELECT (id, seats) ON car TO app', given_as('v'), qr/20 fresh\n.*day_rate, model/ ],
+	[ 'GRANT SELECT (id, seats) ON car TO app', given_as('v'), qr/20 not comparable\n.*day_rate, model/ ],
 	[ "GRANT SELECT ON car TO app; $policy", given_as('v'), qr/19 fresh, 1 orphan/ ],
 	[ 'GRANT SELECT ON car TO app; GRANT mlcache_admin TO app', $in_redis, qr/permission denied to compare/ ],
 	[ 'ALTER TABLE car OWNER TO app', $in_redis, qr/permission denied to compare/ ],
@@ -143,7 +167,7 @@ is($t->sql($in_redis), 'car:1 stale day_rate 15 16, car:2 differs day_rate 0 1, 
 cmp_ok(($t->redis->command('INFO', 'stats') =~ /total_net_output_bytes:(\d+)/)[0], '<', 1_000_000, '...and large values are not fetched');
 like($t->messages("SELECT mlcache.compare('car', 'car:{id}', sample => 0)"), qr/: 0 keys$/, 'a sample leaves keys out');
 $t->redis->command(qw(ACL SETUSER default -strlen -hlen -memory));
-is($t->sql($in_redis), 'car:1 stale day_rate 15 16, car:2 differs seats 0 2, car:3 differs seats 0 2, car:77 orphan', 'an ACL may forbid asking for sizes');
+like($t->sql($in_redis), qr/^car:1 stale day_rate 15 16, .*car:2 differs seats 0 2, .*car:3 differs seats 0 2, car:77 orphan$/, 'an ACL may forbid asking for sizes');
 $t->redis->command(qw(ACL SETUSER default +@all));
 
 my $session = MlcSession->new($t);
@@ -181,14 +205,22 @@ for my $case (
 	[ '{"model": "MODEL 2", "seats": 4}', qr/18 fresh, 1 stale, 1 not comparable/ ],
 	[ '{"model": "MODEL 2", "seats": 5}', qr/18 fresh, 2 stale$/ ],
 	[ '{"model": "Model 21", "seats": 4}', qr/18 fresh, 2 stale$/ ],
-	[ '{"model": "Model 2", "tags": null}', qr/19 fresh, 1 stale$/ ],
+	[ '{"model": "Model 2", "tags": null}', qr/differ from their rows in: day_rate, seats\n.*18 fresh, 1 stale, 1 not comparable/s ],
 	[ '{"model": "Model 2", "day_rate": "$1.00"}', qr/18 fresh, 1 stale, 1 not comparable/ ],
-	[ '{"model": "Model 2", "day_rate": "2.50 EUR"}', qr/19 fresh, 1 stale$/ ],
+	[ '{"model": "Model 2", "day_rate": "2.50 EUR", "seats": 4}', qr/never compared: tags\..* in full: day_rate\..*18 fresh, 1 stale, 1 not comparable/s ],
 	[ '{"value": {"model": "Model 2", "tags": [1]}}', qr/18 fresh, 1 stale, 1 not comparable/ ])
 {
 	$t->redis->command('SET', 'car:2', $case->[0]);
 	like($t->messages($audit), $case->[1], "the audit of $case->[0]");
 }
+fill();
+$t->redis->command('SET', "car:$_", qq({"value": {"id": $_, "model": "Model $_", "dayRate": 0, "seats": 4}})) for 2 .. 7;
+like($t->messages($audit), qr/WARNING:  7 values of 'car:\{id}' .* in: day_rate\n.*mlcache.compare\('public.car', 'car:\{id}'\)/s, 'an audit warns if a third of the values differ');
+$t->apply("SELECT mlcache.audit('car', repair => true)");
+is($t->present(map { "car:$_" } 1 .. 9), 'car:8,car:9', '...and repairs them');
+$t->redis->command('DEL', map { "car:$_" } 1 .. 20);
+$t->redis->command('MSET', 'car:2', '{"model": "Model 2"}', 'car:3', '{"model": "Model 3", "seats": 4}', 'car:4', '{"model": "Model 4", "Seats": 5}');
+like($t->messages("SET ROLE app; $audit"), qr/1 fresh, 2 not comparable$/, 'without a vote, too, a field that is left out or not read is not fresh');
 $t->redis->command('DEL', map { "car:$_" } 1 .. 20);
 for my $case ([ 'not Model 2', 'car:2|stale' ], [ 'Model -2', 'car:2|stale' ], [ ' MODEL_2', '' ], [ 'Mod...', '' ])
 {

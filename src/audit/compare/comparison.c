@@ -7,6 +7,9 @@
  * comes when all votes are in and pending deletions have had their time.  It reads those keys
  * again, and classes them.  The notes go to disk beyond work_mem, and hold no values.
  *
+ * A value is fresh only if all that it holds was compared and is equal, and if it lacks nothing
+ * that other values hold.  The latter is known only at the end of the first look.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -18,7 +21,6 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
-#include "common/hashfn.h"
 #include "executor/tuptable.h"
 #include "miscadmin.h"
 #include "nodes/value.h"
@@ -35,8 +37,18 @@ typedef struct ValueSuspect
 	MlcRemote  *remote;
 	uint64		value_digest;
 	uint64		row_digest;
-	char		key[FLEXIBLE_ARRAY_MEMBER];
+	MlcValueClass class;
+	char		key[FLEXIBLE_ARRAY_MEMBER]; /* and behind it the marks */
 } ValueSuspect;
+
+/* What one look has found of a key. */
+typedef struct ValueLook
+{
+	MlcOutcome	outcome;
+	MlcRowObject object;
+	MlcVerdict	plain;			/* by fields.c */
+	uint64		row_digest;
+} ValueLook;
 
 void
 mlc_comparison_begin(MlcComparison *comparison)
@@ -44,6 +56,7 @@ mlc_comparison_begin(MlcComparison *comparison)
 	comparison->votes = mlc_vote_begin();
 	comparison->nsuspects = 0;
 	comparison->suspects = tuplestore_begin_heap(false, false, work_mem);
+	comparison->undecided = tuplestore_begin_heap(false, false, work_mem);
 	comparison->suspect_desc = BuildDescFromLists(list_make1(makeString("suspect")), list_make1_oid(BYTEAOID),
 												  list_make1_int(-1), list_make1_oid(InvalidOid));
 	comparison->key_context = AllocSetContextCreate(CurrentMemoryContext, "mlcache comparison", ALLOCSET_DEFAULT_SIZES);
@@ -53,6 +66,7 @@ void
 mlc_comparison_end(MlcComparison *comparison)
 {
 	tuplestore_end(comparison->suspects);
+	tuplestore_end(comparison->undecided);
 	hash_destroy(comparison->votes);
 	MemoryContextDelete(comparison->key_context);
 }
@@ -87,41 +101,148 @@ value_of(const MlcComparison *comparison, const MlcCopy *copy)
 	return value.type == jbvBinary && value.val.binary.len <= MLC_VALUE_MAX_BYTES ? JsonbValueToJsonb(&value) : NULL;
 }
 
-/* Classes a key as far as that takes no vote. */
-static MlcOutcome
-judge(const MlcComparison *comparison, const MlcCopy *copy)
+/* Takes the value for a list if it has members. */
+static bool
+compare_members(const MlcComparison *comparison, ValueLook *look, MlcValuePart *root, bool is_first)
 {
-	MlcOutcome	outcome = {.copy = copy,.class = MLC_VALUE_INCOMPARABLE};
-	Jsonb	   *value = copy->row.state == MLC_ROW_FOUND ? value_of(comparison, copy) : NULL;
-	Jsonb	   *row = value ? mlc_nested_parse(copy->row.payload, copy->row.len) : NULL;
-	MlcRowObject object = {0};
-	MlcVerdict	plain = MLC_VERDICT_NOTHING;
+	MlcRowObject list;
+	uint64		row_digest;
 
-	if (copy->type && strcmp(copy->type, "none") == 0)
-		outcome.class = MLC_VALUE_CHANGED;
-	else if (mlc_row_is_absent(&copy->row))
-		outcome.class = MLC_VALUE_ORPHAN;
-	if (row == NULL || !JB_ROOT_IS_OBJECT(row))
-		return outcome;
+	if (comparison->given == NULL)
+		mlc_copy_push_snapshot();
+	list = mlc_members_compare(comparison->members, look->outcome.copy, root, is_first ? comparison->votes : NULL, &row_digest);
+	if (comparison->given == NULL)
+		PopActiveSnapshot();
+	if (list.matches == NIL)
+	{
+		/*
+		 * The key's only row is in a list whose other objects may have lost
+		 * theirs.
+		 */
+		look->object.is_incomplete |= look->object.in_list && list.is_incomplete;
+		return false;
+	}
 
-	if (comparison->by_vote)
-		object = mlc_object_compare(comparison->columns, value, row);
-	outcome.matches = object.matches;
-	outcome.has_unread = object.has_unread;
+	/* A single object is better compared with the key's only row. */
+	if (!list.in_list && look->object.matches != NIL)
+		return false;
+	look->object = list;
+	look->row_digest = row_digest;
+	return true;
+}
+
+static void
+compare_value(const MlcComparison *comparison, ValueLook *look, bool is_first)
+{
+	const MlcCopy *copy = look->outcome.copy;
+	bool		may_be_list = comparison->members && (copy->row.state == MLC_ROW_FOUND || copy->row.state == MLC_ROW_MANY);
+	bool		is_hash = copy->type && strcmp(copy->type, "hash") == 0;
+	Jsonb	   *value = copy->row.state == MLC_ROW_FOUND || may_be_list ? value_of(comparison, copy) : NULL;
+	Jsonb	   *row = value && copy->row.state == MLC_ROW_FOUND ? mlc_nested_parse(copy->row.payload, copy->row.len) : NULL;
+	bool		has_row = row && JB_ROOT_IS_OBJECT(row);
+	MlcValuePart *root;
+
+	if (value == NULL)
+		return;
+	root = mlc_parts_root(value, may_be_list && is_hash);
+	if (has_row && comparison->by_vote)
+		look->object = mlc_object_compare(comparison->columns, root, row);
+
+	/* If the value is the key's only row, its lists are associations. */
+	if (look->object.is_whole && !look->object.in_list)
+		may_be_list = false;
+	if (may_be_list && compare_members(comparison, look, root, is_first))
+		return;
 
 	/* The "status" or "version" of an envelope is not the row's. */
-	if (!object.is_wrapped)
-		plain = mlc_fields_compare(comparison->plain_fields, value, row, &outcome.stale_field);
-	if (plain == MLC_VERDICT_FRESH || outcome.matches != NIL)
-		outcome.class = MLC_VALUE_FRESH;
-	foreach_ptr(MlcFieldMatch, match, outcome.matches)
+	if (!has_row || comparison->plain_fields == NIL || look->object.is_wrapped)
+		return;
+	look->plain = mlc_fields_compare(comparison->plain_fields, value, row, &look->outcome.stale_field);
+	if (look->object.matches == NIL)
 	{
-		if (!match->is_equal)
-			outcome.class = MLC_VALUE_DIFFERS;
+		MlcRowObject top = mlc_object_mark_top_level(comparison->columns, value, row, look->plain == MLC_VERDICT_FRESH);
+
+		mlc_object_merge(comparison->columns, &look->object, &top);
 	}
-	if (outcome.stale_field)
-		outcome.class = plain == MLC_VERDICT_STALE ? MLC_VALUE_STALE : MLC_VALUE_DIFFERS;
-	return outcome;
+}
+
+static void
+add_difference(MlcOutcome *outcome, MlcFieldMatch *match)
+{
+	foreach_ptr(MlcFieldMatch, other, outcome->differences)
+	{
+		if (other->column == match->column)
+			return;
+	}
+	outcome->differences = lappend(outcome->differences, match);
+}
+
+/* Only the second look has the whole vote, which tells stale values and the lists of other tables. */
+static MlcValueClass
+class_of(const MlcComparison *comparison, ValueLook *look, bool is_first)
+{
+	const MlcRowColumns *columns = comparison->columns;
+	MlcOutcome *outcome = &look->outcome;
+	const MlcFieldMatch *proof = is_first ? NULL : mlc_vote_stale_field(comparison->votes, look->object.matches);
+	bool		was_found = look->plain == MLC_VERDICT_FRESH;
+	bool		is_complete = !look->object.is_incomplete;
+
+	if (proof)
+		add_difference(outcome, unconstify(MlcFieldMatch *, proof));
+	foreach_ptr(MlcFieldMatch, match, look->object.matches)
+	{
+		if (!is_first && mlc_vote_is_foreign(comparison->votes, match))
+		{
+			is_complete = false;
+			continue;
+		}
+		was_found = true;
+		if (!match->is_equal)
+			add_difference(outcome, match);
+	}
+	for (int i = 0; i < columns->count && was_found; i++)
+	{
+		if (look->object.marks[i] & MLC_MARK_UNREAD)
+			is_complete = false;
+		if (mlc_columns_is_missed(&columns->sorted[i], look->object.marks[i]))
+			add_difference(outcome, mlc_object_new_match(&columns->sorted[i], look->object.place));
+	}
+	if (look->plain == MLC_VERDICT_STALE)
+		return MLC_VALUE_STALE;
+	if (proof)
+	{
+		outcome->stale_field = proof->column->name;
+		return MLC_VALUE_STALE;
+	}
+	if (outcome->differences != NIL || outcome->stale_field)
+		return MLC_VALUE_DIFFERS;
+	return was_found && is_complete ? MLC_VALUE_FRESH : MLC_VALUE_INCOMPARABLE;
+}
+
+/* The first look casts the votes. */
+static ValueLook
+judge(const MlcComparison *comparison, const MlcCopy *copy, bool is_first)
+{
+	ValueLook	look = {.outcome.copy = copy,.plain = MLC_VERDICT_NOTHING};
+
+	look.object = mlc_object_begin(comparison->columns);
+	look.row_digest = mlc_row_digest(&copy->row);
+	if (copy->type && strcmp(copy->type, "none") == 0)
+		look.outcome.class = MLC_VALUE_CHANGED;
+	else if (mlc_row_is_absent(&copy->row))
+		look.outcome.class = MLC_VALUE_ORPHAN;
+	else
+	{
+		compare_value(comparison, &look, is_first);
+		look.outcome.class = class_of(comparison, &look, is_first);
+	}
+	if (!is_first)
+		return look;
+	foreach_ptr(MlcFieldMatch, match, look.object.matches)
+		mlc_vote_cast(comparison->votes, match);
+	for (int i = 0; i < comparison->columns->count; i++)
+		comparison->columns->sorted[i].marks |= look.object.marks[i];
+	return look;
 }
 
 static bool
@@ -130,28 +251,56 @@ is_suspect(MlcValueClass class)
 	return class == MLC_VALUE_STALE || class == MLC_VALUE_DIFFERS || class == MLC_VALUE_ORPHAN;
 }
 
-/* A foreign table has no xmin, so the contents count too. */
-static uint64
-row_digest(const MlcRow *row)
+static bool
+lacks_a_column(const MlcComparison *comparison, const ValueLook *look)
 {
-	return row->state == MLC_ROW_FOUND ? hash_bytes_extended((const unsigned char *) row->payload, (int) row->len, row->xmin) : 0;
+	for (int i = 0; i < comparison->columns->count; i++)
+	{
+		if (look->object.marks[i] & (MLC_MARK_LACKING | MLC_MARK_LACKING_EMPTY))
+			return true;
+	}
+	return false;
+}
+
+static ValueSuspect *
+make_note(const MlcComparison *comparison, MlcRemote *remote, const ValueLook *look)
+{
+	const MlcCopy *copy = look->outcome.copy;
+	size_t		size = sizeof(ValueSuspect) + copy->keylen + comparison->columns->count;
+	ValueSuspect *note = palloc0(size);
+
+	SET_VARSIZE(note, size);
+	note->keylen = copy->keylen;
+	note->remote = remote;
+	note->value_digest = mlc_copy_digest(copy);
+	note->row_digest = look->row_digest;
+	note->class = look->outcome.class;
+	memcpy(note->key, copy->key, copy->keylen);
+	memcpy(note->key + copy->keylen, look->object.marks, comparison->columns->count);
+	return note;
 }
 
 static void
-note_suspect(MlcComparison *comparison, MlcRemote *remote, const MlcCopy *copy)
+put_note(MlcComparison *comparison, Tuplestorestate *notes, ValueSuspect *note)
 {
-	ValueSuspect *suspect = palloc0(sizeof(ValueSuspect) + copy->keylen);
-	Datum		datum = PointerGetDatum(suspect);
+	Datum		datum = PointerGetDatum(note);
 	bool		isnull = false;
 
-	SET_VARSIZE(suspect, sizeof(ValueSuspect) + copy->keylen);
-	suspect->keylen = copy->keylen;
-	suspect->remote = remote;
-	suspect->value_digest = mlc_copy_digest(copy);
-	suspect->row_digest = row_digest(&copy->row);
-	memcpy(suspect->key, copy->key, copy->keylen);
-	tuplestore_putvalues(comparison->suspects, comparison->suspect_desc, &datum, &isnull);
-	comparison->nsuspects++;
+	tuplestore_putvalues(notes, comparison->suspect_desc, &datum, &isnull);
+	comparison->nsuspects += notes == comparison->suspects;
+}
+
+/* Returns a copy in the current context, or NULL after the last. */
+static ValueSuspect *
+next_note(Tuplestorestate *notes, TupleTableSlot *slot)
+{
+	ValueSuspect *note = NULL;
+	bool		isnull;
+
+	if (tuplestore_gettupleslot(notes, true, false, slot))
+		note = (ValueSuspect *) DatumGetByteaPCopy(slot_getattr(slot, 1, &isnull));
+	ExecClearTuple(slot);
+	return note;
 }
 
 void
@@ -165,47 +314,62 @@ mlc_comparison_look(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copie
 	old = MemoryContextSwitchTo(comparison->key_context);
 	for (int i = 0; i < n; i++)
 	{
-		MlcOutcome	outcome = judge(comparison, &copies[i]);
-		bool		has_shift = false;
+		ValueLook	look = judge(comparison, &copies[i], true);
 
-		foreach_ptr(MlcFieldMatch, match, outcome.matches)
-		{
-			mlc_vote_cast(comparison->votes, match);
-			match->column->was_compared = true;
-			has_shift |= match->is_shifted;
-		}
-		if (is_suspect(outcome.class) || has_shift)
-			note_suspect(comparison, remote, &copies[i]);
+		if (is_suspect(look.outcome.class))
+			put_note(comparison, comparison->suspects, make_note(comparison, remote, &look));
+		else if (lacks_a_column(comparison, &look))
+			put_note(comparison, comparison->undecided, make_note(comparison, remote, &look));
 		else
-			comparison->report(comparison->arg, &outcome);
+			comparison->report(comparison->arg, &look.outcome);
 		MemoryContextReset(comparison->key_context);
 	}
 	MemoryContextSwitchTo(old);
 }
 
+void
+mlc_comparison_end_look(MlcComparison *comparison)
+{
+	TupleTableSlot *slot = MakeSingleTupleTableSlot(comparison->suspect_desc, &TTSOpsMinimalTuple);
+	MemoryContext old = MemoryContextSwitchTo(comparison->key_context);
+	ValueSuspect *note;
+
+	while ((note = next_note(comparison->undecided, slot)) != NULL)
+	{
+		MlcCopy		copy = {.key = note->key,.keylen = note->keylen};
+		MlcOutcome	outcome = {.copy = &copy,.class = note->class};
+		bool		is_missed = false;
+
+		CHECK_FOR_INTERRUPTS();
+		for (int i = 0; i < comparison->columns->count; i++)
+			is_missed |= mlc_columns_is_missed(&comparison->columns->sorted[i], (uint8) note->key[note->keylen + i]);
+		if (is_missed)
+			put_note(comparison, comparison->suspects, note);
+		else
+			comparison->report(comparison->arg, &outcome);
+		MemoryContextReset(comparison->key_context);
+	}
+	MemoryContextSwitchTo(old);
+	ExecDropSingleTupleTableSlot(slot);
+}
+
 static void
 settle(MlcComparison *comparison, const ValueSuspect *before, const MlcCopy *copy)
 {
-	MlcOutcome	outcome = judge(comparison, copy);
-	const MlcFieldMatch *proof = mlc_vote_stale_field(comparison->votes, outcome.matches);
-
-	if (mlc_vote_reject_shifts(comparison->votes, outcome.matches) && outcome.class == MLC_VALUE_FRESH)
-		outcome.class = MLC_VALUE_DIFFERS;
-	if (proof && outcome.class == MLC_VALUE_DIFFERS)
-	{
-		outcome.class = MLC_VALUE_STALE;
-		outcome.stale_field = proof->column->name;
-	}
+	ValueLook	look = judge(comparison, copy, false);
+	MlcOutcome *outcome = &look.outcome;
 
 	/*
 	 * If either side has changed since, the deletion for that may be on its
 	 * way.
 	 */
-	if (is_suspect(outcome.class) && before->value_digest != mlc_copy_digest(copy))
-		outcome.class = MLC_VALUE_CHANGED;
-	else if (is_suspect(outcome.class) && before->row_digest != row_digest(&copy->row))
-		outcome.class = outcome.class == MLC_VALUE_ORPHAN ? MLC_VALUE_CHANGED : MLC_VALUE_DIFFERS;
-	comparison->report(comparison->arg, &outcome);
+	if (is_suspect(outcome->class) && before->value_digest != mlc_copy_digest(copy))
+		outcome->class = MLC_VALUE_CHANGED;
+	else if (is_suspect(outcome->class) && before->row_digest != look.row_digest)
+		outcome->class = outcome->class == MLC_VALUE_ORPHAN ? MLC_VALUE_CHANGED : MLC_VALUE_DIFFERS;
+	if (outcome->class == MLC_VALUE_CHANGED)
+		outcome->differences = NIL;
+	comparison->report(comparison->arg, outcome);
 }
 
 /* The suspects are of one Redis. */
@@ -228,19 +392,6 @@ settle_page(MlcComparison *comparison, ValueSuspect **suspects, int n)
 	mlc_progress_add(n);
 }
 
-/* Returns a copy in the current context, or NULL after the last. */
-static ValueSuspect *
-next_suspect(MlcComparison *comparison, TupleTableSlot *slot)
-{
-	ValueSuspect *suspect = NULL;
-	bool		isnull;
-
-	if (tuplestore_gettupleslot(comparison->suspects, true, false, slot))
-		suspect = (ValueSuspect *) DatumGetByteaPCopy(slot_getattr(slot, 1, &isnull));
-	ExecClearTuple(slot);
-	return suspect;
-}
-
 void
 mlc_comparison_look_again(MlcComparison *comparison)
 {
@@ -255,7 +406,7 @@ mlc_comparison_look_again(MlcComparison *comparison)
 	do
 	{
 		CHECK_FOR_INTERRUPTS();
-		for (n = 0; n < MLC_COMPARISON_PAGE && (page[n] = next_suspect(comparison, slot)) != NULL;)
+		for (n = 0; n < MLC_COMPARISON_PAGE && (page[n] = next_note(comparison->suspects, slot)) != NULL;)
 			n++;
 		for (int from = 0, to = 0; from < n; from = to)
 		{

@@ -10,9 +10,8 @@
 
 #include "postgres.h"
 
+#include "audit/compare/members.h"
 #include "audit/compare/remote.h"
-#include "audit/compare/vote.h"
-#include "audit/rows.h"
 #include "utils/tuplestore.h"
 
 #define MLC_COMPARISON_PAGE 128 /* keys */
@@ -32,8 +31,7 @@ typedef struct MlcOutcome
 {
 	const MlcCopy *copy;
 	MlcValueClass class;
-	List	   *matches;		/* of MlcFieldMatch */
-	bool		has_unread;		/* a field that is not among them may be old */
+	List	   *differences;	/* of MlcFieldMatch, one for each column */
 	const char *stale_field;	/* under DIFFERS, a plain one that may be
 								 * stale */
 } MlcOutcome;
@@ -43,6 +41,7 @@ typedef struct MlcComparison
 	/* set by the caller */
 	MlcRows    *rows;
 	MlcRowColumns *columns;
+	MlcMembers *members;		/* NULL: a value stands for one row */
 	Jsonb	   *given;			/* an object of keys and values; NULL: they
 								 * are in Redis */
 	bool		by_vote;		/* use object.c and vote.c */
@@ -58,6 +57,8 @@ typedef struct MlcComparison
 	HTAB	   *votes;
 	int64		nsuspects;		/* keys that wait for the second look */
 	Tuplestorestate *suspects;
+	Tuplestorestate *undecided; /* keys that lack a column which no value has
+								 * held so far */
 	TupleDesc	suspect_desc;
 	MemoryContext key_context;
 } MlcComparison;
@@ -67,6 +68,9 @@ extern void mlc_comparison_begin(MlcComparison *comparison);
 
 /* The first look at a page of keys.  remote must last until the end, and is NULL for given values. */
 extern void mlc_comparison_look(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copies, int n);
+
+/* Ends the first look.  Only then is nsuspects complete. */
+extern void mlc_comparison_end_look(MlcComparison *comparison);
 
 /* The second look.  It adds each suspect to the progress. */
 extern void mlc_comparison_look_again(MlcComparison *comparison);

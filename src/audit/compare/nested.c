@@ -19,6 +19,7 @@
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 
 typedef struct ParsedText
 {
@@ -34,7 +35,8 @@ parse_json(void *arg)
 {
 	ParsedText *parsed = arg;
 
-	parsed->json = mlc_copy_parse_json(parsed->text, parsed->len);
+	if (mlc_copy_is_json(parsed->text, parsed->len))
+		parsed->json = mlc_copy_parse_json(parsed->text, parsed->len);
 }
 
 /* The elements stay texts, so that no input function of a user's type is run. */
@@ -53,11 +55,19 @@ static Jsonb *
 try_parser(void (*parser) (void *), const char *text, size_t len)
 {
 	ParsedText	parsed = {text, len, NULL};
+
+	/* A parser leaves kilobytes behind, and a value may have many texts. */
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache parser", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext old = MemoryContextSwitchTo(context);
 	ErrorData  *error = mlc_subxact_try_pure(parser, &parsed);
 
 	if (error && ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_DATA_EXCEPTION &&
 		ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_PROGRAM_LIMIT_EXCEEDED && error->sqlerrcode != ERRCODE_FEATURE_NOT_SUPPORTED)
 		ReThrowError(error);
+	MemoryContextSwitchTo(old);
+	if (parsed.json)
+		parsed.json = DatumGetJsonbPCopy(JsonbPGetDatum(parsed.json));
+	MemoryContextDelete(context);
 	return parsed.json;
 }
 
@@ -68,7 +78,7 @@ mlc_nested_parse(const char *text, size_t len)
 
 	while (first < len && isspace((unsigned char) text[first]))
 		first++;
-	if (first == len || strchr("{[\"", text[first]) == NULL || !mlc_copy_is_json(text, len))
+	if (first == len || strchr("{[\"", text[first]) == NULL)
 		return NULL;
 	return try_parser(parse_json, text, len);
 }
@@ -77,7 +87,7 @@ mlc_nested_parse(const char *text, size_t len)
 static JsonbValue
 decode_json(JsonbValue value)
 {
-	while (value.type == jbvString && mlc_copy_is_json(value.val.string.val, value.val.string.len))
+	while (value.type == jbvString)
 	{
 		Jsonb	   *json = try_parser(parse_json, value.val.string.val, value.val.string.len);
 
@@ -140,6 +150,13 @@ bool
 mlc_nested_is_type(Oid type)
 {
 	return type == JSONOID || type == JSONBOID || type_is_array(type);
+}
+
+bool
+mlc_nested_is_empty(JsonbValue value)
+{
+	value = decode_json(value);
+	return value.type == jbvNull || (value.type == jbvBinary && JsonContainerSize(value.val.binary.data) == 0);
 }
 
 MlcAgreement

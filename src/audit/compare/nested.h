@@ -18,6 +18,9 @@ extern bool mlc_nested_is_type(Oid type);
 /* Returns the JSON object, array or string in a text, or NULL if there is none or jsonb refuses it. */
 extern Jsonb *mlc_nested_parse(const char *text, size_t len);
 
+/* Is it an array or object without members, as JSON or as text? */
+extern bool mlc_nested_is_empty(JsonbValue value);
+
 /* Either side may be JSON or the type's text.  Returns EQUAL or SIMILAR. */
 extern MlcAgreement mlc_nested_compare(Oid type, JsonbValue cached, JsonbValue stored);
 

@@ -3,261 +3,339 @@
  * audit/compare/object.c
  *	  Finds the object in a cached value that stands for a row, and compares its fields.
  *
- * Libraries wrap a row in envelopes, and in strings that hold JSON again.  So the search goes
- * breadth first, down to the objects with at least two names of columns.  What lies inside
- * those is an association, and is left out.
+ * The search goes breadth first, down to the objects with at least two names of columns.  What
+ * lies inside those is an association, and is left out.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/relation.h"
-#include "access/sysattr.h"
 #include "audit/compare/nested.h"
 #include "audit/compare/object.h"
 #include "base/list.h"
+#include "catalog/pg_type.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
-#include "rule/rule.h"
-#include "utils/lsyscache.h"
-#include "utils/rel.h"
-#include "utils/relcache.h"
+#include "utils/memutils.h"
 
-#define MOST_LEVELS 16
-#define LEAST_FIELDS 2
+#define MOST_OBJECTS 64			/* of one value; each may cost as much as the
+								 * row is long */
 
-/* A part of a value that may hold the row. */
-typedef struct ValuePart
+/* What the primary key and the template's columns in an object say. */
+typedef struct ObjectIdentity
 {
-	JsonbContainer *container;
-	uint64		place;			/* a hash of the names that lead to it */
-	int			level;
-	bool		in_list;
-} ValuePart;
+	bool		is_this_row;	/* a column of the primary key is equal */
+	MlcRowColumn *other_row;	/* one that is unequal, or NULL */
+	bool		is_this_key;	/* all columns of the template are equal */
+	bool		is_other_key;	/* one of them is unequal */
+} ObjectIdentity;
 
-typedef struct NamedField
+MlcRowObject
+mlc_object_begin(const MlcRowColumns *columns)
 {
-	MlcRowColumn *column;
-	JsonbValue	value;
-} NamedField;
-
-/* ---- names ---- */
-
-/* Ruby's instance variables begin with @. */
-static char *
-fold(const char *name, size_t len)
-{
-	char	   *folded = palloc0(len + 1);
-
-	for (size_t i = 0, n = 0; i < len; i++)
+	return (MlcRowObject)
 	{
-		if (name[i] != '_' && name[i] != '@')
-			folded[n++] = (char) pg_ascii_tolower(name[i]);
-	}
-	return folded;
+		.marks = palloc0(columns->count)
+	};
 }
 
-static int
-by_folded_name(const void *a, const void *b)
+void
+mlc_object_merge(const MlcRowColumns *columns, MlcRowObject *into, const MlcRowObject *from)
 {
-	return strcmp(((const MlcRowColumn *) a)->folded, ((const MlcRowColumn *) b)->folded);
+	if (into->matches == NIL)
+		into->place = from->place;
+	foreach_ptr(MlcFieldMatch, match, from->matches)
+		into->matches = lappend(into->matches, memcpy(palloc(sizeof(MlcFieldMatch)), match, sizeof(MlcFieldMatch)));
+	for (int i = 0; i < columns->count; i++)
+		into->marks[i] |= from->marks[i];
 }
 
-MlcRowColumns *
-mlc_object_columns(const MlcRule *rule)
+MlcFieldMatch *
+mlc_object_new_match(MlcRowColumn *column, uint64 place)
 {
-	Relation	relation = relation_open(rule->relid, NoLock);
-	Bitmapset  *primary = RelationGetIndexAttrBitmap(relation, INDEX_ATTR_BITMAP_PRIMARY_KEY);
-	MlcRowColumns *columns = palloc0(sizeof(MlcRowColumns));
+	MlcFieldMatch *match = palloc0(sizeof(MlcFieldMatch));
 
-	columns->sorted = palloc0(sizeof(MlcRowColumn) * RelationGetNumberOfAttributes(relation));
-	for (int i = 0; i < RelationGetNumberOfAttributes(relation); i++)
+	match->column = column;
+	match->ballot = hash_bytes_extended((const unsigned char *) column->name, (int) strlen(column->name), place);
+	return match;
+}
+
+void
+mlc_object_place_by_id(MlcValuePart *part, List *fields)
+{
+	if (part->name.type != jbvString)
+		return;
+	foreach_ptr(MlcNamedField, field, fields)
 	{
-		Form_pg_attribute attribute = TupleDescAttr(RelationGetDescr(relation), i);
-		MlcRowColumn *column;
-
-		if (attribute->attisdropped)
+		if (!field->column->identifies || field->value.type != jbvString)
 			continue;
-		column = &columns->sorted[columns->count++];
-		column->name = pstrdup(NameStr(attribute->attname));
-		column->folded = fold(column->name, strlen(column->name));
-		column->typmod = attribute->atttypmod;
-		column->type = getBaseTypeAndTypmod(attribute->atttypid, &column->typmod);
-		column->is_nested = mlc_nested_is_type(column->type);
-		column->comparator = mlc_scalar_comparator(column->type);
-		column->identifies = primary ? bms_is_member(attribute->attnum - FirstLowInvalidHeapAttributeNumber, primary) :
-			mlc_rule_key_has_column(rule, column->name);
+		if (strcmp(mlc_scalar_text(&part->name), mlc_scalar_text(&field->value)) != 0)
+			continue;
+		part->place = part->list_place;
+		part->in_list = true;
 	}
-	relation_close(relation, NoLock);
-	qsort(columns->sorted, columns->count, sizeof(MlcRowColumn), by_folded_name);
-	return columns;
 }
 
-/* A column whose exact name is in the object takes only that field, as "id" does beside "_id". */
-static MlcRowColumn *
-column_of(const MlcRowColumns *columns, JsonbContainer *object, const JsonbValue *name)
+/* ---- one object ---- */
+
+static MlcAgreement
+compare_field(const MlcNamedField *field, Jsonb *row, bool *is_null)
 {
-	MlcRowColumn sought = {.folded = fold(name->val.string.val, name->val.string.len)};
-	MlcRowColumn *column = bsearch(&sought, columns->sorted, columns->count, sizeof(MlcRowColumn), by_folded_name);
-	MlcRowColumn *similar = NULL;
-	JsonbValue	other;
+	const MlcRowColumn *column = field->column;
+	JsonbValue	stored;
 
-	if (column == NULL)
-		return NULL;
-	while (column > columns->sorted && by_folded_name(column - 1, &sought) == 0)
-		column--;
-	for (; column < columns->sorted + columns->count && by_folded_name(column, &sought) == 0; column++)
+	/* The caller may not read this column. */
+	if (!mlc_columns_value(column, row, &stored))
+		return MLC_AGREE_UNKNOWN;
+	*is_null = stored.type == jbvNull;
+	if (column->is_nested)
+		return mlc_nested_compare(column->type, field->value, stored);
+
+	/* A text column may hold JSON, which the application has parsed. */
+	if (field->value.type == jbvBinary && stored.type == jbvString && mlc_nested_parse(stored.val.string.val, stored.val.string.len))
+		return mlc_nested_compare(JSONBOID, field->value, stored);
+	return mlc_scalar_compare(column->comparator, column->typmod, &field->value, &stored);
+}
+
+static bool
+is_empty(const MlcRowColumn *column, const JsonbValue *value)
+{
+	if (value->type == jbvNull)
+		return false;
+	return column->is_nested ? mlc_nested_is_empty(*value) : mlc_scalar_is_empty(column->comparator, value);
+}
+
+static uint8
+held_marks(const MlcNamedField *field)
+{
+	return MLC_MARK_HELD | (is_empty(field->column, &field->value) ? MLC_MARK_HELD_EMPTY : 0);
+}
+
+/* A field that is left out stands for a null, and the key has the template's columns. */
+static void
+mark_lacking(const MlcRowColumns *columns, MlcRowObject *object, Jsonb *row)
+{
+	for (int i = 0; i < columns->count; i++)
 	{
-		int			len = (int) strlen(column->name);
+		const MlcRowColumn *column = &columns->sorted[i];
+		JsonbValue	stored;
 
-		if (len == name->val.string.len && memcmp(column->name, name->val.string.val, len) == 0)
-			return column;
-		if (!getKeyJsonValueFromContainer(object, column->name, len, &other))
-			similar = column;
+		if ((object->marks[i] & MLC_MARK_HELD) || column->in_template)
+			continue;
+		if (mlc_columns_value(column, row, &stored) && stored.type != jbvNull)
+			object->marks[i] |= is_empty(column, &stored) ? MLC_MARK_LACKING_EMPTY : MLC_MARK_LACKING;
 	}
-	return similar;
+}
+
+static ObjectIdentity
+identity_of(const MlcRowColumns *columns, List *fields, Jsonb *row)
+{
+	ObjectIdentity identity = {0};
+	int			nequal = 0;
+
+	foreach_ptr(MlcNamedField, field, fields)
+	{
+		MlcRowColumn *column = field->column;
+		MlcAgreement agreement;
+		bool		is_null;
+
+		if (!column->identifies && !column->in_template)
+			continue;
+		agreement = compare_field(field, row, &is_null);
+		identity.is_this_row |= column->identifies && agreement == MLC_AGREE_EQUAL;
+		if (column->identifies && agreement == MLC_AGREE_UNEQUAL)
+			identity.other_row = column;
+		nequal += column->in_template && agreement == MLC_AGREE_EQUAL;
+		identity.is_other_key |= column->in_template && agreement == MLC_AGREE_UNEQUAL;
+	}
+	identity.is_this_key = nequal == columns->ntemplate;
+	return identity;
+}
+
+/* It has no matches unless a field outside the primary key could be compared. */
+static MlcRowObject
+compare_fields(const MlcRowColumns *columns, const MlcValuePart *part, List *fields, Jsonb *row, MlcLikeness *likeness)
+{
+	MlcRowObject found = mlc_object_begin(columns);
+	int			ncompared = 0;
+	int			nequal = 0;
+	int			nunequal = 0;
+
+	found.place = part->place;
+	foreach_ptr(MlcNamedField, field, fields)
+	{
+		MlcRowColumn *column = field->column;
+		uint8	   *marks = &found.marks[column - columns->sorted];
+		bool		is_null = false;
+		MlcAgreement agreement = compare_field(field, row, &is_null);
+		MlcFieldMatch *match;
+
+		/* The key has led to this row, however the value spells its id. */
+		if (column->identifies && column->in_template && agreement != MLC_AGREE_EQUAL)
+			continue;
+		*marks = held_marks(field);
+		if (agreement == MLC_AGREE_UNKNOWN || agreement == MLC_AGREE_IN_PART)
+			*marks |= MLC_MARK_UNREAD;
+		if (agreement == MLC_AGREE_UNKNOWN)
+			continue;
+		*marks |= MLC_MARK_COMPARED;
+		match = mlc_object_new_match(column, part->place);
+
+		/* Programs fill in defaults, so rows with a null vote apart. */
+		match->ballot += is_null;
+		match->is_equal = agreement == MLC_AGREE_EQUAL || agreement == MLC_AGREE_IN_PART;
+		match->may_be_stale = mlc_columns_are_most(columns, fields) && agreement == MLC_AGREE_UNEQUAL;
+		found.matches = lappend(found.matches, match);
+		if (column->identifies)
+			continue;
+		ncompared++;
+		nequal += match->is_equal;
+		nunequal += agreement == MLC_AGREE_UNEQUAL;
+	}
+	if (ncompared == 0)
+		found.matches = NIL;
+	*likeness = MLC_LIKENESS_NONE;
+	if (nequal > 0 && nunequal == 0)
+		*likeness = MLC_LIKENESS_FULL;
+	else if (2 * nequal > ncompared && JsonContainerSize(part->container) == (uint32) list_length(fields))
+		*likeness = MLC_LIKENESS_SOME;
+	return found;
+}
+
+MlcRowObject
+mlc_object_compare_member(const MlcRowColumns *columns, const MlcValuePart *part, List *fields, Jsonb *row, MlcLikeness *likeness)
+{
+	MlcRowObject found = compare_fields(columns, part, fields, row, likeness);
+
+	/* All that such an object says is that its row exists. */
+	if (list_length(fields) == columns->nprimary)
+		*likeness = MLC_LIKENESS_FULL;
+	mark_lacking(columns, &found, row);
+	return found;
+}
+
+MlcRowObject
+mlc_object_mark_top_level(const MlcRowColumns *columns, Jsonb *value, Jsonb *row, bool were_compared)
+{
+	MlcRowObject found = mlc_object_begin(columns);
+
+	foreach_ptr(MlcNamedField, field, mlc_columns_fields(columns, &value->root))
+	{
+		uint8	   *marks = &found.marks[field->column - columns->sorted];
+		JsonbValue	exact;
+
+		*marks = held_marks(field);
+		if (!field->column->in_template && !mlc_columns_value(field->column, value, &exact))
+			*marks |= MLC_MARK_UNREAD;
+		else if (were_compared)
+			*marks |= MLC_MARK_COMPARED;
+	}
+	mark_lacking(columns, &found, row);
+	return found;
 }
 
 /* ---- the search ---- */
 
-/* Returns a NamedField for each column that an object names. */
-static List *
-fields_of(const MlcRowColumns *columns, JsonbContainer *object)
+/* The state of mlc_object_compare(). */
+typedef struct ObjectSearch
 {
-	JsonbIterator *iterator = JsonbIteratorInit(object);
-	Bitmapset  *named = NULL;
-	List	   *fields = NIL;
-	JsonbValue	name;
+	const MlcRowColumns *columns;
+	Jsonb	   *row;
+	MemoryContext context;		/* of the results */
+	int			ncompared;		/* objects */
+	MlcRowObject found;			/* the objects so far that may be the row */
+	MlcFieldMatch *other_row;	/* the id of a whole one that is not */
+} ObjectSearch;
 
-	(void) JsonbIteratorNext(&iterator, &name, true);
-	while (JsonbIteratorNext(&iterator, &name, true) == WJB_KEY)
+/*
+ * An object with another primary key is the old row of this key if it has the key's values.
+ * Otherwise it may be an association.  Returns whether the search is over.
+ */
+static bool
+take_other_row(ObjectSearch *search, const MlcValuePart *part, const ObjectIdentity *identity, bool is_whole)
+{
+	MemoryContext old;
+
+	if (!identity->is_this_key && (!is_whole || part->in_list || search->other_row))
+		return false;
+	old = MemoryContextSwitchTo(search->context);
+	search->other_row = mlc_object_new_match(identity->other_row, part->place);
+	search->other_row->may_be_stale = is_whole && !identity->is_other_key;
+	if (identity->is_this_key)
+		search->found = mlc_object_begin(search->columns);
+	MemoryContextSwitchTo(old);
+	return identity->is_this_key;
+}
+
+/* Returns whether the search is over. */
+static bool
+take_object(ObjectSearch *search, const MlcValuePart *part, List *fields)
+{
+	ObjectIdentity identity = identity_of(search->columns, fields, search->row);
+	bool		is_whole = mlc_columns_are_most(search->columns, fields);
+	MlcLikeness likeness;
+	MlcRowObject object;
+	MemoryContext old;
+
+	if (identity.other_row)
+		return take_other_row(search, part, &identity, is_whole);
+
+	/* An object in a list must show that it is this row. */
+	if (part->in_list && !identity.is_this_row)
+		return false;
+	if (++search->ncompared > MOST_OBJECTS)
 	{
-		NamedField	field = {.column = column_of(columns, object, &name)};
-
-		(void) JsonbIteratorNext(&iterator, &field.value, true);
-		if (field.column == NULL || bms_is_member((int) (field.column - columns->sorted), named))
-			continue;
-		named = bms_add_member(named, (int) (field.column - columns->sorted));
-		fields = lappend(fields, memcpy(palloc(sizeof(field)), &field, sizeof(field)));
+		search->found.is_incomplete = true;
+		return true;
 	}
-	return fields;
-}
+	object = compare_fields(search->columns, part, fields, search->row, &likeness);
 
-static JsonbContainer *
-container_in(const JsonbValue *value)
-{
-	Jsonb	   *parsed = value->type == jbvString ? mlc_nested_parse(value->val.string.val, value->val.string.len) : NULL;
-
-	if (value->type == jbvBinary)
-		return value->val.binary.data;
-	return parsed ? &parsed->root : NULL;
-}
-
-static List *
-add_inner_parts(List *queue, const ValuePart *outer)
-{
-	JsonbIterator *iterator = JsonbIteratorInit(outer->container);
-	bool		is_member = JsonContainerIsArray(outer->container) && !JsonContainerIsScalar(outer->container);
-	uint32		step = 0;
-	JsonbIteratorToken token;
-	JsonbValue	value;
-
-	while ((token = JsonbIteratorNext(&iterator, &value, true)) != WJB_DONE)
+	/* Among a post's comments, one may happen to have the post's id. */
+	if (part->has_siblings && likeness == MLC_LIKENESS_NONE)
 	{
-		JsonbContainer *inner = token == WJB_VALUE || token == WJB_ELEM ? container_in(&value) : NULL;
-		ValuePart  *part;
-
-		CHECK_FOR_INTERRUPTS();
-		if (token == WJB_KEY)
-		{
-			/* An object whose names are numbers is a list by id. */
-			is_member = value.val.string.len > 0 && isdigit((unsigned char) value.val.string.val[0]);
-			step = is_member ? 0 : hash_bytes((const unsigned char *) value.val.string.val, value.val.string.len);
-		}
-		if (inner == NULL || JsonContainerSize(inner) == 0)
-			continue;
-		part = palloc(sizeof(ValuePart));
-		part->container = inner;
-		part->place = hash_bytes_uint32_extended(step, outer->place);
-		part->level = outer->level + 1;
-		part->in_list = outer->in_list || is_member;
-		queue = lappend(queue, part);
+		search->found.is_incomplete = true;
+		return false;
 	}
-	return queue;
-}
-
-static MlcAgreement
-compare_field(const MlcRowColumn *column, const JsonbValue *cached, const JsonbValue *stored)
-{
-	if (column->is_nested)
-		return mlc_nested_compare(column->type, *cached, *stored);
-	return column->comparator ? mlc_scalar_compare(column->comparator, column->typmod, cached, stored) : MLC_AGREE_UNKNOWN;
-}
-
-/* Finds nothing if the object is of another row.  One in a list must show that it is not. */
-static MlcRowObject
-compare_fields(const ValuePart *part, List *fields, Jsonb *row, bool is_whole)
-{
-	bool		is_ours = !part->in_list;
-	const MlcRowObject nothing = {0};
-	MlcRowObject found = {.is_wrapped = is_whole && part->level > 1};
-
-	foreach_ptr(NamedField, field, fields)
-	{
-		MlcRowColumn *column = field->column;
-		int			len = (int) strlen(column->name);
-		MlcAgreement agreement;
-		MlcFieldMatch *match;
-		JsonbValue	stored;
-
-		if (!getKeyJsonValueFromContainer(&row->root, column->name, len, &stored))
-			continue;
-		agreement = compare_field(column, &field->value, &stored);
-		if (column->identifies && agreement == MLC_AGREE_UNEQUAL)
-			return nothing;
-		is_ours |= column->identifies && (agreement == MLC_AGREE_EQUAL || agreement == MLC_AGREE_SHIFTED);
-		if (!column->identifies && agreement == MLC_AGREE_UNKNOWN && !mlc_scalar_looks_same(&field->value, &stored))
-			found.has_unread = true;
-		if (column->identifies || agreement == MLC_AGREE_UNKNOWN)
-			continue;
-		match = palloc(sizeof(MlcFieldMatch));
-		match->column = column;
-
-		/* Programs fill in defaults, so rows with a null vote apart. */
-		match->ballot = hash_bytes_extended((const unsigned char *) column->name, len, part->place) + (stored.type == jbvNull);
-		match->is_shifted = agreement == MLC_AGREE_SHIFTED;
-		match->is_equal = agreement == MLC_AGREE_EQUAL || match->is_shifted;
-		match->may_be_stale = is_whole && agreement == MLC_AGREE_UNEQUAL;
-		found.matches = lappend(found.matches, match);
-	}
-	return is_ours ? found : nothing;
+	is_whole &= object.matches != NIL;
+	old = MemoryContextSwitchTo(search->context);
+	if (is_whole)
+		search->found = mlc_object_begin(search->columns);
+	mlc_object_merge(search->columns, &search->found, &object);
+	search->found.is_whole = is_whole;
+	search->found.in_list |= part->in_list;
+	search->found.is_wrapped = is_whole && part->level > 1;
+	MemoryContextSwitchTo(old);
+	return is_whole;
 }
 
 MlcRowObject
-mlc_object_compare(const MlcRowColumns *columns, Jsonb *value, Jsonb *row)
+mlc_object_compare(const MlcRowColumns *columns, MlcValuePart *root, Jsonb *row)
 {
-	ValuePart	root = {.container = &value->root,.level = 1};
-	List	   *queue = list_make1(&root);
-	MlcRowObject partial = {0};
+	ObjectSearch search = {.columns = columns,.row = row,.context = CurrentMemoryContext,.found = mlc_object_begin(columns)};
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache object", ALLOCSET_DEFAULT_SIZES);
+	List	   *queue = list_make1(root);
+	bool		is_over = false;
 
-	for (int i = 0; i < list_length(queue); i++)
+	for (int i = 0; i < list_length(queue) && !is_over; i++)
 	{
-		ValuePart  *part = list_nth(queue, i);
-		List	   *fields = JsonContainerIsObject(part->container) ? fields_of(columns, part->container) : NIL;
-		bool		is_whole = 2 * list_length(fields) > columns->count;
+		MlcValuePart *part = list_nth(queue, i);
+		List	   *fields;
 
 		CHECK_FOR_INTERRUPTS();
-		if (list_length(fields) >= LEAST_FIELDS)
-		{
-			MlcRowObject found = compare_fields(part, fields, row, is_whole);
-
-			if (is_whole && found.matches != NIL)
-				return found;
-			partial.matches = list_concat(partial.matches, found.matches);
-			partial.has_unread |= found.has_unread;
-		}
-		else if (part->level < MOST_LEVELS)
-			queue = add_inner_parts(queue, part);
+		MemoryContextReset(scratch);
+		MemoryContextSwitchTo(scratch);
+		fields = mlc_columns_fields(columns, part->container);
+		mlc_object_place_by_id(part, fields);
+		if (list_length(fields) >= MLC_OBJECT_LEAST_FIELDS)
+			is_over = take_object(&search, part, fields);
+		MemoryContextSwitchTo(search.context);
+		if (list_length(fields) < MLC_OBJECT_LEAST_FIELDS)
+			queue = mlc_parts_append_inner(queue, part);
 	}
-	return partial;
+	MemoryContextDelete(scratch);
+	if (search.found.matches != NIL)
+		mark_lacking(columns, &search.found, row);
+	else if (search.other_row)
+		search.found.matches = list_make1(search.other_row);
+	return search.found;
 }

@@ -10,53 +10,64 @@
 
 #include "postgres.h"
 
-#include "audit/compare/scalar.h"
-#include "model/rule.h"
-#include "nodes/pg_list.h"
+#include "audit/compare/columns.h"
+#include "audit/compare/parts.h"
 
-#define MLC_VALUE_MAX_BYTES 1048576
-
-typedef struct MlcRowColumn
-{
-	char	   *name;
-	char	   *folded;			/* in lower case, without underscores */
-	Oid			type;			/* beneath any domain */
-	int32		typmod;
-	bool		is_nested;		/* nested.c compares it */
-	MlcComparator comparator;	/* NULL: scalar.c does not */
-	bool		identifies;		/* of the primary key, or without one of the
-								 * template */
-	bool		was_compared;
-} MlcRowColumn;
-
-typedef struct MlcRowColumns
-{
-	int			count;
-	MlcRowColumn *sorted;		/* by folded */
-} MlcRowColumns;
+#define MLC_OBJECT_LEAST_FIELDS 2	/* named like columns */
 
 /* A field that could be compared. */
 typedef struct MlcFieldMatch
 {
 	MlcRowColumn *column;
 	uint64		ballot;			/* the same for this field in other values */
+	uint64		list;			/* a member's ballot (see vote.h), or 0 */
 	bool		is_equal;
-	bool		is_shifted;		/* equal only in another time zone */
 	bool		may_be_stale;	/* stale if the vote trusts the field */
 } MlcFieldMatch;
 
-/* What a value has of its row. */
+/* What a value, or one of its objects, has of rows. */
 typedef struct MlcRowObject
 {
 	List	   *matches;		/* of MlcFieldMatch */
-	bool		has_unread;		/* a field that is not among them may be old */
+	uint8	   *marks;			/* for each column, in their order */
+	uint64		place;			/* of its first object */
+	bool		is_incomplete;	/* an object that may be a row was left out */
+	bool		is_whole;		/* one object has most columns */
+	bool		in_list;		/* one of its objects */
 	bool		is_wrapped;		/* most columns lie inside an envelope */
 } MlcRowObject;
 
-/* Of the rule's table, which is locked. */
-extern MlcRowColumns *mlc_object_columns(const MlcRule *rule);
+/* How much speaks for an object being a copy of the row, and not another table's row with that id. */
+typedef enum MlcLikeness
+{
+	MLC_LIKENESS_NONE,
+	MLC_LIKENESS_SOME,			/* it has only columns, and most are equal */
+	MLC_LIKENESS_FULL			/* no field is plainly unequal */
+} MlcLikeness;
 
-/* The row is an object, and may lack columns. */
-extern MlcRowObject mlc_object_compare(const MlcRowColumns *columns, Jsonb *value, Jsonb *row);
+/* One that has nothing yet. */
+extern MlcRowObject mlc_object_begin(const MlcRowColumns *columns);
+
+/* Adds what from has, as a copy in the current context. */
+extern void mlc_object_merge(const MlcRowColumns *columns, MlcRowObject *into, const MlcRowObject *from);
+
+/* A match that is not equal, and cannot be stale. */
+extern MlcFieldMatch *mlc_object_new_match(MlcRowColumn *column, uint64 place);
+
+/* An object whose names are the ids of its parts is a list too.  If this is such a part, it is marked so. */
+extern void mlc_object_place_by_id(MlcValuePart *part, List *fields);
+
+/* Looks for the row in the value.  The row is an object, and may lack columns. */
+extern MlcRowObject mlc_object_compare(const MlcRowColumns *columns, MlcValuePart *root, Jsonb *row);
+
+/* Compares a part that has the row's primary key.  Its fields are those of mlc_columns_fields(). */
+extern MlcRowObject mlc_object_compare_member(const MlcRowColumns *columns, const MlcValuePart *part, List *fields,
+											  Jsonb *row, MlcLikeness *likeness);
+
+/*
+ * Only marks the columns at the top level of a value, for fields.c, which needs exact names.
+ * were_compared says whether that has compared all which it can find.
+ */
+extern MlcRowObject mlc_object_mark_top_level(const MlcRowColumns *columns, Jsonb *value, Jsonb *row, bool were_compared);
 
 #endif							/* MLC_AUDIT_OBJECT_H */

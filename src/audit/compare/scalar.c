@@ -3,17 +3,18 @@
  * audit/compare/scalar.c
  *	  Compares one field of a cached value with its column.
  *
- * Libraries spell one value in many ways: 1.50 as "1.5", true as 1, a time in another zone.
- * A field that does not read as the column's type says nothing.
+ * Libraries spell one value in many ways: 1.50 as "1.5", true as 1, a time with another offset.
+ * Only the same value is equal.  What rounding or a time zone could explain is similar, since
+ * a change could explain it too.  A field that does not read as the column's type says nothing.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include <float.h>
 #include <math.h>
 
 #include "audit/compare/scalar.h"
+#include "base/subxact.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
 #include "mb/pg_wchar.h"
@@ -25,9 +26,13 @@
 #define SHORTEST_CUT 20			/* characters of a text that may have been cut */
 #define DOUBLE_ERROR 1e-15		/* relative, of a number that was a double */
 #define PRINTED_ERROR 1e-13		/* of one that PHP has printed with 14 digits */
-#define FLOAT_ERROR 1e-6
+#define FLOAT_ERROR 1e-5		/* of a float that was printed with 6 digits */
+#define USECS_PER_MSEC 1000
 #define ZONE_STEP (15 * SECS_PER_MINUTE)
 #define FARTHEST_ZONE (14 * SECS_PER_HOUR)
+#define DATE_LINE_WEST (-10 * USECS_PER_HOUR)	/* zones from here on have a
+												 * twin */
+#define DATE_LINE_EAST (13 * USECS_PER_HOUR)	/* that is a whole day apart */
 #define UUID_DIGITS 32
 #define ELLIPSIS "\xe2\x80\xa6" /* in UTF-8 */
 
@@ -43,7 +48,14 @@ typedef struct Moment
 	int			day;			/* Julian */
 	int64		time;			/* microseconds, less the offset */
 	int64		unit;			/* of its last digit that is not zero */
+	int64		printed_unit;	/* of its last digit */
 } Moment;
+
+typedef struct DecimalPair
+{
+	const char *texts[2];
+	bool		are_equal;
+} DecimalPair;
 
 static MlcAgreement
 agreement(bool is_equal)
@@ -62,44 +74,71 @@ read_number(const char *text, double *number)
 	return end > text && *end == '\0' && isfinite(*number);
 }
 
+static void
+compare_decimals(void *arg)
+{
+	DecimalPair *pair = arg;
+	Datum		numbers[2];
+
+	for (int i = 0; i < 2; i++)
+		numbers[i] = DirectFunctionCall3(numeric_in, CStringGetDatum(pair->texts[i]), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
+	pair->are_equal = DatumGetBool(DirectFunctionCall2(numeric_eq, numbers[0], numbers[1]));
+}
+
+/* A text that numeric refuses, such as 0x10, is equal to nothing. */
+static bool
+is_same_decimal(const char *cached, const char *stored)
+{
+	DecimalPair pair = {{cached, stored}, false};
+	ErrorData  *error;
+
+	if (strcmp(cached, stored) == 0)
+		return true;
+	error = mlc_subxact_try_pure(compare_decimals, &pair);
+	if (error && ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_DATA_EXCEPTION)
+		ReThrowError(error);
+	return pair.are_equal;
+}
+
+/* type says which digits count.  Numbers within the relative error are similar. */
 static MlcAgreement
-compare_within(const char *cached, const char *stored, double equal, double similar)
+compare_number(const char *cached, const char *stored, Oid type, double error)
 {
 	double		a;
 	double		b;
 
 	if (!read_number(cached, &a) || !read_number(stored, &b))
 		return MLC_AGREE_UNKNOWN;
-	if (fabs(a - b) <= fabs(b) * equal)
+	if (type == FLOAT4OID && strtof(cached, NULL) == strtof(stored, NULL))
 		return MLC_AGREE_EQUAL;
-	return fabs(a - b) <= fabs(b) * similar ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
+	if (a == b && (type == FLOAT8OID || is_same_decimal(cached, stored)))
+		return MLC_AGREE_EQUAL;
+	return fabs(a - b) <= fabs(b) * error ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
 }
 
 /* JavaScript rounds long integers, but their last digits may also have changed. */
 static MlcAgreement
 compare_integer(const char *cached, const char *stored)
 {
-	MlcAgreement result = compare_within(cached, stored, 0, DOUBLE_ERROR);
-
-	return result == MLC_AGREE_EQUAL && strlen(stored) > DBL_DIG && strcmp(cached, stored) != 0 ? MLC_AGREE_SIMILAR : result;
+	return compare_number(cached, stored, NUMERICOID, DOUBLE_ERROR);
 }
 
 static MlcAgreement
 compare_numeric(const char *cached, const char *stored)
 {
-	return compare_within(cached, stored, DOUBLE_ERROR, PRINTED_ERROR);
+	return compare_number(cached, stored, NUMERICOID, PRINTED_ERROR);
 }
 
 static MlcAgreement
 compare_double(const char *cached, const char *stored)
 {
-	return compare_within(cached, stored, PRINTED_ERROR, FLOAT_ERROR);
+	return compare_number(cached, stored, FLOAT8OID, FLOAT_ERROR);
 }
 
 static MlcAgreement
 compare_float(const char *cached, const char *stored)
 {
-	return compare_within(cached, stored, FLOAT_ERROR, FLOAT_ERROR);
+	return compare_number(cached, stored, FLOAT4OID, FLOAT_ERROR);
 }
 
 static MlcAgreement
@@ -209,6 +248,7 @@ read_fraction_and_offset(const char *at, Moment *moment)
 		if (*at != '0')
 			moment->unit = Max(unit, 2);
 	}
+	moment->printed_unit = unit;
 	at += *at == ' ';
 	moment->has_offset = *at != '\0';
 	if (*at != '+' && *at != '-')
@@ -245,7 +285,22 @@ read_moment(const char *at, Moment *moment)
 	return read_fraction_and_offset(at, moment);
 }
 
-/* A driver may turn a date into its local midnight, and give a time of day some date. */
+/* A driver may turn a date into its local midnight.  east is the offset that its zone would have. */
+static MlcAgreement
+compare_midnight(int64 east)
+{
+	if (llabs(east) > (int64) FARTHEST_ZONE * USECS_PER_SEC)
+		return MLC_AGREE_UNEQUAL;
+
+	/* On an old date of birth, a zone may have had any offset. */
+	if (east % ((int64) ZONE_STEP * USECS_PER_SEC) != 0)
+		return MLC_AGREE_SIMILAR;
+
+	/* Near the date line, it may be the midnight of another day. */
+	return east > DATE_LINE_WEST && east < DATE_LINE_EAST ? MLC_AGREE_EQUAL : MLC_AGREE_SIMILAR;
+}
+
+/* A driver may give a time of day some date.  Times that are so many microseconds apart are similar. */
 static MlcAgreement
 compare_moment_within(const char *cached, const char *stored, int64 microseconds)
 {
@@ -256,17 +311,27 @@ compare_moment_within(const char *cached, const char *stored, int64 microseconds
 
 	if (!read_moment(cached, &a) || !read_moment(stored, &b) || (b.has_date && !a.has_date) || (b.has_time && !a.has_time))
 		return MLC_AGREE_UNKNOWN;
-	a.unit = Max(a.unit, microseconds);
-	apart = llabs(a.time - b.time + (b.has_date ? (a.day - b.day) * USECS_PER_DAY : 0));
-	if (!b.has_date || (a.has_offset && b.has_offset))
-		return agreement(apart < a.unit);
-	if (apart >= (int64) FARTHEST_ZONE * USECS_PER_SEC + a.unit)
-		return MLC_AGREE_UNEQUAL;
-	if (Min(apart % step, step - apart % step) < a.unit)
-		return b.has_time && apart >= a.unit ? MLC_AGREE_SHIFTED : MLC_AGREE_EQUAL;
+	apart = b.time - a.time + (b.has_date ? (b.day - a.day) * USECS_PER_DAY : 0);
+	if (apart == 0)
+		return MLC_AGREE_EQUAL;
+	if (!b.has_time)
+		return compare_midnight(apart);
 
-	/* On an old date of birth, a zone may have had any offset. */
-	return b.has_time ? MLC_AGREE_UNEQUAL : MLC_AGREE_SIMILAR;
+	/*
+	 * JavaScript has only milliseconds, and prints all three digits.  Other
+	 * libraries may leave out digits just because they were zero.
+	 */
+	if (apart > 0 && apart < a.printed_unit)
+		return a.printed_unit == USECS_PER_MSEC ? MLC_AGREE_EQUAL : MLC_AGREE_IN_PART;
+	a.unit = Max(a.unit, microseconds);
+	apart = llabs(apart);
+	if (apart < a.unit)
+		return MLC_AGREE_SIMILAR;
+	if (!b.has_date || (a.has_offset && b.has_offset) || apart >= (int64) FARTHEST_ZONE * USECS_PER_SEC + a.unit)
+		return MLC_AGREE_UNEQUAL;
+
+	/* A timestamp without an offset may be of another zone. */
+	return Min(apart % step, step - apart % step) < a.unit ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
 }
 
 static MlcAgreement
@@ -312,8 +377,8 @@ mlc_scalar_comparator(Oid type)
 	}
 }
 
-static const char *
-text_of(const JsonbValue *value)
+const char *
+mlc_scalar_text(const JsonbValue *value)
 {
 	if (value->type == jbvString)
 		return pnstrdup(value->val.string.val, value->val.string.len);
@@ -345,34 +410,57 @@ may_be_unrounded(MlcComparator comparator, int32 typmod, const char *cached, con
 	return comparator == compare_integer && fabs(a - b) < 1;
 }
 
+bool
+mlc_scalar_is_moment(MlcComparator comparator)
+{
+	return comparator == compare_moment;
+}
+
+static bool
+is_textual(MlcComparator comparator)
+{
+	return comparator == compare_text || comparator == compare_padded;
+}
+
+static bool
+is_spelled_alike(const JsonbValue *cached, const JsonbValue *stored)
+{
+	if (cached->type == jbvBinary && stored->type == jbvBinary)
+		return compareJsonbContainers(cached->val.binary.data, stored->val.binary.data) == 0;
+	if (cached->type == jbvBinary || stored->type == jbvBinary)
+		return false;
+	if (cached->type == jbvNull || stored->type == jbvNull)
+		return cached->type == stored->type;
+	return strcmp(mlc_scalar_text(cached), mlc_scalar_text(stored)) == 0;
+}
+
 MlcAgreement
 mlc_scalar_compare(MlcComparator comparator, int32 typmod, const JsonbValue *cached, const JsonbValue *stored)
 {
 	MlcAgreement result;
 
-	if (cached->type == jbvBinary || stored->type == jbvBinary)
+	if (is_spelled_alike(cached, stored))
+		return MLC_AGREE_EQUAL;
+	if (comparator == NULL || cached->type == jbvBinary || stored->type == jbvBinary)
 		return MLC_AGREE_UNKNOWN;
-	if (cached->type == jbvNull && stored->type != jbvNull && may_become_null(comparator, text_of(stored)))
+	if (cached->type == jbvNull && may_become_null(comparator, mlc_scalar_text(stored)))
 		return MLC_AGREE_SIMILAR;
 	if (cached->type == jbvNull || stored->type == jbvNull)
-		return agreement(cached->type == stored->type);
-	if ((comparator == compare_text || comparator == compare_padded) && cached->type != jbvString)
+		return MLC_AGREE_UNEQUAL;
+	if (is_textual(comparator) && cached->type != jbvString)
 		return MLC_AGREE_UNKNOWN;
-	result = comparator(text_of(cached), text_of(stored));
-	if (result == MLC_AGREE_UNEQUAL && may_be_unrounded(comparator, typmod, text_of(cached), text_of(stored)))
+	result = comparator(mlc_scalar_text(cached), mlc_scalar_text(stored));
+	if (result == MLC_AGREE_UNEQUAL && may_be_unrounded(comparator, typmod, mlc_scalar_text(cached), mlc_scalar_text(stored)))
 		return MLC_AGREE_SIMILAR;
 	return result;
 }
 
 bool
-mlc_scalar_looks_same(JsonbValue *cached, JsonbValue *stored)
+mlc_scalar_is_empty(MlcComparator comparator, const JsonbValue *value)
 {
-	const char *const numerals = "-.,0123456789";
-	const char *text;
-
-	if (cached->type != jbvString || stored->type != jbvNumeric)
-		return compareJsonbContainers(&JsonbValueToJsonb(cached)->root, &JsonbValueToJsonb(stored)->root) == 0;
-	text = text_of(cached);
-	text += strcspn(text, numerals);
-	return compare_numeric(pnstrdup(text, strspn(text, numerals)), text_of(stored)) == MLC_AGREE_EQUAL;
+	if (value->type == jbvNull || value->type == jbvBinary)
+		return false;
+	if (value->type == jbvString && value->val.string.len == 0)
+		return true;
+	return comparator && !is_textual(comparator) && comparator(mlc_scalar_text(value), "0") == MLC_AGREE_EQUAL;
 }

@@ -16,7 +16,7 @@ typedef enum MlcAgreement
 {
 	MLC_AGREE_UNKNOWN,
 	MLC_AGREE_EQUAL,
-	MLC_AGREE_SHIFTED,			/* equal if it is in another time zone */
+	MLC_AGREE_IN_PART,			/* equal, but lacks the column's last digits */
 	MLC_AGREE_SIMILAR,			/* not equal, but maybe only formatted */
 	MLC_AGREE_UNEQUAL
 } MlcAgreement;
@@ -27,13 +27,22 @@ typedef MlcAgreement (*MlcComparator) (const char *cached, const char *stored);
 /* Returns NULL for a type that is not compared. */
 extern MlcComparator mlc_scalar_comparator(Oid type);
 
-/* stored is the column's value as JSON or as its text, under pinned formats. */
+/*
+ * stored is the column's value as JSON or as its text, under pinned formats.  Without a
+ * comparator, the result is EQUAL for the same text or JSON, and otherwise UNKNOWN.
+ */
 extern MlcAgreement mlc_scalar_compare(MlcComparator comparator, int32 typmod, const JsonbValue *cached, const JsonbValue *stored);
 
 /* Of two texts.  Blanks and underscores do not count. */
 extern bool mlc_scalar_is_cut_or_recased(const char *cached, const char *stored);
 
-/* For a field that cannot be compared: is it the same JSON, or the same number with a unit? */
-extern bool mlc_scalar_looks_same(JsonbValue *cached, JsonbValue *stored);
+/* Is it that of dates and times? */
+extern bool mlc_scalar_is_moment(MlcComparator comparator);
+
+/* Is it false, zero or an empty text? */
+extern bool mlc_scalar_is_empty(MlcComparator comparator, const JsonbValue *value);
+
+/* Of a string, a number or a boolean. */
+extern const char *mlc_scalar_text(const JsonbValue *value);
 
 #endif							/* MLC_AUDIT_SCALAR_H */

@@ -78,6 +78,7 @@ mlc_sources_scan(MlcComparison *comparison, MlcWalk *walk, MlcLink *server, cons
 			done += step;
 		}
 	}
+	mlc_comparison_end_look(comparison);
 	mlc_progress_total(done + comparison->nsuspects);
 }
 
@@ -114,6 +115,7 @@ mlc_sources_given(MlcComparison *comparison, MlcWalk *walk)
 		mlc_progress_add(step);
 		MemoryContextReset(context);
 	}
+	mlc_comparison_end_look(comparison);
 	mlc_progress_total(total + comparison->nsuspects);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);

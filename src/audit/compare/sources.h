@@ -18,7 +18,7 @@
 /* At all masters of a server.  Begins the progress of this activity, which the caller ends. */
 extern void mlc_sources_scan(MlcComparison *comparison, MlcWalk *walk, MlcLink *server, const char *activity);
 
-/* At some names of one Redis. */
+/* At some names of one Redis.  Unlike the others, it leaves ending the look to the caller. */
 extern void mlc_sources_names(MlcComparison *comparison, MlcWalk *walk, MlcRemote *remote, MlcReply **names, size_t n);
 
 /* At comparison->given, with progress likewise.  Returns how many keys do not match the template. */

@@ -23,6 +23,7 @@
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "rule/access.h"
+#include "rule/hint.h"
 #include "shm/progress.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
@@ -34,7 +35,25 @@ typedef struct VerbatimAudit
 	MlcWalk    *walk;
 	ForeignServer *server;
 	MlcComparison comparison;
+	int64		nfresh;
+	int64		ndiffering;
+	bool	   *differs;		/* for each column, in some of those keys */
 } VerbatimAudit;
+
+/* Such a key is no finding, since the application may only have formatted it.  To remove it costs a miss. */
+static void
+take_differing(VerbatimAudit *self, const MlcOutcome *outcome)
+{
+	const MlcRowColumns *columns = self->comparison.columns;
+
+	self->ndiffering++;
+	foreach_ptr(MlcFieldMatch, match, outcome->differences)
+		self->differs[match->column - columns->sorted] = true;
+	for (int i = 0; i < columns->count && outcome->stale_field; i++)
+		self->differs[i] |= strcmp(columns->sorted[i].name, outcome->stale_field) == 0;
+	if (self->walk->audit->repair)
+		mlc_xact_add(self->walk->rule, MLC_OP_INVALIDATE, outcome->copy->key, outcome->copy->keylen, NULL, 0);
+}
 
 /* Counts an outcome as one that the view "consistency" need not hear of, and reports a bad one. */
 static void
@@ -47,12 +66,10 @@ report(void *arg, const MlcOutcome *outcome)
 	if (outcome->class == MLC_VALUE_CHANGED)
 		return;
 	audit->compared++;
-	if (audit->repair && outcome->class == MLC_VALUE_DIFFERS && outcome->stale_field)
-		mlc_xact_add(self->walk->rule, MLC_OP_INVALIDATE, outcome->copy->key, outcome->copy->keylen, NULL, 0);
-
-	/* Unlike compare(), an audit does not name the columns that it left out. */
-	if (outcome->class == MLC_VALUE_INCOMPARABLE || outcome->class == MLC_VALUE_DIFFERS ||
-		(outcome->class == MLC_VALUE_FRESH && outcome->has_unread))
+	self->nfresh += outcome->class == MLC_VALUE_FRESH;
+	if (outcome->class == MLC_VALUE_DIFFERS)
+		take_differing(self, outcome);
+	if (outcome->class == MLC_VALUE_INCOMPARABLE || outcome->class == MLC_VALUE_DIFFERS)
 	{
 		audit->incomparable++;
 		return;
@@ -127,7 +144,8 @@ begin(MlcWalk *walk, Oid serverid)
 	self->walk = walk;
 	self->server = GetForeignServer(serverid);
 	self->comparison.rows = walk->rows;
-	self->comparison.columns = mlc_object_columns(walk->rule);
+	self->comparison.columns = mlc_columns_of(walk->rule);
+	self->differs = palloc0(sizeof(bool) * self->comparison.columns->count);
 	self->comparison.plain_fields = mlc_fields_of(walk->rule);
 	self->comparison.review_rows = leave_to_newer_rules;
 	self->comparison.report = report;
@@ -159,6 +177,7 @@ mlc_verbatim_names(MlcWalk *walk, MlcReply **names, size_t n)
 	mlc_seen_begin(&walk->seen);
 	self = begin(walk, walk->remote->serverid);
 	mlc_sources_names(&self->comparison, walk, walk->remote, names, n);
+	mlc_comparison_end_look(&self->comparison);
 	finish(self);
 }
 
@@ -170,6 +189,46 @@ tell_missing_rights(const MlcRule *rule, Oid serverid)
 			 errdetail("For more you must own the table, and own the server or have the role mlcache_admin."),
 			 mlc_keyspace_shows_names(serverid) ? 0 :
 			 errhint("GRANT mlcache_admin TO %s;", quote_identifier(GetUserNameFromId(GetUserId(), false)))));
+}
+
+static void
+tell_differing(const VerbatimAudit *self)
+{
+	const MlcRule *rule = self->walk->rule;
+	StringInfo	names = makeStringInfo();
+
+	for (int i = 0; i < self->comparison.columns->count; i++)
+	{
+		if (self->differs[i])
+			appendStringInfo(names, "%s%s", names->len > 0 ? ", " : "", quote_identifier(self->comparison.columns->sorted[i].name));
+	}
+	ereport(WARNING,
+			(errmsg(INT64_FORMAT " values of '%s' on server \"%s\" differ from their rows in: %s",
+					self->ndiffering, rule->key, self->server->servername, names->data),
+			 self->walk->audit->repair ?
+			 errdetail("They may be stale or only formatted, and count as not comparable. This repair removes them.") :
+			 errdetail("They may be stale or only formatted, and count as not comparable. A repair would remove them."),
+			 errhint("SELECT * FROM mlcache.compare(%s, %s); -- lists them", mlc_hint_regclass(rule->relid), quote_literal_cstr(rule->key))));
+}
+
+/* Says what the totals do not.  The audit has added so many keys to those that are not comparable. */
+static void
+tell_rest(const VerbatimAudit *self, int64 nincomparable)
+{
+	const MlcRule *rule = self->walk->rule;
+	const char *left_out = mlc_columns_left_out(self->comparison.columns);
+	bool		had_values = rule->loader == NULL && self->nfresh + nincomparable > 0;
+	ErrorContextCallback *context = error_context_stack;
+
+	/* The audit's context lists keys, which must not reach the log. */
+	error_context_stack = NULL;
+	if (self->ndiffering > 0)
+		tell_differing(self);
+	if (had_values && !self->comparison.by_vote && nincomparable > 0)
+		tell_missing_rights(rule, self->server->serverid);
+	else if (had_values && left_out)
+		ereport(NOTICE, (errmsg("not everything was compared for '%s'", rule->key), errdetail("%s", left_out)));
+	error_context_stack = context;
 }
 
 void
@@ -196,11 +255,12 @@ mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 		 */
 		self->comparison.by_vote = rule->loader == NULL && mlc_is_table_owner(rule->relid, GetUserId()) &&
 			mlc_keyspace_shows_names(server->serverid);
+		if (self->comparison.by_vote)
+			self->comparison.members = mlc_members_open(rule, walk.rows, self->comparison.columns);
 		mlc_sources_scan(&self->comparison, &walk, server, "audit");
 		finish(self);
 		mlc_progress_end();
-		if (rule->loader == NULL && !self->comparison.by_vote && audit->incomparable > incomparable)
-			tell_missing_rights(rule, server->serverid);
+		tell_rest(self, audit->incomparable - incomparable);
 	}
 	mlc_rows_close(walk.rows);
 	MemoryContextSwitchTo(old);

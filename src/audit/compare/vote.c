@@ -4,7 +4,8 @@
  *	  Counts in how many cached values each field equals its column.
  *
  * A field that the application formats differs nearly everywhere, and one that it copies only
- * where the copy is stale.
+ * where the copy is stale.  Lists have a vote of their own, since the rows of another table may
+ * have the same ids and names of columns.  They agree in a field or two, but hardly ever in all.
  *
  *-------------------------------------------------------------------------
  */
@@ -12,9 +13,12 @@
 
 #include "audit/compare/vote.h"
 #include "base/list.h"
+#include "common/hashfn.h"
 
 #define LEAST_EQUAL 10
 #define LEAST_PERCENT 80
+#define LEAST_PERCENT_ALIKE 20	/* of members, for a list to be reported */
+#define LEAST_PERCENT_SAME 50	/* of members, for a list to be stale */
 #define FIRST_BALLOTS 64
 #define MOST_BALLOTS 100000		/* the names that lead to a row may be data */
 
@@ -26,58 +30,61 @@ mlc_vote_begin(void)
 	return hash_create("mlcache votes", FIRST_BALLOTS, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
-void
-mlc_vote_cast(HTAB *votes, const MlcFieldMatch *match)
+static void
+cast(HTAB *votes, uint64 ballot, bool is_equal)
 {
 	bool		found;
-	MlcVote    *vote = hash_search(votes, &match->ballot, hash_get_num_entries(votes) < MOST_BALLOTS ? HASH_ENTER : HASH_FIND, &found);
+	MlcVote    *vote = hash_search(votes, &ballot, hash_get_num_entries(votes) < MOST_BALLOTS ? HASH_ENTER : HASH_FIND, &found);
 
 	if (vote == NULL)
 		return;
 	if (!found)
-		vote->equal = vote->compared = vote->shifted = 0;
-	vote->equal += match->is_equal;
-	vote->shifted += match->is_shifted;
+		vote->equal = vote->compared = 0;
+	vote->equal += is_equal;
 	vote->compared++;
 }
 
 static bool
-is_most(int64 count, int64 compared)
+has_share(HTAB *votes, uint64 ballot, int least, int percent)
 {
-	return count >= LEAST_EQUAL && 100 * count >= LEAST_PERCENT * compared;
+	MlcVote    *vote = hash_search(votes, &ballot, HASH_FIND, NULL);
+
+	return vote && vote->equal >= least && 100 * vote->equal >= percent * vote->compared;
+}
+
+void
+mlc_vote_cast(HTAB *votes, const MlcFieldMatch *match)
+{
+	cast(votes, match->ballot, match->is_equal);
 }
 
 MlcVote
 mlc_vote_of(HTAB *votes, const MlcFieldMatch *match)
 {
 	MlcVote    *vote = hash_search(votes, &match->ballot, HASH_FIND, NULL);
-	MlcVote		result = {match->ballot, match->is_equal, 1, match->is_shifted};
+	MlcVote		alone = {match->ballot, match->is_equal, 1};
 
-	if (vote)
-		result = *vote;
+	return vote ? *vote : alone;
+}
 
-	/* The application uses no other zone, so those times were changed. */
-	if (is_most(result.equal - result.shifted, result.compared))
-	{
-		result.equal -= result.shifted;
-		result.shifted = 0;
-	}
-	return result;
+uint64
+mlc_vote_list_ballot(uint64 place)
+{
+	return hash_bytes_uint32_extended(PG_UINT32_MAX, place) | 1;
+}
+
+/* Each likeness has the ballot that lies so far behind the list's. */
+void
+mlc_vote_cast_member(HTAB *votes, uint64 list, MlcLikeness likeness)
+{
+	cast(votes, list + MLC_LIKENESS_SOME, likeness >= MLC_LIKENESS_SOME);
+	cast(votes, list + MLC_LIKENESS_FULL, likeness >= MLC_LIKENESS_FULL);
 }
 
 bool
-mlc_vote_reject_shifts(HTAB *votes, List *matches)
+mlc_vote_is_foreign(HTAB *votes, const MlcFieldMatch *match)
 {
-	bool		any = false;
-
-	foreach_ptr(MlcFieldMatch, match, matches)
-	{
-		if (!match->is_shifted || mlc_vote_of(votes, match).shifted > 0)
-			continue;
-		match->is_equal = false;
-		any = true;
-	}
-	return any;
+	return match->list != 0 && !has_share(votes, match->list + MLC_LIKENESS_SOME, 1, LEAST_PERCENT_ALIKE);
 }
 
 const MlcFieldMatch *
@@ -85,9 +92,9 @@ mlc_vote_stale_field(HTAB *votes, List *matches)
 {
 	foreach_ptr(MlcFieldMatch, match, matches)
 	{
-		MlcVote		vote = mlc_vote_of(votes, match);
-
-		if (match->may_be_stale && is_most(vote.equal, vote.compared))
+		if (!match->may_be_stale || !has_share(votes, match->ballot, LEAST_EQUAL, LEAST_PERCENT))
+			continue;
+		if (match->list == 0 || has_share(votes, match->list + MLC_LIKENESS_FULL, LEAST_EQUAL, LEAST_PERCENT_SAME))
 			return match;
 	}
 	return NULL;

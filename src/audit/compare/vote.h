@@ -18,7 +18,6 @@ typedef struct MlcVote
 	uint64		ballot;			/* see MlcFieldMatch */
 	int64		equal;
 	int64		compared;
-	int64		shifted;		/* of the equal ones */
 } MlcVote;
 
 /* In the current context. */
@@ -26,10 +25,16 @@ extern HTAB *mlc_vote_begin(void);
 extern void mlc_vote_cast(HTAB *votes, const MlcFieldMatch *match);
 extern MlcVote mlc_vote_of(HTAB *votes, const MlcFieldMatch *match);
 
+/* The ballot on whether the members at a place are rows of this table.  It is not 0. */
+extern uint64 mlc_vote_list_ballot(uint64 place);
+
+/* For a member whose primary key has a row. */
+extern void mlc_vote_cast_member(HTAB *votes, uint64 list, MlcLikeness likeness);
+
+/* Is it of a member of a list that seems to hold the rows of another table? */
+extern bool mlc_vote_is_foreign(HTAB *votes, const MlcFieldMatch *match);
+
 /* Returns the first MlcFieldMatch that shows its value to be stale, or NULL. */
 extern const MlcFieldMatch *mlc_vote_stale_field(HTAB *votes, List *matches);
-
-/* Marks shifted times as unequal where most values have no shift.  Returns whether there were any. */
-extern bool mlc_vote_reject_shifts(HTAB *votes, List *matches);
 
 #endif							/* MLC_AUDIT_VOTE_H */

@@ -1,0 +1,256 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/compare/members.c
+ *	  Compares a cached value that holds several rows, each with the row of its primary key.
+ *
+ * A member is an object with the primary key and more than half of the columns.  It may lie in
+ * an array, in an object by id, in a Redis hash, or alone.  Rows that a value lacks are not
+ * looked for, since the application may have filtered or limited them.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "audit/compare/members.h"
+#include "audit/compare/nested.h"
+#include "base/list.h"
+#include "common/hashfn.h"
+#include "miscadmin.h"
+#include "utils/memutils.h"
+
+#define MEMBERS_AT_ONCE 128
+#define EXACT_DIGITS 15			/* of a number that may have been a double */
+
+struct MlcMembers
+{
+	const MlcTemplate *template;
+	MlcRowColumns *columns;
+	MlcRows    *rows;			/* by primary key */
+	MlcRowColumn *primary[MLC_KEY_MAX_COLUMNS];
+	MlcRowColumn *in_key[MLC_KEY_MAX_COLUMNS];	/* in the template's order */
+	bool		checks_key;		/* only one text of a key has a given row */
+};
+
+typedef struct ListMember
+{
+	MlcValuePart *part;
+	List	   *fields;
+	char	  **id;				/* the texts of its primary key */
+	bool		may_be_rounded; /* its id, which then has no row */
+} ListMember;
+
+/* A member that has been met in a value. */
+typedef struct MetMember
+{
+	uint64		id;				/* a hash of its place and primary key */
+	uint64		contents;
+} MetMember;
+
+MlcMembers *
+mlc_members_open(const MlcRule *rule, MlcRows *rows, MlcRowColumns *columns)
+{
+	MlcMembers *members;
+	List	   *names = NIL;
+
+	if (mlc_rows_are_unique(rows) || columns->nprimary == 0 || columns->nprimary > MLC_KEY_MAX_COLUMNS)
+		return NULL;
+	members = palloc0(sizeof(MlcMembers));
+	members->template = rule->template;
+	members->columns = columns;
+	members->checks_key = rule->template->ncolumns > 0 && mlc_rows_have_exact_keys(rows);
+	for (MlcRowColumn *column = columns->sorted; column < columns->sorted + columns->count; column++)
+	{
+		for (int i = 0; i < rule->template->ncolumns; i++)
+		{
+			if (strcmp(rule->template->columns[i], column->name) == 0)
+				members->in_key[i] = column;
+		}
+		if (!column->identifies)
+			continue;
+		members->primary[list_length(names)] = column;
+		names = lappend(names, column->name);
+	}
+	members->rows = mlc_rows_open_by_id(rows, names);
+	return members->rows ? members : NULL;
+}
+
+/* ---- the search ---- */
+
+/* Returns NULL if the part is no member. */
+static ListMember *
+member_of(const MlcMembers *members, MlcValuePart *part, List *fields)
+{
+	ListMember	member = {.part = part,.fields = fields};
+	int			found = 0;
+
+	if (!mlc_columns_are_most(members->columns, fields))
+		return NULL;
+	member.id = palloc(sizeof(char *) * members->columns->nprimary);
+	foreach_ptr(MlcNamedField, field, fields)
+	{
+		for (int i = 0; i < members->columns->nprimary; i++)
+		{
+			if (field->column != members->primary[i] || field->value.type == jbvNull || field->value.type == jbvBinary)
+				continue;
+			member.id[i] = pstrdup(mlc_scalar_text(&field->value));
+			member.may_be_rounded |= field->value.type == jbvNumeric && strlen(member.id[i]) > EXACT_DIGITS;
+			member.may_be_rounded |= mlc_scalar_is_moment(field->column->comparator);
+			found++;
+		}
+	}
+	return found == members->columns->nprimary ? memcpy(palloc(sizeof(member)), &member, sizeof(member)) : NULL;
+}
+
+/*
+ * A row counts once at each place, so that repeating it neither wins the vote nor multiplies
+ * the work.  A repetition with other contents makes the result incomplete.
+ */
+static bool
+is_repeated(const MlcMembers *members, HTAB *met, const ListMember *member, MlcRowObject *result)
+{
+	uint64		id = member->part->place;
+	uint64		contents = hash_bytes_extended((const unsigned char *) member->part->container, member->part->size, 0);
+	MetMember  *first;
+	bool		found;
+
+	for (int i = 0; i < members->columns->nprimary; i++)
+		id = hash_bytes_extended((const unsigned char *) member->id[i], (int) strlen(member->id[i]), id);
+	first = hash_search(met, &id, HASH_ENTER, &found);
+	if (!found)
+		first->contents = contents;
+	result->is_incomplete |= first->contents != contents;
+	return found;
+}
+
+/* An object outside lists may be their owner, such as the category of products, so the search goes on inside. */
+static List *
+find_members(const MlcMembers *members, MlcValuePart *root, MlcRowObject *result)
+{
+	HASHCTL		control = {.keysize = sizeof(uint64),.entrysize = sizeof(MetMember),.hcxt = CurrentMemoryContext};
+	HTAB	   *met = hash_create("mlcache members", MEMBERS_AT_ONCE, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	List	   *queue = list_make1(root);
+	List	   *found = NIL;
+
+	for (int i = 0; i < list_length(queue); i++)
+	{
+		MlcValuePart *part = list_nth(queue, i);
+		List	   *fields = mlc_columns_fields(members->columns, part->container);
+		ListMember *member = member_of(members, part, fields);
+
+		CHECK_FOR_INTERRUPTS();
+		mlc_object_place_by_id(part, fields);
+		if (member && !is_repeated(members, met, member, result))
+			found = lappend(found, member);
+		if (member == NULL && part->in_list && list_length(fields) >= MLC_OBJECT_LEAST_FIELDS)
+			result->is_incomplete = true;
+		if (member == NULL || !part->in_list)
+			queue = mlc_parts_append_inner(queue, part);
+	}
+	return found;
+}
+
+/* ---- comparing ---- */
+
+/* A row that has moved to another key shows that in no field, if the members lack the key's columns. */
+static MlcFieldMatch *
+match_key(const MlcMembers *members, const MlcCopy *copy, Jsonb *row, uint64 list)
+{
+	const char *texts[MLC_KEY_MAX_COLUMNS];
+	MlcFieldMatch *match = mlc_object_new_match(members->in_key[0], list + 1);
+
+	for (int i = 0; i < members->template->ncolumns; i++)
+	{
+		JsonbValue	stored;
+
+		texts[i] = mlc_columns_value(members->in_key[i], row, &stored) && stored.type != jbvNull ? mlc_scalar_text(&stored) : NULL;
+	}
+	match->is_equal = mlc_key_renders(members->template, texts, copy->key, copy->keylen);
+	match->may_be_stale = !match->is_equal;
+	return match;
+}
+
+/* Whether the member has a row counts as a match of its primary key. */
+static MlcRowObject
+compare_member(const MlcMembers *members, const MlcCopy *copy, const ListMember *member, const MlcRow *found, HTAB *votes)
+{
+	const MlcRowColumns *columns = members->columns;
+	uint64		list = mlc_vote_list_ballot(member->part->place);
+	Jsonb	   *row = found->state == MLC_ROW_FOUND ? mlc_nested_parse(found->payload, found->len) : NULL;
+	MlcFieldMatch *has_row = mlc_object_new_match(members->primary[0], list);
+	MlcRowObject object = mlc_object_begin(columns);
+	MlcLikeness likeness;
+
+	if (row == NULL && found->state != MLC_ROW_NONE)
+	{
+		object.marks[members->primary[0] - columns->sorted] = MLC_MARK_UNREAD;
+		return object;
+	}
+	if (row)
+	{
+		object = mlc_object_compare_member(columns, member->part, member->fields, row, &likeness);
+		if (votes)
+			mlc_vote_cast_member(votes, list, likeness);
+	}
+	if (row && members->checks_key)
+	{
+		object.matches = lappend(object.matches, match_key(members, copy, row, list));
+		for (int i = 0; i < members->template->ncolumns; i++)
+			object.marks[members->in_key[i] - columns->sorted] |= MLC_MARK_COMPARED;
+	}
+	has_row->is_equal = row != NULL;
+	has_row->may_be_stale = row == NULL && !member->may_be_rounded;
+	object.matches = lappend(object.matches, has_row);
+	foreach_ptr(MlcFieldMatch, match, object.matches)
+		match->list = list;
+	return object;
+}
+
+static bool
+has_difference(const MlcRowObject *object)
+{
+	foreach_ptr(MlcFieldMatch, match, object->matches)
+	{
+		if (!match->is_equal)
+			return true;
+	}
+	return false;
+}
+
+MlcRowObject
+mlc_members_compare(MlcMembers *members, const MlcCopy *copy, MlcValuePart *root, HTAB *votes, uint64 *row_digest)
+{
+	MemoryContext context = CurrentMemoryContext;
+	MemoryContext scratch = AllocSetContextCreate(context, "mlcache member", ALLOCSET_DEFAULT_SIZES);
+	MlcRowObject result = mlc_object_begin(members->columns);
+	MlcCopy    *rows = palloc(sizeof(MlcCopy) * MEMBERS_AT_ONCE);
+	List	   *found = find_members(members, root, &result);
+
+	*row_digest = 0;
+	for (int from = 0; from < list_length(found); from += MEMBERS_AT_ONCE)
+	{
+		int			n = Min(MEMBERS_AT_ONCE, list_length(found) - from);
+		char	  **ids[MEMBERS_AT_ONCE];
+
+		for (int i = 0; i < n; i++)
+			ids[i] = ((ListMember *) list_nth(found, from + i))->id;
+		mlc_rows_load_by_id(members->rows, ids, rows, n);
+		for (int i = 0; i < n; i++)
+		{
+			ListMember *member = list_nth(found, from + i);
+			MlcRowObject object;
+
+			CHECK_FOR_INTERRUPTS();
+			MemoryContextSwitchTo(scratch);
+			object = compare_member(members, copy, member, &rows[i].row, votes);
+			MemoryContextSwitchTo(context);
+			mlc_object_merge(members->columns, &result, &object);
+			if (has_difference(&object))
+				*row_digest = hash_combine64(*row_digest, mlc_row_digest(&rows[i].row));
+			result.in_list |= member->part->in_list;
+			MemoryContextReset(scratch);
+		}
+	}
+	MemoryContextDelete(scratch);
+	members->columns->had_members |= result.in_list;
+	return result;
+}

@@ -1,0 +1,147 @@
+# compare() and audit() of values with several rows, and what an audit may cost.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use MlcSession;
+use Test::More;
+
+my $t = MlcKeys->new('compare_lists', conf => "mlcache.delete_delays = ''");
+my $lines = "string_agg(concat_ws(' ', key, class, field), ', ' ORDER BY key, field)";
+
+# Compares the lists that an aggregate makes of the old products.
+sub lists
+{
+	my ($list, $where) = @_;
+
+	return "SELECT $lines FROM mlcache.compare('product', 'list:{shelf}', (SELECT jsonb_object_agg('list:' || shelf, l)"
+	  . " FROM (SELECT shelf, $list AS l FROM cached WHERE ${\ ($where // 'true')} GROUP BY shelf) s))";
+}
+
+sub fill
+{
+	$t->redis->command('SET', split /\|/) for split /\n/, $t->sql("SELECT 'list:' || shelf, jsonb_agg(v) FROM cached GROUP BY shelf");
+	return;
+}
+
+# Shelf 3 gets a new price, 4 loses a product to 5, and 7 loses one for good.  Shelf 10 keeps one of two.
+$t->sql(<<'SQL');
+CREATE TABLE product (id int PRIMARY KEY, shelf int, name text, price int, sold bool);
+INSERT INTO product SELECT g, CASE WHEN g > 60 THEN 10 ELSE g % 10 END, 'Product ' || g, 100 + g, false FROM generate_series(1, 62) g;
+CREATE TABLE cached AS SELECT id, shelf, to_jsonb(p) - 'shelf' AS v FROM product p;
+CREATE ROLE app; GRANT SELECT ON cached TO app
+SQL
+like($t->messages(lists('jsonb_agg(v)')), qr/11 keys: 11 fresh\nDETAIL:  Rows that a list lacks were not looked for\.$/, 'true lists are fresh');
+$t->sql('UPDATE product SET price = 1 WHERE id IN (3, 13); UPDATE product SET shelf = 5 WHERE id = 4; DELETE FROM product WHERE id IN (7, 62)');
+
+my $stale = 'list:10 stale id, list:3 stale price, list:4 stale shelf, list:7 stale id';
+
+is($t->sql(lists($_)), $stale, "the members are found in $_")
+  for 'jsonb_agg(v)', "jsonb_agg(v || jsonb_build_object('shelf', shelf))", "jsonb_build_object('value', jsonb_agg(v)::text)",
+  'jsonb_object_agg(id, v)', "jsonb_agg(jsonb_build_object('node', v))", 'jsonb_agg(v) || jsonb_agg(v)',
+  "jsonb_build_object('id', shelf + 100, 'name', 'Shelf', 'products', jsonb_agg(v))";
+like($t->messages(lists($_)), qr/11 keys: 11 not comparable/, "but not in $_")
+  for "jsonb_agg(v - 'id')", "jsonb_agg(v - 'name' - 'sold')", q{jsonb_agg(v || '{"id": "x"}')}, 'jsonb_agg(id)';
+like($t->messages(lists($_, 'shelf = 1')), qr/1 not comparable/, "a list is not fresh in part: $_")
+  for q{jsonb_agg(v) || '{"id": 2, "price": 0}'}, q{jsonb_agg(v) || jsonb_agg(v || '{"price": 0}')};
+is($t->sql(lists('jsonb_agg(v)', 'shelf = 7')), 'list:7 differs id', 'a few members prove nothing');
+like($t->messages('BEGIN; UPDATE product SET price = 0; ' . lists('jsonb_agg(v)')), qr/11 keys: 11 differs/, 'all prices may have changed');
+is($t->sql("SELECT $lines FROM mlcache.compare('product', 'all', (SELECT jsonb_build_object('all', jsonb_agg(v)) FROM cached))"),
+	'all stale id, all stale price', 'a template may have no column');
+is($t->sql(<<"SQL"), 'all stale n', 'a primary key may have two columns, any spelling, and name the members');
+CREATE TABLE pair (a uuid, b bigint, n int, PRIMARY KEY (a, b));
+INSERT INTO pair SELECT md5(g::text)::uuid, g, g FROM generate_series(1, 20) g;
+SELECT $lines FROM mlcache.compare('pair', 'all', (SELECT jsonb_build_object('all', jsonb_object_agg(upper(a::text),
+	jsonb_build_object('a', upper(a::text), 'b', b::text, 'n', greatest(n, 2)))) FROM pair))
+SQL
+is($t->sql(<<"SQL"), 'all differs a', 'an id that JavaScript has rounded is not stale');
+UPDATE pair SET b = 9007199254740993 WHERE n = 1;
+SELECT $lines FROM mlcache.compare('pair', 'all', (SELECT jsonb_build_object('all', jsonb_agg(jsonb_build_object('a', a, 'b', b::float8, 'n', n))) FROM pair))
+SQL
+
+# ---------- the rows of other tables ----------
+
+my $review = "jsonb_build_object('id', id, 'name', 'Reviewer', 'sold', id = 5, 'stars', 3)";
+
+like($t->messages(lists("jsonb_agg($_)")), qr/11 keys: 11 not comparable/, "another table's rows are not accused: $_")
+  for $review, "$review || jsonb_build_object('id', id + 1000)", "$review || jsonb_build_object('shelf', shelf)";
+like($t->messages("SELECT mlcache.compare('product', 'p:{id}', jsonb_object_agg('p:' || id, (SELECT jsonb_agg($review) FROM cached))) FROM product"),
+	qr/60 keys: 60 not comparable/, '...nor one of them that has the id of the key');
+
+# ---------- privileges ----------
+
+for my $case (
+	[ 'GRANT SELECT ON product TO app', qr/7 fresh, 4 stale/ ],
+	[ 'GRANT SELECT (shelf, name, price, sold) ON product TO app', qr/11 not comparable/ ],
+	[ 'GRANT SELECT (id, shelf, name, sold) ON product TO app', qr/3 stale, 8 not comparable\n.*never compared: price/ ],
+	[ 'GRANT SELECT ON product TO app; ALTER TABLE product ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON product USING (id NOT IN (3, 13))',
+		qr/7 fresh, 1 stale, 3 not comparable/ ])
+{
+	like($t->messages("BEGIN; $case->[0]; SET ROLE app; " . lists('jsonb_agg(v)')), $case->[1], "rights after '$case->[0]'");
+}
+
+# ---------- Redis ----------
+
+my $in_redis = "SELECT $lines FROM mlcache.compare('product', 'list:{shelf}')";
+my $audit = "SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlcache.audit('product', repair => true)";
+
+$t->apply("SELECT mlcache.attach('product', 'list:{shelf}', action => 'delete'), mlcache.attach('pair', 'pair:{b}')");
+$t->redis->command('HSET', split /\|/) for split /\n/, $t->sql("SELECT 'list:' || shelf, v ->> 'name', v FROM cached");
+is($t->sql($in_redis), $stale, 'the values of a hash are members');
+is($t->sql($audit), $stale =~ s/stale \w+/stale/gr, 'an audit finds the same');
+$t->quiesce;
+is($t->present(map { "list:$_" } 2 .. 5), 'list:2,list:5', '...and repairs it');
+$t->apply("SELECT mlcache.detach('product')");
+
+my $session = MlcSession->new($t);
+my $hold = $t->hold('compare-second-look');
+
+fill();
+$session->ask("SET mlcache.fault_points = 'compare-second-look=wait';");
+$session->begin("SET client_min_messages = error; $in_redis \\gset\n");
+$t->wait_held('compare-second-look');
+$t->redis->command('DEL', 'list:10');
+$t->sql('UPDATE product SET price = 2 WHERE id = 3; UPDATE product SET price = price WHERE id = 17');
+$hold->quit;
+is($session->ask(q{SELECT :'string_agg';}), 'list:3 differs price, list:4 stale shelf, list:7 stale id',
+	'a member that is written between the looks is not stale, and hides no other');
+$session->quit;
+
+# ---------- costs ----------
+
+my $peak = q{SELECT substring(pg_read_file('/proc/self/status') FROM 'VmHWM:\s*(\d+)')::int / 1024};
+
+$t->sql("CREATE TABLE post (id int PRIMARY KEY, author text, body text); INSERT INTO post VALUES (1, 'Ann', repeat('Many words. ', 10000))");
+for my $case (
+	[ 'p:{id}', 'p:1', "jsonb_agg(jsonb_build_object('author', 'Bob', 'body', 'A comment of usual length'))", 3000 ],
+	[ 'p:{id}', 'p:1', "jsonb_agg(jsonb_build_object('id', 1, 'body', 'A comment of usual length'))", 3000 ],
+	[ 'p:{author}', 'p:Ann', "jsonb_agg(jsonb_build_object('id', 1, 'body', 'Comment ' || g))", 3000 ],
+	[ 'p:{id}', 'p:1', "jsonb_agg('[1]'::text)", 80_000 ])
+{
+	my ($template, $key, $value, $count) = @$case;
+	my ($before, $after) = split /\n/, $t->sql("CREATE TEMP TABLE given AS SELECT jsonb_build_object('$key', $value) AS v FROM generate_series(1, $count) g;"
+		  . " $peak; SELECT FROM given, mlcache.compare('post', '$template', v) HAVING false; $peak");
+
+	cmp_ok($after - $before, '<', 60, "megabytes for $value under $template");
+}
+
+$t->sql(<<'SQL');
+CREATE TABLE part (id int PRIMARY KEY, n int) PARTITION BY HASH (id);
+CREATE TABLE part_0 PARTITION OF part FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+CREATE TABLE part_1 PARTITION OF part FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+INSERT INTO part SELECT g, g FROM generate_series(1, 2000) g;
+SELECT mlcache.attach('part', 'part:{id}')
+SQL
+$t->quiesce;
+$t->sql("SELECT count(mlcache.get('part:' || id)) FROM part, generate_series(1, 3)");
+for my $call ("audit('part')", "compare('part', 'part:{id}')")
+{
+	my $said = $t->messages("SET client_min_messages = log; SET log_planner_stats = on; SELECT FROM mlcache.$call");
+
+	like($said, qr/: 2000 fresh/, "$call of partitions");
+	cmp_ok(scalar(() = $said =~ /PLANNER STATISTICS/g), '<=', 4, '...plans once, not for each page');
+}
+$t->stop;
+
+done_testing();
