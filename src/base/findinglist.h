@@ -158,6 +158,10 @@ MLC_FINDING(REDIS_TAKEN, "Redis used by another database", REDIS, CRITICAL, ALER
 			"of it.")
 MLC_FINDING(OLD_REDIS_NOT_CLEARED, "old Redis not cleared", REDIS, WARNING, QUOTING, 60,
 			"A Redis that is no longer used still has entries, which may be stale.")
+MLC_FINDING(OTHER_CLUSTER, "node of another cluster", REDIS, WARNING, ALERT, 30,
+			"An address in the url, or of a master, [leads to another Redis Cluster](redis.md#which-cluster-is-yours).")
+MLC_FINDING(CLUSTER_RIGHTS, "cluster rights missing", REDIS, WARNING, NO_ALERT, 10,
+			"A master refuses commands that [spare the cluster purges](redis.md#resharding-and-outages-in-a-cluster).")
 MLC_FINDING(ARMING_RAN_OUT, "arming ran out", REDIS, WARNING, ALERT, 10,
 			"A Redis master has stopped serving hits after its [`arming_timeout`](redis.md#options), because "
 			"the relay's second connection to it fails.")

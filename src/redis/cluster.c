@@ -18,10 +18,14 @@
  */
 #include "postgres.h"
 
+#include "base/list.h"
 #include "base/utf8.h"
+#include "miscadmin.h"
 #include "redis/calls.h"
 #include "redis/cluster.h"
+#include "redis/members.h"
 #include "redis/open.h"
+#include "shm/trouble.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
 
@@ -95,24 +99,6 @@ mlc_cluster_tag(int slot)
 
 /* ---------- the map ---------- */
 
-/*
- * Where a node of CLUSTER SLOTS is reached.  No endpoint means the host that was
- * asked.  "?" stands for a host name that was not announced, and the node's
- * address is then among its further properties.
- */
-static const char *
-host_of(MlcReply *node, const char *asked)
-{
-	MlcReply   *host = node->elements[0];
-	const char *ip = node->nelements > 3 ? mlc_reply_field(node->elements[3], "ip") : NULL;
-
-	if (host->type != MLC_REPLY_STRING || host->len == 0)
-		return asked;
-	if (strcmp(host->str, "?") != 0)
-		return host->str;
-	return ip && ip[0] != '\0' ? ip : asked;
-}
-
 /* The place of a node in the map, which it gets if it has none; -1: no room. */
 static int
 find_node(MlcClusterMap *map, MlcReply *node, const char *asked)
@@ -124,7 +110,7 @@ find_node(MlcClusterMap *map, MlcReply *node, const char *asked)
 	if (node->type != MLC_REPLY_ARRAY || node->nelements < 2 ||
 		node->elements[1]->type != MLC_REPLY_INTEGER)
 		return -1;
-	host = host_of(node, asked);
+	host = mlc_members_host(node, asked);
 	port = node->elements[1]->integer;
 	for (int i = 0; i < map->nnodes; i++)
 		if (map->nodes[i].port == port && strcmp(map->nodes[i].host, host) == 0)
@@ -160,20 +146,21 @@ take_range(MlcClusterMap *map, MlcReply *range, const char *asked)
 }
 
 static MlcClusterMap *
-ask_for_map(MlcConn *conn, char **error, MlcRedisError *kind)
+ask_for_map(const MlcRedisOptions *options, MlcConn *conn, char **error, MlcRedisError *kind)
 {
 	MlcReply   *reply = mlc_conn_open(conn) ? mlc_command_simple(conn, "CLUSTER", "SLOTS", NULL) : NULL;
 
 	*kind = mlc_conn_error_kind(conn);
 	if (reply)
-		return mlc_cluster_read(reply, mlc_conn_host(conn), error);
+		return mlc_cluster_read(options, conn, reply, error, kind);
 	*error = pstrdup(mlc_conn_error(conn));
 	return NULL;
 }
 
 MlcClusterMap *
-mlc_cluster_read(MlcReply *reply, const char *asked, char **error)
+mlc_cluster_read(const MlcRedisOptions *options, MlcConn *conn, MlcReply *reply, char **error, MlcRedisError *kind)
 {
+	const char *asked = mlc_conn_host(conn);
 	MlcClusterMap *map;
 
 	*error = NULL;
@@ -204,7 +191,19 @@ mlc_cluster_read(MlcReply *reply, const char *asked, char **error)
 		*error = pstrdup("No node of the cluster has slots.");
 		return NULL;
 	}
-	return map;
+	map->members = mlc_members_read(reply, asked);
+	*error = mlc_members_refuse(mlc_members_known(options->members_key), map->members, asked, mlc_conn_port(conn));
+	if (*error == NULL)
+		return map;
+	*kind = MLC_REDIS_OTHER_CLUSTER;
+	return NULL;
+}
+
+void
+mlc_cluster_adopt(const MlcRedisOptions *options, const MlcClusterMap *map)
+{
+	mlc_members_store(options->members_key, map->members);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_OTHER_CLUSTER, NULL);
 }
 
 bool
@@ -233,6 +232,17 @@ mlc_cluster_same_node(const MlcNode *a, const MlcNode *b)
 	return a->port == b->port && strcmp(a->host, b->host) == 0;
 }
 
+bool
+mlc_cluster_is_among(const MlcNode *node, List *addresses)
+{
+	foreach_ptr(MlcSeed, address, addresses)
+	{
+		if (address->port == node->port && strcmp(address->host, node->host) == 0)
+			return true;
+	}
+	return false;
+}
+
 MlcClusterMap *
 mlc_cluster_ask_node(const MlcRedisOptions *options, const MlcNode *node,
 					 char **error, MlcRedisError *kind)
@@ -244,36 +254,73 @@ mlc_cluster_ask_node(const MlcRedisOptions *options, const MlcNode *node,
 	MlcClusterMap *map;
 
 	mlc_cluster_options(options, node, &its);
-	map = ask_for_map(mlc_conn_create(context, &its), error, kind);
+
+	/* The map shows whose node it is, so the login need not ask. */
+	its.members_key = 0;
+	map = ask_for_map(options, mlc_conn_create(context, &its), error, kind);
 	MemoryContextDelete(context);
 	return map;
+}
+
+/* A search for a node that gives its map. */
+typedef struct MapSearch
+{
+	const MlcRedisOptions *options;
+	List	   *asked;			/* of MlcSeed */
+	MlcClusterMap *map;
+	char	   *error;
+	MlcRedisError kind;
+} MapSearch;
+
+static void
+try_address(MapSearch *search, char *host, int port)
+{
+	MlcNode		node = {host, port, 0};
+	MlcSeed    *address;
+	char	   *error;
+	MlcRedisError kind;
+
+	if (search->map || mlc_cluster_is_among(&node, search->asked))
+		return;
+	address = palloc(sizeof(MlcSeed));
+	address->host = host;
+	address->port = port;
+	search->asked = lappend(search->asked, address);
+	search->map = mlc_cluster_ask_node(search->options, &node, &error, &kind);
+
+	/* Another cluster tells more than a node that is down. */
+	if (search->map || search->kind != MLC_REDIS_OTHER_CLUSTER)
+	{
+		search->error = error;
+		search->kind = kind;
+	}
 }
 
 MlcClusterMap *
 mlc_cluster_ask(const MlcRedisOptions *options, MlcConn *conn,
 				MlcClusterMap *old, char **error, MlcRedisError *kind)
 {
-	MlcClusterMap *map = NULL;
-	MlcRedisError ignored;
+	MapSearch	search = {.options = options};
+	const char *known;
 
-	kind = kind ? kind : &ignored;
-	*error = NULL;
-	*kind = MLC_REDIS_NO_ERROR;
 	if (conn && mlc_conn_is_open(conn))
-		map = ask_for_map(conn, error, kind);
-	for (int i = 0; old && map == NULL && i < old->nnodes; i++)
-		map = mlc_cluster_ask_node(options, &old->nodes[i], error, kind);
-	for (int i = 0; map == NULL && i < options->nseeds; i++)
-	{
-		MlcNode		seed = {options->seeds[i].host, options->seeds[i].port, 0};
-		bool		asked = false;
+		search.map = ask_for_map(options, conn, &search.error, &search.kind);
+	for (int i = 0; old && i < old->nnodes; i++)
+		try_address(&search, old->nodes[i].host, old->nodes[i].port);
+	for (int i = 0; i < options->nseeds; i++)
+		try_address(&search, options->seeds[i].host, options->seeds[i].port);
 
-		for (int j = 0; old && j < old->nnodes; j++)
-			asked |= mlc_cluster_same_node(&seed, &old->nodes[j]);
-		if (!asked)
-			map = mlc_cluster_ask_node(options, &seed, error, kind);
+	/* Nobody may take that cluster for ours made anew while ours is there. */
+	known = search.kind == MLC_REDIS_OTHER_CLUSTER ? mlc_members_known(options->members_key) : NULL;
+	if (known)
+	{
+		foreach_ptr(MlcSeed, member, mlc_members_addresses(known))
+			try_address(&search, member->host, member->port);
 	}
-	return map;
+	*error = search.error;
+	if (kind)
+		*kind = search.kind;
+	return search.map;
 }
 
 /* ---------- redirections ---------- */

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "nodes/pg_list.h"
 #include "redis/conn.h"
 
 #define MLC_SLOTS 16384
@@ -29,6 +30,7 @@ typedef struct MlcClusterMap
 	int			nnodes;
 	MlcNode		nodes[MLC_MAX_NODES];
 	uint8		owner[MLC_SLOTS];	/* index of a node, or MLC_NO_NODE */
+	char	   *members;		/* as in redis/members.h */
 } MlcClusterMap;
 
 /* The slot of a key: CRC16 of its hash tag, or of the whole of it. */
@@ -39,22 +41,26 @@ extern uint32 mlc_cluster_tag(int slot);
 
 /*
  * Asks a node for the map, over a connection made for this one question.  NULL with
- * *error and *kind when it does not answer, is in no cluster, or has more masters than
- * we can name.  All is in the current context.  Never throws for trouble with the network.
+ * *error and *kind when it does not answer, is in no cluster or another than the known one, or
+ * has more masters than we can name.  All is in the current context.  Never throws for trouble with the network.
  */
 extern MlcClusterMap *mlc_cluster_ask_node(const MlcRedisOptions *options,
 										   const MlcNode *node, char **error, MlcRedisError *kind);
 
-/* What CLUSTER SLOTS has answered; asked: the host of the node that did. */
-extern MlcClusterMap *mlc_cluster_read(MlcReply *reply, const char *asked,
-									   char **error);
+/* The same from the answer to CLUSTER SLOTS that came over a connection.  *kind is set only for another cluster. */
+extern MlcClusterMap *mlc_cluster_read(const MlcRedisOptions *options, MlcConn *conn, MlcReply *reply,
+									   char **error, MlcRedisError *kind);
+
+/* Makes the cluster of this map the known one, in place of another. */
+extern void mlc_cluster_adopt(const MlcRedisOptions *options, const MlcClusterMap *map);
 
 /* Does the server run in cluster mode?  False where it does not say. */
 extern bool mlc_cluster_is_one(MlcConn *conn);
 
 /*
  * The same, from the first that answers of these: a connection (NULL: none),
- * or else new ones to nodes of an older map (NULL: none) or to the seeds.  kind may be NULL.
+ * or else new ones to nodes of an older map (NULL: none) or to the seeds.  If one of them
+ * belongs to another cluster, all known nodes are tried too.  kind may be NULL.
  */
 extern MlcClusterMap *mlc_cluster_ask(const MlcRedisOptions *options, MlcConn *conn,
 									  MlcClusterMap *old, char **error, MlcRedisError *kind);
@@ -74,5 +80,8 @@ extern bool mlc_cluster_has_moved(const MlcReply *reply);
 
 /* The same place? */
 extern bool mlc_cluster_same_node(const MlcNode *a, const MlcNode *b);
+
+/* Is it at one of these addresses (MlcSeed)? */
+extern bool mlc_cluster_is_among(const MlcNode *node, List *addresses);
 
 #endif							/* MLC_REDIS_CLUSTER_H */

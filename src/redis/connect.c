@@ -26,6 +26,7 @@
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
 #include "redis/connect.h"
+#include "redis/members.h"
 #include "redis/resolve.h"
 #include "redis/tls.h"
 #include "redis/wire.h"
@@ -207,6 +208,12 @@ begin_login(MlcConn *conn)
 		argv[0] = "ROLE";
 		mlc_conn_append(conn, 1, argv, NULL);
 	}
+	else if (options->members_key != 0)
+	{
+		argv[0] = "CLUSTER";
+		argv[1] = "SLOTS";
+		mlc_conn_append(conn, 2, argv, NULL);
+	}
 
 	conn->login = login->password != NULL ? MLC_LOGIN_AUTH :
 		options->database != 0 ? MLC_LOGIN_SELECT : MLC_LOGIN_PING;
@@ -229,6 +236,28 @@ accept_role(MlcConn *conn, const MlcReply *reply)
 		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE,
 						   "Redis at %s is not the master", conn->where);
 	return false;
+}
+
+/* The address may have passed to a node of another cluster. */
+static bool
+accept_slots(MlcConn *conn, const MlcReply *reply)
+{
+	const MlcRedisOptions *options = &conn->options;
+	const char *known = mlc_members_known(options->members_key);
+	const char *refusal;
+
+	if (known == NULL)
+		return true;
+	if (reply->nelements == 0)
+	{
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE, "Redis at %s does not name the masters of a cluster: %s",
+						   conn->where, reply->type == MLC_REPLY_ERROR ? reply->str : "it knows of none");
+		return false;
+	}
+	refusal = mlc_members_refuse(known, mlc_members_read(reply, options->host), options->host, options->port);
+	if (refusal)
+		mlc_wire_set_error(conn, MLC_REDIS_OTHER_CLUSTER, UNREACHABLE, "%s", refusal);
+	return refusal == NULL;
 }
 
 void
@@ -274,8 +303,15 @@ accept_login(MlcConn *conn, const MlcReply *reply)
 
 		case MLC_LOGIN_NAME:
 			/* A connection serves without a name, too. */
-			conn->login = conn->options.sentinel != NULL ? MLC_LOGIN_ROLE : MLC_LOGIN_DONE;
+			if (conn->options.sentinel != NULL)
+				conn->login = MLC_LOGIN_ROLE;
+			else
+				conn->login = conn->options.members_key != 0 ? MLC_LOGIN_SLOTS : MLC_LOGIN_DONE;
 			return true;
+
+		case MLC_LOGIN_SLOTS:
+			conn->login = MLC_LOGIN_DONE;
+			return accept_slots(conn, reply);
 
 		case MLC_LOGIN_ROLE:
 			conn->login = MLC_LOGIN_DONE;

@@ -17,10 +17,7 @@
 #include "base/list.h"
 #include "common/hashfn.h"
 #include "lib/stringinfo.h"
-#include "redis/connect.h"
 #include "redis/node.h"
-#include "redis/open.h"
-#include "utils/memutils.h"
 
 /* The fields of a line of CLUSTER NODES. */
 #define FIELD_ADDRESS 1
@@ -29,7 +26,6 @@
 #define FIELD_SLOTS 8
 
 #define RUN_ID_LEN 40
-#define OUTSIDER_TIMEOUT 2000	/* ms at most */
 
 /* Atomic migrations talk in CLUSTER SYNCSLOTS. */
 static const char *const moving_commands[] = {
@@ -133,7 +129,6 @@ mlc_node_read_info(MlcNodeStatus *status, const MlcReply *reply)
 	/* Keys that came one by one may have left atomically. */
 	if (status->arrivals > 0)
 		status->departures += calls_of(reply->str, "cluster|syncslots");
-	status->flushes = calls_of(reply->str, "flushall") + calls_of(reply->str, "flushdb");
 	status->fcalls = calls_of(reply->str, "fcall") + calls_of(reply->str, "fcall_ro");
 	return true;
 }
@@ -197,44 +192,42 @@ mlc_node_read_nodes(MlcNodeStatus *status, const MlcReply *reply)
 	return false;
 }
 
-bool
-mlc_node_ask(MlcConn *conn, MlcNodeStatus *status)
+void
+mlc_node_begin_status(MlcNodeStatus *status, MlcConn *conn)
 {
 	memset(status, 0, sizeof(MlcNodeStatus));
 	strlcpy(status->host, mlc_conn_host(conn), sizeof(status->host));
 	status->port = mlc_conn_port(conn);
 	status->open_slot = status->stray_slot = MLC_NO_SLOT;
+}
+
+bool
+mlc_node_ask(MlcConn *conn, MlcNodeStatus *status)
+{
+	mlc_node_begin_status(status, conn);
 	(void) mlc_node_read_info(status, mlc_call_ask(conn, mlc_node_info_call()));
 	return mlc_node_read_nodes(status, mlc_call_ask(conn, mlc_node_nodes_call()));
 }
 
-static bool
-is_master_with_keys(MlcConn *conn)
+MlcCall *
+mlc_node_keyspace_call(void)
 {
-	MlcReply   *reply = mlc_command_simple(conn, "INFO", "replication", "keyspace", NULL);
+	MlcCall    *call = mlc_call_plain("INFO", "s");
 
-	return reply && reply->type == MLC_REPLY_STRING && strstr(reply->str, "\nrole:master") && strstr(reply->str, ":keys=");
+	mlc_command_add_cstr(&call->cmd, "replication");
+	mlc_command_add_cstr(&call->cmd, "keyspace");
+	return call;
 }
 
-MlcNodeStatus *
-mlc_node_ask_outsider(const MlcRedisOptions *options, const MlcNode *node)
+void
+mlc_node_read_keyspace(MlcNodeStatus *status, const MlcReply *reply)
 {
-	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache node", ALLOCSET_SMALL_SIZES);
-	MlcNodeStatus *status = palloc0(sizeof(MlcNodeStatus));
-	MlcRedisOptions its;
-	MlcConn    *conn;
+	if (status->slots != 0 || reply->type != MLC_REPLY_STRING)
+		return;
 
-	mlc_cluster_options(options, node, &its);
-	its.connect_timeout = Min(its.connect_timeout, OUTSIDER_TIMEOUT);
-	its.timeout = Min(its.timeout, OUTSIDER_TIMEOUT);
-	conn = mlc_conn_create(context, &its);
-
-	/* A master that has given its last slot away becomes a replica. */
-	mlc_connect_allow_loading(conn);
-	if (mlc_conn_open(conn) && mlc_node_ask(conn, status) && status->slots == 0 && is_master_with_keys(conn))
+	/* Valkey's other databases hold no keys of ours. */
+	if (strstr(reply->str, "\nrole:master") && strstr(reply->str, "\ndb0:keys="))
 		status->stray_slot = MLC_ANY_SLOT;
-	MemoryContextDelete(context);
-	return status->process != 0 ? status : NULL;
 }
 
 bool
@@ -246,40 +239,58 @@ mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was)
 		!mlc_node_is_unchanged(was, &is);
 }
 
-static bool
-has_node(List *nodes, const MlcNode *wanted)
+/* The address is "ip:port@bus port,host name,further fields".  Returns "" if it has no name. */
+static char *
+host_name_of(List *fields)
 {
-	foreach_ptr(MlcNode, node, nodes)
-	{
-		if (mlc_cluster_same_node(node, wanted))
-			return true;
-	}
-	return false;
+	const char *comma = strchr(list_nth(fields, FIELD_ADDRESS), ',');
+
+	return comma ? pnstrdup(comma + 1, strcspn(comma + 1, ",")) : pstrdup("");
+}
+
+/* NULL: it has no address. */
+static MlcNamedNode *
+named_node(List *fields, bool prefers_name)
+{
+	const char *address = list_nth(fields, FIELD_ADDRESS);
+	char	   *ip = pnstrdup(address, strcspn(address, "@"));
+	char	   *colon = strrchr(ip, ':');
+	char	   *name = host_name_of(fields);
+	MlcNamedNode *node = palloc0(sizeof(MlcNamedNode));
+
+	if (colon == NULL)
+		return NULL;
+	*colon = '\0';
+	node->id = linitial(fields);
+	node->address.host = name[0] != '\0' && (prefers_name || ip[0] == '\0') ? name : ip;
+	node->address.port = (int) strtol(colon + 1, NULL, 10);
+	return node->address.host[0] != '\0' && node->address.port != 0 ? node : NULL;
 }
 
 List *
-mlc_node_add_slotless_masters(List *masters, const char *text)
+mlc_node_slotless_masters(const char *text, const char *asked)
 {
+	List	   *slotless = NIL;
+	List	   *masters = NIL;
+	bool		prefers_names = false;
+
 	foreach_ptr(char, line, split(text, "\r\n"))
 	{
 		List	   *fields = split(line, " ");
-		MlcNode    *node;
-		char	   *colon;
 
-		if (list_length(fields) != FIELD_SLOTS || !has_flag(fields, "master") || has_flag(fields, "fail") ||
-			has_flag(fields, "fail?"))
+		/* If this node goes by its host name, so do the others. */
+		if (has_flag(fields, "myself"))
+			prefers_names = strcmp(host_name_of(fields), asked) == 0;
+		if (has_flag(fields, "fail") || has_flag(fields, "fail?"))
 			continue;
+		if (list_length(fields) == FIELD_SLOTS && has_flag(fields, "master"))
+			slotless = lappend(slotless, fields);
+	}
+	foreach_ptr(List, fields, slotless)
+	{
+		MlcNamedNode *node = named_node(fields, prefers_names);
 
-		/* The address is "ip:port@bus port,host name". */
-		node = palloc0(sizeof(MlcNode));
-		node->host = list_nth(fields, FIELD_ADDRESS);
-		node->host[strcspn(node->host, "@")] = '\0';
-		colon = strrchr(node->host, ':');
-		if (colon == NULL || colon == node->host)
-			continue;
-		*colon = '\0';
-		node->port = (int) strtol(colon + 1, NULL, 10);
-		if (!has_node(masters, node))
+		if (node)
 			masters = lappend(masters, node);
 	}
 	return masters;
@@ -309,15 +320,16 @@ mlc_node_find(List *statuses, uint64 process)
 
 #define NUMBER " " UINT64_FORMAT
 
+/* The 0 stands where release 1.8 has a number that is no longer used. */
 char *
 mlc_node_print(List *statuses)
 {
 	StringInfo	text = makeStringInfo();
 
 	foreach_ptr(MlcNodeStatus, status, statuses)
-		appendStringInfo(text, "\n%s %d %d %d" NUMBER NUMBER NUMBER NUMBER NUMBER NUMBER NUMBER NUMBER, status->host,
+		appendStringInfo(text, "\n%s %d %d %d" NUMBER NUMBER NUMBER NUMBER " 0" NUMBER NUMBER NUMBER, status->host,
 						 status->port, status->is_target, status->open_slot, status->process, status->moves, status->arrivals,
-						 status->departures, status->flushes, status->slots, status->epoch, status->foreign_keys);
+						 status->departures, status->slots, status->epoch, status->foreign_keys);
 	return text->data;
 }
 
@@ -326,8 +338,9 @@ mlc_node_parse(char *line)
 {
 	MlcNodeStatus *status = palloc0(sizeof(MlcNodeStatus));
 	char	   *at = strchr(line, ' ');
+	uint64		unused;
 	uint64	   *numbers[] = {
-		&status->process, &status->moves, &status->arrivals, &status->departures, &status->flushes, &status->slots,
+		&status->process, &status->moves, &status->arrivals, &status->departures, &unused, &status->slots,
 		&status->epoch, &status->foreign_keys
 	};
 

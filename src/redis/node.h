@@ -29,7 +29,6 @@ typedef struct MlcNodeStatus
 	uint64		moves;			/* that begin or end a migration */
 	uint64		arrivals;		/* of keys from another node */
 	uint64		departures;
-	uint64		flushes;
 	uint64		fcalls;			/* 0: it does not tell; falls with a reset */
 
 	/* From its own line of CLUSTER NODES. */
@@ -42,6 +41,16 @@ typedef struct MlcNodeStatus
 	int			stray_slot;		/* another's, of which it has keys */
 	uint64		foreign_keys;	/* in all such slots, even if it hides them */
 } MlcNodeStatus;
+
+/* A node as others name it. */
+typedef struct MlcNamedNode
+{
+	MlcNode		address;
+	char	   *id;				/* NULL: not known */
+} MlcNamedNode;
+
+/* Makes a status that knows only the address of this connection. */
+extern void mlc_node_begin_status(MlcNodeStatus *status, MlcConn *conn);
 
 extern MlcCall *mlc_node_info_call(void);
 extern MlcCall *mlc_node_nodes_call(void);
@@ -64,14 +73,15 @@ extern bool mlc_node_read_totals(MlcNodeStatus *status, const MlcReply *reply);
 /* Asks INFO and NODES over an idle connection, and waits.  False: CLUSTER NODES was not answered. */
 extern bool mlc_node_ask(MlcConn *conn, MlcNodeStatus *status);
 
-/* The same over a new connection, for a node that is not known to own a slot.  NULL: no answer. */
-extern MlcNodeStatus *mlc_node_ask_outsider(const MlcRedisOptions *options, const MlcNode *node);
+/* All keys of a master that owns no slot are strays.  read takes the reply, after that to NODES. */
+extern MlcCall *mlc_node_keyspace_call(void);
+extern void mlc_node_read_keyspace(MlcNodeStatus *status, const MlcReply *reply);
 
 /* May keys of an open slot have left the node, which had this status?  Asks INFO, and waits. */
 extern bool mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was);
 
-/* Adds the masters in a text of CLUSTER NODES that are up and own no slot to a list of MlcNode, each once. */
-extern List *mlc_node_add_slotless_masters(List *masters, const char *text);
+/* The masters (MlcNamedNode) that are up and own no slot, by the text of CLUSTER NODES that the host asked has given. */
+extern List *mlc_node_slotless_masters(const char *text, const char *asked);
 
 /* Has CLUSTER NODES shown this slot as open?  A status that was parsed has only its open_slot. */
 extern bool mlc_node_has_open(const MlcNodeStatus *status, int slot);

@@ -23,6 +23,7 @@
 #include "common/hashfn.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
+#include "redis/members.h"
 #include "redis/server.h"
 #include "rule/trust.h"
 #include "utils/builtins.h"
@@ -392,6 +393,8 @@ mlc_server_make(Oid dbid, Oid serverid, char *name, List *settings)
 	server->place = hash_text(server->ns, server->place);
 	if (server->options.sentinel)
 		server->place = hash_text(server->options.sentinel, server->place);
+	if (server->options.nseeds > 0)
+		server->options.members_key = mlc_members_key(serverid, server->place);
 	server->fingerprint = fingerprint.data;
 	return server;
 }

@@ -37,6 +37,7 @@ typedef struct MlcRedisOptions
 	int			timeout;		/* ms, for one reply to arrive */
 	int			nseeds;			/* of a Redis Cluster; 0: it is none */
 	MlcSeed    *seeds;
+	uint64		members_key;	/* see redis/members.h; 0: any cluster will do */
 	char	   *sentinel;		/* what Sentinel calls the master; NULL: none */
 	int			nsentinels;		/* who knows where it is */
 	MlcSeed    *sentinels;

@@ -21,14 +21,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/list.h"
 #include "commands/defrem.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
+#include "redis/datafile.h"
+#include "redis/members.h"
 #include "redis/visit.h"
 #include "storage/fd.h"
-
-#define DIRECTORY "mlcache"
 
 /* By MlcVisitNote.  No option has these names. */
 static const char *const notes[] = {"first purges", "cluster record"};
@@ -38,7 +39,7 @@ static const char *const endings[] = {"used", "moved", "left", "refused"};
 static char *
 path_of(const MlcVisit *visit)
 {
-	return psprintf(DIRECTORY "/%u-%u-%016llx-%016llx.%s", visit->dbid,
+	return psprintf(MLC_DATA_DIRECTORY "/%u-%u-%016llx-%016llx.%s", visit->dbid,
 					visit->serverid, (unsigned long long) visit->place,
 					(unsigned long long) visit->id, endings[visit->state]);
 }
@@ -64,26 +65,17 @@ parse_name(const char *name, MlcVisit *visit)
 	return false;
 }
 
-static void
-complain(const char *verb, const char *path)
-{
-	if (errno != ENOENT)
-		ereport(WARNING,
-				(errcode_for_file_access(),
-				 errmsg("mlcache: could not %s \"%s\": %m", verb, path)));
-}
-
 List *
 mlc_visit_list(Oid dbid)
 {
-	DIR		   *dir = AllocateDir(DIRECTORY);
+	DIR		   *dir = AllocateDir(MLC_DATA_DIRECTORY);
 	List	   *visits = NIL;
 	struct dirent *entry;
 	MlcVisit	visit;
 
 	if (dir == NULL && errno == ENOENT)
 		return NIL;
-	while ((entry = ReadDirExtended(dir, DIRECTORY, WARNING)) != NULL)
+	while ((entry = ReadDirExtended(dir, MLC_DATA_DIRECTORY, WARNING)) != NULL)
 		if (parse_name(entry->d_name, &visit) &&
 			(!OidIsValid(dbid) || visit.dbid == dbid))
 			visits = lappend(visits, memcpy(palloc(sizeof(visit)), &visit, sizeof(visit)));
@@ -105,45 +97,6 @@ mlc_visit_find(const MlcServer *server, MlcVisitState state)
 			return visit;
 	}
 	return NULL;
-}
-
-/* A file that cannot be read is empty. */
-static StringInfo
-read_file(const char *path)
-{
-	StringInfo	content = makeStringInfo();
-	FILE	   *file = AllocateFile(path, PG_BINARY_R);
-	char		buffer[1024];
-	size_t		n;
-
-	if (file == NULL)
-	{
-		complain("open", path);
-		return content;
-	}
-	while ((n = fread(buffer, 1, sizeof(buffer), file)) > 0)
-		appendBinaryStringInfo(content, buffer, n);
-	FreeFile(file);
-	return content;
-}
-
-static void
-write_file(const char *path, StringInfo content)
-{
-	char	   *temporary = psprintf(DIRECTORY "/%u.tmp", MyDatabaseId);
-	FILE	   *file;
-	bool		written;
-
-	if (MakePGDirectory(DIRECTORY) == 0)
-		fsync_fname(".", true);
-	else if (errno != EEXIST)
-		complain("create", DIRECTORY);
-	file = AllocateFile(temporary, PG_BINARY_W);
-	written = file && fwrite(content->data, content->len, 1, file) == 1;
-	if (file && FreeFile(file) == 0 && written)
-		(void) durable_rename(temporary, path, WARNING);
-	else
-		complain("write", temporary);
 }
 
 /* The next text of a record; "" behind the last. */
@@ -185,7 +138,7 @@ find_note(StringInfo content, MlcVisitNote kind)
 static void
 store(const MlcServer *server, const MlcVisit *visit, MlcVisitNote kind, const char *note)
 {
-	StringInfo	old = read_file(path_of(visit));
+	StringInfo	old = mlc_datafile_read(path_of(visit));
 	StringInfo	content = makeStringInfo();
 	ListCell   *lc;
 
@@ -207,7 +160,7 @@ store(const MlcServer *server, const MlcVisit *visit, MlcVisitNote kind, const c
 		add_text(content, text);
 	}
 	if (old->len != content->len || memcmp(old->data, content->data, old->len) != 0)
-		write_file(path_of(visit), content);
+		mlc_datafile_write(path_of(visit), psprintf(MLC_DATA_DIRECTORY "/%u.tmp", MyDatabaseId), content);
 }
 
 void
@@ -223,7 +176,7 @@ mlc_visit_note(const MlcServer *server, MlcVisitNote kind)
 {
 	MlcVisit   *visit = mlc_visit_find(server, MLC_VISIT_USED);
 
-	return find_note(visit ? read_file(path_of(visit)) : makeStringInfo(), kind);
+	return find_note(visit ? mlc_datafile_read(path_of(visit)) : makeStringInfo(), kind);
 }
 
 char *
@@ -233,7 +186,7 @@ mlc_visit_search_note(MlcVisitNote kind, const char *prefix)
 
 	foreach(lc, mlc_visit_list(MyDatabaseId))
 	{
-		char	   *note = find_note(read_file(path_of(lfirst(lc))), kind);
+		char	   *note = find_note(mlc_datafile_read(path_of(lfirst(lc))), kind);
 
 		if (note && strncmp(note, prefix, strlen(prefix)) == 0)
 			return note;
@@ -253,7 +206,7 @@ mlc_visit_set_note(const MlcServer *server, MlcVisitNote kind, const char *note)
 MlcServer *
 mlc_visit_server(const MlcVisit *visit)
 {
-	StringInfo	content = read_file(path_of(visit));
+	StringInfo	content = mlc_datafile_read(path_of(visit));
 	char	   *name = next_text(content);
 	List	   *settings = NIL;
 	MlcServer  *server;
@@ -278,14 +231,19 @@ mlc_visit_set_state(MlcVisit *visit, MlcVisitState state)
 
 	visit->state = state;
 	if (rename(from, path_of(visit)) != 0)
-		complain("rename", from);
+		mlc_datafile_complain("rename", from);
 }
 
 void
 mlc_visit_remove(const MlcVisit *visit)
 {
-	char	   *path = path_of(visit);
+	mlc_datafile_remove(path_of(visit));
 
-	if (unlink(path) != 0)
-		complain("remove", path);
+	/* A server that has returned to a url has two records of it. */
+	foreach_ptr(MlcVisit, other, mlc_visit_list(visit->dbid))
+	{
+		if (other->serverid == visit->serverid && other->place == visit->place)
+			return;
+	}
+	mlc_members_forget(mlc_members_key(visit->serverid, visit->place));
 }

@@ -44,6 +44,7 @@ typedef enum MlcConnLogin
 	MLC_LOGIN_PING,
 	MLC_LOGIN_NAME,
 	MLC_LOGIN_ROLE,				/* with Sentinel only */
+	MLC_LOGIN_SLOTS,			/* in a cluster only */
 	MLC_LOGIN_DONE
 } MlcConnLogin;
 

@@ -58,16 +58,36 @@ evict_rivals(MlcServer *server, const MlcRedisOptions *options, bool *any)
 	return NULL;
 }
 
+/* Makes the cluster that the url leads to the known one, and returns its map; or NULL with *error. */
+static MlcClusterMap *
+adopt_cluster(const MlcServer *server, char **error)
+{
+	MlcRedisOptions any = server->options;
+	MlcClusterMap *map;
+
+	any.members_key = 0;
+	map = mlc_cluster_ask(&any, NULL, NULL, error, NULL);
+	if (map)
+		mlc_cluster_adopt(&server->options, map);
+	return map;
+}
+
 static const char *
 evict_everywhere(MlcServer *server, bool *any)
 {
 	const char *wrong = NULL;
 	MlcClusterMap *map;
 	char	   *error;
+	MlcRedisError kind;
 
 	if (server->options.nseeds == 0)
 		return evict_rivals(server, &server->options, any);
-	map = mlc_cluster_ask(&server->options, NULL, NULL, &error, NULL);
+	map = mlc_cluster_ask(&server->options, NULL, NULL, &error, &kind);
+	if (kind == MLC_REDIS_OTHER_CLUSTER)
+	{
+		map = adopt_cluster(server, &error);
+		*any = true;
+	}
 	for (int i = 0; map && i < map->nnodes && wrong == NULL; i++)
 	{
 		MlcRedisOptions options;

@@ -9,6 +9,9 @@ and the relay restarts.  Once all changes are delivered, two things must hold:
 - When the relay has accepted a survey, the owner has no old entry.
 - An old entry that a purge of all has missed is no hit, even before the next survey.
 
+A flush is a restart with no data, since a survey fails at a master whose state is gone.  No node of
+another cluster appears, since a login refuses it (src/redis/members.c).
+
 Each scenario is explored intact, and then without each rule that it needs.  Prints TAP; -v adds
 the shortest counterexamples.  MLC_LONG adds two larger scenarios.
 """

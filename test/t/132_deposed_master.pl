@@ -67,6 +67,16 @@ $holders[1]->quit;
 # the new one first; it does not answer until then.
 my $rival = MlcCluster->new('rival', masters => 1, replicas => 0, seeds => 1)->start;
 ($new) = $rival->masters;
+
+# With the old one's id it counts as a node of the same cluster.
+my $nodes = PostgreSQL::Test::Utils::slurp_file("$new->{dir}/nodes.conf") =~ s/$new->{id}/$old->{id}/r;
+
+$new->stop;
+unlink "$new->{dir}/nodes.conf";
+PostgreSQL::Test::Utils::append_to_file("$new->{dir}/nodes.conf", $nodes);
+$new->{id} = $old->{id};
+$new->start;
+$rival->wait_ok(0);
 $new->command('CONFIG', 'SET', 'requirepass', 'not yet');
 my $position = $t->log_position;
 $t->sql("ALTER SERVER redis OPTIONS (SET url '" . $rival->url . ",127.0.0.1:$old->{port}')");

@@ -497,7 +497,10 @@ watch(MlcDestination *destination, bool tick)
 	bool		is_due = mlc_map_watch(destination, tick);
 
 	if (tick)
+	{
 		mlc_waiver_tick(destination->targets);
+		mlc_survey_report_rights(group);
+	}
 	if (tick && group->detours == NULL)
 		mlc_detour_hang_up(group);
 	foreach_ptr(MlcTarget, target, tick ? destination->targets : NIL)

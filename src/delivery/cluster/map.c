@@ -13,10 +13,15 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "common/pg_prng.h"
 #include "delivery/cluster/map.h"
+#include "delivery/cluster/rebuilt.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/joining.h"
 #include "delivery/deliver/pipeline.h"
+#include "miscadmin.h"
+#include "redis/members.h"
+#include "redis/visit.h"
 #include "shm/grants.h"
 #include "utils/memutils.h"
 
@@ -59,13 +64,14 @@ make_map(MlcGroup *group, MlcConn *conn, MlcReply *reply, char **error)
 	MemoryContext context = AllocSetContextCreate(group->destination.context, "mlcache map",
 												  ALLOCSET_SMALL_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
+	MlcDestination *destination = &group->destination;
 	MlcClusterMap *map;
 
+	destination->error_kind = MLC_REDIS_NO_ERROR;
 	if (reply)
-		map = mlc_cluster_read(reply, mlc_conn_host(conn), error);
+		map = mlc_cluster_read(&destination->server->options, conn, reply, error, &destination->error_kind);
 	else
-		map = mlc_cluster_ask(&group->destination.server->options, conn, group->map, error,
-							  &group->destination.error_kind);
+		map = mlc_cluster_ask(&destination->server->options, conn, group->map, error, &destination->error_kind);
 	MemoryContextSwitchTo(old);
 	if (map == NULL)
 	{
@@ -152,6 +158,19 @@ note_moves(MlcGroup *group, const MlcClusterMap *new)
 	return moved;
 }
 
+static void
+store_members(const MlcServer *server, const MlcClusterMap *map)
+{
+	/* The farewell has no database, and is about to remove them. */
+	if (!OidIsValid(MyDatabaseId))
+		return;
+
+	/* Their file goes with the record of the visit, so there must be one. */
+	if (mlc_members_known(server->options.members_key) == NULL && mlc_visit_find(server, MLC_VISIT_USED) == NULL)
+		mlc_visit_record(server, MLC_VISIT_USED, pg_prng_uint64(&pg_global_prng_state));
+	mlc_members_store(server->options.members_key, map->members);
+}
+
 bool
 mlc_map_take(MlcGroup *group, MlcClusterMap *map)
 {
@@ -161,6 +180,7 @@ mlc_map_take(MlcGroup *group, MlcClusterMap *map)
 	destination->moves += moved;
 	if (moved)					/* A mark may have passed the sweep by. */
 		pg_atomic_fetch_add_u64(&mlc_relay->sweeps, 1);
+	store_members(destination->server, map);
 	replace_map(&group->map, map);
 	replace_map(&group->news, NULL);
 	destination->unsure |= list_length(destination->targets) != map->nnodes;
@@ -181,7 +201,7 @@ read_news(MlcTarget *target, MlcReply *reply, void *arg)
 
 	if (map)
 		replace_map(&group->news, map);
-	return true;
+	return group->destination.error_kind != MLC_REDIS_OTHER_CLUSTER;
 }
 
 static void
@@ -307,6 +327,8 @@ mlc_map_discover(MlcDestination *destination)
 	MlcClusterMap *map = mlc_map_ask(group, &error);
 	bool		has_shrunk;
 
+	if (map == NULL && destination->error_kind == MLC_REDIS_OTHER_CLUSTER && mlc_rebuilt_take_up(destination->server))
+		map = mlc_map_ask(group, &error);
 	if (map == NULL)
 		return error;
 	(void) mlc_map_take(group, map);

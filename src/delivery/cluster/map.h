@@ -32,6 +32,7 @@ typedef struct MlcListing
 typedef struct MlcSurvey
 {
 	bool		is_asked;		/* answers are due */
+	bool		asks_slotless;	/* the targets have answered */
 	bool		is_new;			/* record.c has yet to act on them */
 	bool		is_final;		/* it came after all catch-ups */
 
@@ -83,6 +84,7 @@ typedef struct MlcGroup
 	int			informant;		/* number of the target to ask first */
 
 	MlcSurvey	survey;			/* of survey.c */
+	List	   *inquiries;		/* of slotless.c */
 	MlcRecord	record;			/* of record.c */
 	MlcListing	listing;		/* of listing.c */
 	MlcOwedKeys owed;			/* of owed.c */
@@ -125,6 +127,9 @@ typedef struct MlcMaster
 	MlcNodeStatus status;
 	char	   *nodes_text;		/* its last answer to CLUSTER NODES, or NULL */
 	bool		is_restricted;
+	bool		refuses_nodes;	/* at the last question, as the next two */
+	bool		refuses_count;
+	bool		refuses_info;
 	bool		seeks_strays;	/* in the next survey */
 	bool		is_surveyed;	/* over its present connection */
 	uint64		answers_due;	/* as mlc_pipeline_asked() counts */

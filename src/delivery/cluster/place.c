@@ -131,6 +131,22 @@ find_state(MlcTarget *target)
 	return true;
 }
 
+/* A state that has left with its hash slot is no loss. */
+static bool
+read_presence(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	return reply->type != MLC_REPLY_INTEGER || reply->integer == 1;
+}
+
+void
+mlc_place_check(MlcTarget *target)
+{
+	MlcCall    *call = mlc_call_plain("EXISTS", "i");
+
+	mlc_command_add_cstr(&call->cmd, state_key(target));
+	mlc_pipeline_ask(target, call, read_presence, NULL);
+}
+
 static bool
 read_removal(MlcTarget *target, MlcReply *reply, void *tidied)
 {

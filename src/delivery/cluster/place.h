@@ -27,4 +27,7 @@ extern void mlc_place_tidy(MlcTarget *target);
 /* Only tells it of a state that exists, if it has forgotten that. */
 extern bool mlc_place_recall(MlcTarget *target);
 
+/* Queues a question that fails the target if its state is gone, as after FLUSHALL. */
+extern void mlc_place_check(MlcTarget *target);
+
 #endif							/* MLC_CLUSTER_PLACE_H */

@@ -30,6 +30,7 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "delivery/cluster/record.h"
+#include "delivery/cluster/slotless.h"
 #include "delivery/cluster/survey.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/joining.h"
@@ -220,6 +221,20 @@ mlc_record_join(MlcMaster *master, MlcPurgeKind purged)
 
 /* ---- judging a survey ---- */
 
+/* A restricted master tells no epoch and not its own hash slots, so across a grant only its counts compare. */
+static bool
+has_changed(const MlcNodeStatus *was, const MlcNodeStatus *is)
+{
+	MlcNodeStatus comparable = *was;
+
+	if (was->epoch == 0 && is->epoch != 0)
+	{
+		comparable.slots = is->slots;
+		comparable.epoch = is->epoch;
+	}
+	return !mlc_node_is_unchanged(&comparable, is);
+}
+
 /* May keys have come out of hiding, or from a node that was no target?  They have missed their changes. */
 static bool
 have_strays_returned(const MlcGroup *group, const MlcMaster *lost)
@@ -231,7 +246,7 @@ have_strays_returned(const MlcGroup *group, const MlcMaster *lost)
 
 		if (!was_served && is->departures > (was ? was->departures : 0))
 			return true;
-		if (was && was->foreign_keys > 0 && !mlc_node_is_unchanged(was, is))
+		if (was && was->foreign_keys > 0 && has_changed(was, is))
 			return true;
 
 		/* A restricted master does not tell of masters without hash slots. */
@@ -249,7 +264,7 @@ static bool
 is_accounted_for(const MlcGroup *group, MlcNodeStatus *was)
 {
 	MlcNode		address = {was->host, was->port, 0};
-	MlcNodeStatus *is = mlc_node_ask_outsider(&group->destination.server->options, &address);
+	const MlcNodeStatus *is = mlc_slotless_answer(group, &address);
 
 	return is && is->process == was->process && (was->is_target || is->departures == was->departures);
 }
@@ -286,11 +301,8 @@ is_in_doubt(const MlcGroup *group)
 		else if (lost && !was->is_target && was->process == lost->first.process)
 			continue;			/* a new node, which then became a replica */
 		else if (is)
-		{
 			has_moved |= !mlc_node_is_unchanged(was, is);
-			losses += is->flushes > was->flushes && is->is_target;
-		}
-		else if (survey->is_whole && (was->is_target || was->open_slot != MLC_NO_SLOT) && (lost || !is_accounted_for(group, was)))
+		else if (survey->is_whole && mlc_survey_must_account_for(was) && (lost || !is_accounted_for(group, was)))
 			return true;
 	}
 	has_moved |= lost && !has_predecessor;
@@ -441,7 +453,7 @@ mlc_record_step(MlcGroup *group)
 			is_final &= target->frontier->applied.lsn >= mlc_arming_goal(target);
 	}
 	foreach_ptr(MlcMaster, master, is_final ? group->destination.targets : NIL)
-		master->seeks_strays = record->number == ERASED || (record->number > 0 && master->standing == MLC_MASTER_LOST);
+		master->seeks_strays |= record->number == ERASED || (record->number > 0 && master->standing == MLC_MASTER_LOST);
 	mlc_survey_ask(group);
 	survey->is_final = is_final;
 	record->due = mlc_clock_ms() + LONG_PAUSE;

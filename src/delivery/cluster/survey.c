@@ -8,7 +8,8 @@
  *
  * A restricted master refuses CLUSTER NODES or COUNTKEYSINSLOT.  It is asked for a key that does
  * not exist instead, which it refuses in a hash slot that it is giving away.  That shows neither stray
- * keys nor masters without hash slots, so after any doubt it counts as having stray keys.
+ * keys nor masters without hash slots, so after any doubt it counts as having stray keys.  Each survey
+ * tries both commands, so a change of rights takes effect with the next one.
  *
  *-------------------------------------------------------------------------
  */
@@ -17,9 +18,13 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "common/hashfn.h"
+#include "delivery/cluster/place.h"
+#include "delivery/cluster/slotless.h"
 #include "delivery/cluster/survey.h"
 #include "delivery/deliver/pipeline.h"
+#include "miscadmin.h"
 #include "redis/endpoint.h"
+#include "shm/trouble.h"
 #include "utils/memutils.h"
 
 static uint64
@@ -46,7 +51,10 @@ mlc_survey_greet(MlcMaster *master)
 	if (count == NULL)
 		return mlc_target_good(target, NULL, NULL);
 	master->is_surveyed = master->group->survey.is_new = false;
-	master->is_restricted = !has_nodes || count->type == MLC_REPLY_ERROR;
+	master->refuses_nodes = !has_nodes;
+	master->refuses_count = count->type == MLC_REPLY_ERROR;
+	master->refuses_info = status->process == 0;
+	master->is_restricted = master->refuses_nodes || master->refuses_count;
 	if (master->is_restricted)
 	{
 		status->slots = slots_in_map(target);
@@ -65,6 +73,9 @@ read_nodes(MlcTarget *target, MlcReply *reply, void *arg)
 {
 	MlcMaster  *master = mlc_master(target);
 
+	master->refuses_nodes = reply->type == MLC_REPLY_ERROR;
+	if (master->is_restricted || master->refuses_nodes)
+		return true;
 	if (!mlc_node_read_nodes(&master->status, reply))
 		return false;
 	if (master->nodes_text)
@@ -79,13 +90,21 @@ read_info(MlcTarget *target, MlcReply *reply, void *arg)
 	MlcMaster  *master = mlc_master(target);
 	MlcNodeStatus before = master->status;
 
-	if (!mlc_node_read_info(&master->status, reply))
+	master->refuses_info = !mlc_node_read_info(&master->status, reply);
+	if (master->refuses_info)
 		master->status.fcalls = 0;
 	if (!master->is_restricted)
 		return true;
 	master->status.slots = slots_in_map(target);
 	if (!mlc_node_is_unchanged(&before, &master->status))
 		master->status.open_slot = MLC_ANY_SLOT;
+	return true;
+}
+
+static bool
+read_count(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	mlc_master(target)->refuses_count = reply->type == MLC_REPLY_ERROR;
 	return true;
 }
 
@@ -121,8 +140,11 @@ ask_master(MlcMaster *master)
 
 	master->status.open_slot = master->status.stray_slot = MLC_NO_SLOT;
 	mlc_pipeline_ask(target, mlc_node_info_call(), read_info, NULL);
-	if (!master->is_restricted)
-		mlc_pipeline_ask(target, mlc_node_nodes_call(), read_nodes, NULL);
+	mlc_pipeline_ask(target, mlc_node_nodes_call(), read_nodes, NULL);
+	mlc_pipeline_ask(target, mlc_node_count_call(0), read_count, NULL);
+
+	/* No move may be recorded while a flush has gone unnoticed. */
+	mlc_place_check(target);
 	for (int hash_slot = 0; (probes || master->seeks_strays) && hash_slot < MLC_SLOTS; hash_slot++)
 	{
 		void	   *arg = (void *) (intptr_t) hash_slot;
@@ -154,7 +176,7 @@ void
 mlc_survey_ask(MlcGroup *group)
 {
 	group->survey.is_asked = true;
-	group->survey.is_new = group->survey.is_final = false;
+	group->survey.is_new = group->survey.is_final = group->survey.asks_slotless = false;
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
 		master->is_surveyed = mlc_target_is_reached(&master->target);
@@ -167,7 +189,7 @@ mlc_survey_ask(MlcGroup *group)
 static void
 add_status(MlcSurvey *survey, const MlcNodeStatus *status)
 {
-	if (status == NULL || mlc_node_find(survey->nodes, status->process))
+	if (mlc_node_find(survey->nodes, status->process))
 		return;
 	survey->nodes = lappend(survey->nodes, memcpy(palloc(sizeof(MlcNodeStatus)), status, sizeof(MlcNodeStatus)));
 	survey->has_resharded |= status->has_resharded;
@@ -177,21 +199,95 @@ add_status(MlcSurvey *survey, const MlcNodeStatus *status)
 		survey->restless = llast(survey->nodes);
 }
 
+static bool
+is_a_target(const MlcGroup *group, const MlcNodeStatus *node)
+{
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		if (master->status.process == node->process)
+			return true;
+	}
+	return false;
+}
+
 /*
- * The masters without hash slots that any target knows of.  Gossip reaches the targets at different times,
+ * Asks the masters without hash slots that any target knows of.  Gossip reaches the targets at different times,
  * and a former target that was missing from one survey would be a stranger that has given keys away in the next.
  */
-static List *
-find_outsiders(MlcGroup *group)
+static void
+ask_slotless(MlcGroup *group)
 {
-	List	   *outsiders = NIL;
+	List	   *nodes = NIL;
+	bool		has_loss = false;
 
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
+		/* A survey that lacks a master makes no use of them. */
+		if (!master->is_surveyed && master->target.state != MLC_TARGET_GIVEN_UP)
+			return;
 		if (master->is_surveyed && !master->is_restricted && master->nodes_text)
-			outsiders = mlc_node_add_slotless_masters(outsiders, master->nodes_text);
+			nodes = list_concat(nodes, mlc_node_slotless_masters(master->nodes_text, master->address.host));
+		has_loss |= master->standing == MLC_MASTER_LOST;
 	}
-	return outsiders;
+
+	/* Without a loss, record.c asks what has become of its former nodes. */
+	foreach_ptr(MlcNodeStatus, was, group->record.nodes)
+	{
+		MlcNamedNode *node;
+
+		if (has_loss || !mlc_survey_must_account_for(was) || is_a_target(group, was))
+			continue;
+		node = palloc0(sizeof(MlcNamedNode));
+		node->address.host = was->host;
+		node->address.port = was->port;
+		nodes = lappend(nodes, node);
+	}
+	mlc_slotless_ask(group, nodes);
+}
+
+/* Returns whether a master has gained or lost the rights.  Its answers are then of the wrong kind. */
+static bool
+update_restrictions(MlcGroup *group)
+{
+	bool		has_changed = false;
+
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		bool		is_restricted = master->refuses_nodes || master->refuses_count;
+
+		if (!master->is_surveyed || master->is_restricted == is_restricted)
+			continue;
+		master->is_restricted = is_restricted;
+		master->status.open_slot = MLC_ANY_SLOT;
+		has_changed = true;
+
+		/* It may only have been assumed to have stray keys. */
+		master->seeks_strays = master->status.foreign_keys > 0;
+	}
+	return has_changed;
+}
+
+static bool
+have_all_answered(MlcGroup *group)
+{
+	MlcSurvey  *survey = &group->survey;
+
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		master->is_surveyed &= mlc_target_is_live(&master->target);
+		if (master->is_surveyed && !survey->asks_slotless && mlc_pipeline_answered(&master->target) < master->answers_due)
+			return false;
+	}
+	if (update_restrictions(group))
+	{
+		survey->is_asked = false;
+		group->record.due = 0;
+		return false;
+	}
+	if (!survey->asks_slotless)
+		ask_slotless(group);
+	survey->asks_slotless = true;
+	return mlc_slotless_poll(group);
 }
 
 bool
@@ -202,14 +298,12 @@ mlc_survey_collect(MlcGroup *group)
 	MemoryContext before_context = survey->context;
 	MemoryContext old;
 
+	if (!survey->is_asked || !survey->asks_slotless)
+		(void) mlc_slotless_poll(group);
 	if (!survey->is_asked)
 		return true;
-	foreach_ptr(MlcMaster, master, group->destination.targets)
-	{
-		master->is_surveyed &= mlc_target_is_live(&master->target);
-		if (master->is_surveyed && mlc_pipeline_answered(&master->target) < master->answers_due)
-			return false;
-	}
+	if (!have_all_answered(group))
+		return false;
 	survey->context = AllocSetContextCreate(group->destination.context, "mlcache survey", ALLOCSET_SMALL_SIZES);
 	old = MemoryContextSwitchTo(survey->context);
 	survey->nodes = NIL;
@@ -234,8 +328,11 @@ mlc_survey_collect(MlcGroup *group)
 		survey->may_miss_strays |= master->status.foreign_keys > 0;
 		survey->is_counted &= master->status.fcalls > 0;
 	}
-	foreach_ptr(MlcNode, node, survey->is_whole ? find_outsiders(group) : NIL)
-		add_status(survey, mlc_node_ask_outsider(&group->destination.server->options, node));
+	if (survey->is_whole)
+	{
+		foreach_ptr(MlcNodeStatus, status, mlc_slotless_answers(group))
+			add_status(survey, status);
+	}
 	MemoryContextSwitchTo(old);
 
 	survey->is_steady = survey->is_whole && survey->restless == NULL && list_length(before) == list_length(survey->nodes);
@@ -249,4 +346,29 @@ mlc_survey_collect(MlcGroup *group)
 	if (before_context)
 		MemoryContextDelete(before_context);
 	return true;
+}
+
+void
+mlc_survey_report_rights(const MlcGroup *group)
+{
+	const char *server = group->destination.server->name;
+	const char *user = group->destination.server->options.username;
+
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		char	   *rights;
+
+		if (!mlc_target_is_live(&master->target))
+			continue;
+		if (!master->is_restricted && !master->refuses_info)
+			continue;
+		rights = psprintf("%s%s%s", master->refuses_nodes ? " +cluster|nodes" : "",
+						  master->refuses_count ? " +cluster|countkeysinslot" : "", master->refuses_info ? " +info" : "");
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CLUSTER_RIGHTS, server,
+								  psprintf("The master %s:%d refuses commands that mlcache needs:%s. So any failover or restart purges all masters, and so may a resharding.",
+										   master->address.host, master->address.port, rights),
+								  psprintf("On every node: ACL SETUSER %s%s", user ? user : "default", rights));
+		return;
+	}
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CLUSTER_RIGHTS, server);
 }

@@ -21,7 +21,17 @@ extern void mlc_survey_ask(MlcGroup *group);
 /* Sends what has been queued in the background, and notes that its answers are due. */
 extern void mlc_survey_push(MlcTarget *target);
 
-/* Puts the answers into group->survey, and waits for the masters without slots.  False: some are due. */
+/* Asks the nodes without hash slots once the masters have answered, and fills group->survey.  False: answers are due. */
 extern bool mlc_survey_collect(MlcGroup *group);
+
+/* Tells health() which questions a master refuses. */
+extern void mlc_survey_report_rights(const MlcGroup *group);
+
+/* Could this node of the record have taken keys along when it left? */
+static inline bool
+mlc_survey_must_account_for(const MlcNodeStatus *was)
+{
+	return was->is_target || was->open_slot != MLC_NO_SLOT;
+}
 
 #endif							/* MLC_CLUSTER_SURVEY_H */

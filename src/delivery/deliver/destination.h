@@ -84,6 +84,7 @@ struct MlcDestination
 	List	   *targets;
 	bool		unsure;			/* of who its targets are: none is connected */
 	MlcRedisError error_kind;	/* of the last attempt to discover them */
+	bool		is_polling;		/* review awaits sockets that wake nobody */
 	bool		needs_rewind;	/* it lacks changes that were decoded */
 	uint64		moves;			/* how often keys were seen to change targets */
 	int64		moved_at;		/* mlc_clock_ms() of the last move; 0: none */

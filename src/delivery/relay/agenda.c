@@ -45,6 +45,7 @@
 #define TICK 1000
 #define OPENING_POLL 50			/* while a connection is being opened */
 #define FLOOR_POLL 20			/* while a purge rests, or waits for a refill */
+#define REVIEW_POLL 10
 #define WEAK_POLL 10
 #define ROUND_POLL 1
 
@@ -204,6 +205,8 @@ mlc_agenda_timeout(void)
 	{
 		if (destination->voids)
 			timeout = Min(timeout, FLOOR_POLL);
+		if (destination->is_polling)
+			timeout = Min(timeout, REVIEW_POLL);
 	}
 	if (mlc_intake_has_weak())
 		timeout = Min(timeout, WEAK_POLL);

@@ -21,13 +21,13 @@ sub new
 		replicas => $opt{replicas} // 1, seeds => $opt{seeds} // 3, args => $opt{args} // [], nodes => [] }, $class;
 }
 
-# Both ports of a node: its own, and the one of the bus.
+# Both ports of a node: its own, which may be given, and the one of the bus.
 sub start_node
 {
-	my ($self) = @_;
+	my ($self, $port) = @_;
 	my $redis = MlcRedis->new("$self->{name}-" . @{ $self->{nodes} });
 
-	$redis->{port} = MlcRedis::free_port();
+	$redis->{port} = $port // MlcRedis::free_port();
 	$redis->start('--port', $redis->{port}, '--cluster-enabled', 'yes', '--cluster-port',
 		MlcRedis::free_port(), '--cluster-node-timeout', $node_timeout,
 		'--cluster-replica-validity-factor', 0, '--cluster-migration-barrier', 99,
