@@ -401,10 +401,12 @@ mlc_my_proc_number(void)
 #define MlcOriginId ReplOriginId
 #define MLC_COMMIT_TIME(txn) ((txn)->commit_time)
 #define MLC_SLOT_IS_ACTIVE(slot) ((slot)->active_proc != INVALID_PROC_NUMBER)
+#define MLC_SLOT_IS_USED_BY(slot, proc) ((slot)->active_proc == GetNumberFromPGProc(proc))
 #else
 #define MlcOriginId RepOriginId
 #define MLC_COMMIT_TIME(txn) ((txn)->xact_time.commit_time)
 #define MLC_SLOT_IS_ACTIVE(slot) ((slot)->active_pid != 0)
+#define MLC_SLOT_IS_USED_BY(slot, proc) ((slot)->active_pid == (proc)->pid)
 #endif
 
 /* Of all transactions in all databases.  PostgreSQL 19 can look at fewer. */

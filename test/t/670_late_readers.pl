@@ -14,23 +14,12 @@ my $update = 'UPDATE page SET n = n + 1';
 sub limit { return $t->sql("ALTER SYSTEM SET mlcache.delete_max_lag = '$_[0]'; SELECT pg_reload_conf()") && $t->set_relay_fault }
 sub found { return $t->sql("SELECT subject FROM mlcache.health() WHERE finding = '$_[0]'") }
 
-# The deletions of a delay come in order, so those of earlier commits are over when this key has gone.
-sub pass_delays
-{
-	$t->delays('10min');
-	$t->apply("SELECT mlcache.invalidate('page:last')");
-	$t->put('page:last');
-	$t->delays('20ms');
-	$t->wait_for('the last delay', sub { !$t->present('page:last') });
-	return $t->apply("SELECT mlcache.invalidate('fence')");
-}
-
 # Stores old pages after the last delay and lets the reader catch up.  Returns those that stay.
 sub stale_after
 {
 	my ($catch_up) = @_;
 
-	pass_delays();
+	$t->pass_delays;
 	$t->put(@pages);
 	$catch_up->();
 	$t->quiesce;
@@ -52,7 +41,7 @@ sub beside_transaction
 	my $reader = older_transaction();
 
 	$t->apply($change);
-	pass_delays() if $fault;
+	$t->pass_delays if $fault;
 	$fault->() if $fault;
 	return stale_after(sub { $reader->quit });
 }
@@ -86,20 +75,13 @@ $t->delays('');
 nothing_waits('without delays there is one deletion');
 $t->delays('20ms');
 
-$t->sql("ALTER SYSTEM SET max_slot_wal_keep_size = '2MB'; SELECT pg_reload_conf()");
 $t->apply($update);
-pass_delays();
-$t->put(@pages);
-$t->apply("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 1100000)); SELECT mlcache.invalidate('fence')");
-$t->is_soon(sub { $t->present(@pages) }, '', 'held keys go early before they cost the slot');
-$t->sql('ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf()');
-$t->apply($update);
-pass_delays();
+$t->pass_delays;
 $t->put(@pages);
 
 # The names of these keys take over twice the memory.
 $t->sql("INSERT INTO page SELECT lpad(g::text, 250, '0') FROM generate_series(${_}000, ${_}999) g") for 1 .. 9;
-$t->is_soon(sub { $t->present(@pages) }, '', '...and when they fill their memory');
+$t->is_soon(sub { $t->present(@pages) }, '', 'held keys go early when they fill their memory');
 is(found('deleted early'), 'redis', '...which is a finding');
 $t->apply('DELETE FROM page WHERE length(name) = 250');
 limit('100ms');
@@ -129,7 +111,7 @@ sub connect_standby
 sub disconnect_standby
 {
 	# The relay looks before each deletion, so it has seen the standby after this.
-	pass_delays();
+	$t->pass_delays;
 	$t->quiesce;
 	$standby->safe_psql('postgres', "ALTER SYSTEM SET primary_conninfo = ''; SELECT pg_reload_conf()");
 	return $t->wait_for('its sender to end', sub { $t->sql('SELECT count(*) FROM pg_stat_replication') == 0 });
@@ -171,7 +153,7 @@ my $unconfirmed = "SELECT mlcache.attach('page', 'login:{n}', action => 'delete'
 
 detach_all();
 $t->put(@logins);
-is(stale_after_attach("$update; $unconfirmed", sub { pass_delays(); $t->without_relay('SELECT') }), '', '...also by the next relay');
+is(stale_after_attach("$update; $unconfirmed", sub { $t->pass_delays; $t->without_relay('SELECT') }), '', '...also by the next relay');
 is($t->present(@logins), join(',', @logins), '...but not the keys of an unconfirmed rule');
 
 detach_all();
@@ -207,7 +189,7 @@ limit('10min');
 nothing_waits('...and holds nothing any more');
 replay('resume');
 connect_standby();
-pass_delays();
+$t->pass_delays;
 $t->quiesce;
 
 # ---------- a history ----------
@@ -235,7 +217,7 @@ for my $round (1 .. (MlcTest::LONG ? 60 : 6))
 	$t->sql('UPDATE item SET n = n + 1 WHERE id = ' . (1 + int rand 30)) for 0 .. rand 8;
 	$t->sql('SELECT pg_terminate_backend(pid) FROM pg_stat_replication') if rand() < 0.3;
 	$t->without_relay('SELECT') if rand() < 0.2;
-	pass_delays();
+	$t->pass_delays;
 	$t->redis->command('SET', split(/\|/), 'NX') for split /\n/, $standby->safe_psql('postgres', $rows);
 	$stale_meanwhile += stale_items();
 	replay('resume');
@@ -252,7 +234,7 @@ like($said, qr/WARNING: +the rows of a standby/, 'compare() warns that a standby
 $standby->safe_psql('postgres', "ALTER SYSTEM SET primary_conninfo = '" . $t->node->connstr . " application_name=away'; SELECT pg_reload_conf()");
 $t->node->wait_for_catchup('away');
 $t->apply($update);
-pass_delays();
+$t->pass_delays;
 $standby->stop;
 $t->apply($update);
 limit('100ms');

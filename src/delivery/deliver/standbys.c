@@ -4,8 +4,13 @@
  *	  How far the standbys have replayed, for the action "delete".
  *
  * A standby goes on answering queries while it is disconnected.  So one that leaves counts
- * for mlcache.delete_max_lag with its last position, unless one of its name and address
- * connects.  A restart of PostgreSQL disconnects them all, so the names are kept in a file.
+ * for mlcache.delete_max_lag with its last position, unless it connects again.  It is known by
+ * its slot, or else by its application_name.  Where others may have the same name, a newcomer at
+ * another address may or may not be the same standby.  We then go on waiting, but report nothing.
+ *
+ * A restart of PostgreSQL disconnects them all, so they are kept in a file.  A promoted standby or
+ * a restored backup must not wait for them.  So the file lies in the slot's directory, which no
+ * base backup has, and is named after the timeline, since a snapshot of the disk has it.
  *
  *-------------------------------------------------------------------------
  */
@@ -13,32 +18,46 @@
 
 #include <netdb.h>
 
+#include "access/xlog.h"
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/delays.h"
 #include "base/list.h"
 #include "common/ip.h"
 #include "delivery/decode/rulebook.h"
+#include "delivery/decode/slot.h"
 #include "delivery/deliver/standbys.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "replication/slot.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
 #include "shm/trouble.h"
 #include "storage/fd.h"
 #include "storage/procarray.h"
+#include "utils/builtins.h"
 #include "utils/memutils.h"
 
-#define NAMES_FILE PGSTAT_STAT_PERMANENT_DIRECTORY "/mlcache.standbys"
 #define ADDRESS_LEN 64
-#define NAME_LEN (NAMEDATALEN + ADDRESS_LEN + 4)
+#define DEFAULT_NAME "walreceiver"	/* of a standby without cluster_name */
+
+/* The file is an array of these. */
+typedef struct StandbyIdentity
+{
+	NameData	slot;			/* empty: none, or a temporary one */
+	NameData	name;			/* application_name */
+	char		address[ADDRESS_LEN];
+} StandbyIdentity;
 
 /* Times are those of mlc_clock_ms(). */
 typedef struct Standby
 {
-	char		name[NAME_LEN]; /* application_name and address */
+	StandbyIdentity identity;
 	pid_t		sender;			/* 0: it is disconnected */
+	int64		joined_at;
 	int64		seen_at;
+	TimestampTz reply_time;		/* of its last message, by its own clock */
+	int64		heard_at;		/* when we noticed that message */
 	XLogRecPtr	replayed;
 	XLogRecPtr	goal;			/* its lag is the time that it takes to get
 								 * here */
@@ -49,96 +68,176 @@ typedef struct Standby
 static List *standbys = NIL;
 
 static Standby *
-add_standby(const char *name, int64 now)
+add_standby(const StandbyIdentity *identity, int64 now)
 {
 	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
 	Standby    *standby = palloc0(sizeof(Standby));
 
-	strlcpy(standby->name, name, NAME_LEN);
-	standby->seen_at = standby->goal_at = now;
+	standby->identity = *identity;
+	standby->joined_at = standby->seen_at = standby->goal_at = now;
 	standbys = lappend(standbys, standby);
 	MemoryContextSwitchTo(old);
 	return standby;
 }
 
-static void
-load_names(int64 now)
+static char *
+file_path(void)
 {
-	FILE	   *file = AllocateFile(NAMES_FILE, PG_BINARY_R);
-	char		name[NAME_LEN + 1] = "";
+	return psprintf("pg_replslot/%s/mlcache_standbys_%u", mlc_slot_name(MyDatabaseId), GetWALInsertionTimeLine());
+}
+
+static void
+load_standbys(int64 now)
+{
+	FILE	   *file = AllocateFile(file_path(), PG_BINARY_R);
+	StandbyIdentity identity;
 
 	if (file == NULL)
 		return;
-	while (fread(name, NAME_LEN, 1, file) == 1)
-		(void) add_standby(name, now);
+	while (fread(&identity, sizeof(identity), 1, file) == 1)
+	{
+		NameStr(identity.slot)[NAMEDATALEN - 1] = NameStr(identity.name)[NAMEDATALEN - 1] = '\0';
+		identity.address[ADDRESS_LEN - 1] = '\0';
+		(void) add_standby(&identity, now);
+	}
 	FreeFile(file);
 }
 
-/* The relays of all databases see the same standbys, so any of them may write last. */
-static void
-save_names(void)
+void
+mlc_standbys_save(void)
 {
-	char	   *path = psprintf("%s.%u", NAMES_FILE, MyDatabaseId);
-	FILE	   *file = AllocateFile(path, PG_BINARY_W);
+	char	   *path = file_path();
+	char	   *temporary = psprintf("%s.tmp", path);
+	FILE	   *file = AllocateFile(temporary, PG_BINARY_W);
 	bool		is_written = file != NULL;
 
 	foreach_ptr(Standby, standby, standbys)
-		is_written = is_written && fwrite(standby->name, NAME_LEN, 1, file) == 1;
-	if (file == NULL || FreeFile(file) != 0 || !is_written || rename(path, NAMES_FILE) != 0)
-		ereport(LOG, (errcode_for_file_access(), errmsg("mlcache: could not write file \"%s\": %m", NAMES_FILE)));
+		is_written = is_written && fwrite(&standby->identity, sizeof(StandbyIdentity), 1, file) == 1;
+	if (file == NULL || FreeFile(file) != 0 || !is_written || rename(temporary, path) != 0)
+		ereport(LOG, (errcode_for_file_access(), errmsg("mlcache: could not write file \"%s\": %m", path)));
 }
 
-/* Returns NULL if the sender has ended. */
-static char *
-name_of(pid_t sender)
+static void
+find_slot(const PGPROC *sender, NameData *name)
 {
-	char	   *name = NULL;
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
 
+		SpinLockAcquire(&slot->mutex);
+		if (slot->in_use && slot->data.persistency == RS_PERSISTENT && MLC_SLOT_IS_USED_BY(slot, sender))
+			*name = slot->data.name;
+		SpinLockRelease(&slot->mutex);
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+}
+
+/* Returns false if the sender has ended. */
+static bool
+identify(pid_t sender, StandbyIdentity *identity)
+{
+	const PGPROC *proc = BackendPidGetProc(sender);
+	bool		is_found = false;
+
+	if (proc == NULL)
+		return false;
+	memset(identity, 0, sizeof(StandbyIdentity));
+	find_slot(proc, &identity->slot);
 	pgstat_clear_backend_activity_snapshot();
 	for (int i = 1; i <= pgstat_fetch_stat_numbackends(); i++)
 	{
 		const PgBackendStatus *status = &pgstat_get_local_beentry_by_index(i)->backendStatus;
-		char		address[ADDRESS_LEN];
 
 		if (status->st_procpid != sender)
 			continue;
 		(void) pg_getnameinfo_all(&status->st_clientaddr.addr, (int) status->st_clientaddr.salen,
-								  address, sizeof(address), NULL, 0, NI_NUMERICHOST);
-		name = psprintf("%s at %s", status->st_appname, address);
+								  identity->address, ADDRESS_LEN, NULL, 0, NI_NUMERICHOST);
+		namestrcpy(&identity->name, status->st_appname);
+		is_found = true;
 	}
 	pgstat_clear_backend_activity_snapshot();
-	return name;
+	return is_found;
+}
+
+static bool
+both_have_slots(const StandbyIdentity *a, const StandbyIdentity *b)
+{
+	return NameStr(a->slot)[0] != '\0' && NameStr(b->slot)[0] != '\0';
+}
+
+static bool
+may_be_same(const StandbyIdentity *a, const StandbyIdentity *b)
+{
+	if (both_have_slots(a, b))
+		return strcmp(NameStr(a->slot), NameStr(b->slot)) == 0;
+	return strcmp(NameStr(a->name), NameStr(b->name)) == 0;
+}
+
+static bool
+has_own_name(const Standby *standby)
+{
+	const char *name = NameStr(standby->identity.name);
+
+	if (name[0] == '\0' || strcmp(name, DEFAULT_NAME) == 0)
+		return false;
+	foreach_ptr(Standby, other, standbys)
+	{
+		if (other != standby && strcmp(NameStr(other->identity.name), name) == 0)
+			return false;
+	}
+	return true;
+}
+
+static bool
+returns_as(const Standby *away, const StandbyIdentity *newcomer)
+{
+	if (away->sender != 0 || !may_be_same(&away->identity, newcomer))
+		return false;
+	return both_have_slots(&away->identity, newcomer) || has_own_name(away) ||
+		strcmp(away->identity.address, newcomer->address) == 0;
 }
 
 /*
- * The standby behind a sender, or NULL if that has ended.  If several of its name are away, it
- * takes the place of the one that had come furthest, so the slowest is still waited for.
+ * The standby behind a sender, or NULL if that has ended.  If it could be one of several that are
+ * away, it takes the place of the one that had come furthest, so the slowest is still waited for.
  */
 static Standby *
 standby_of(pid_t sender, int64 now)
 {
 	Standby    *found = NULL;
-	char	   *name;
+	StandbyIdentity identity;
 
 	foreach_ptr(Standby, standby, standbys)
 	{
 		if (standby->sender == sender)
 			return standby;
 	}
-	if ((name = name_of(sender)) == NULL)
+	if (!identify(sender, &identity))
 		return NULL;
 	foreach_ptr(Standby, away, standbys)
 	{
-		if (away->sender == 0 && strcmp(away->name, name) == 0 && (found == NULL || away->replayed > found->replayed))
+		if (returns_as(away, &identity) && (found == NULL || away->replayed > found->replayed))
 			found = away;
 	}
 	if (found == NULL)
-	{
-		found = add_standby(name, now);
-		save_names();
-	}
+		found = add_standby(&identity, now);
+	found->identity = identity;
 	found->sender = sender;
+	mlc_standbys_save();
 	return found;
+}
+
+/* Has one like it joined since its last message?  The sender of a host that is gone lasts until wal_sender_timeout. */
+static bool
+may_have_returned(const Standby *standby)
+{
+	foreach_ptr(Standby, other, standbys)
+	{
+		if (other != standby && other->joined_at > standby->heard_at && may_be_same(&standby->identity, &other->identity))
+			return true;
+	}
+	return false;
 }
 
 /* We cannot tell a delay on purpose from a fault.  So it is reported once, and the finding runs out. */
@@ -148,7 +247,10 @@ report_lag(const Standby *standby)
 	char	   *detail = psprintf("It has been behind or disconnected for more than %.1f s (mlcache.delete_max_lag). Keys of the action \"delete\" that are filled from it can keep old rows.",
 								  mlc_delete_max_lag / 1000.0);
 
-	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_STANDBY_IGNORED, standby->name, detail,
+	if (may_have_returned(standby))
+		return;
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_STANDBY_IGNORED,
+							  psprintf("%s at %s", NameStr(standby->identity.name), standby->identity.address), detail,
 							  "SELECT application_name, replay_lag FROM pg_stat_replication; -- if the application reads from it, call mlcache.invalidate_pattern() once it has caught up");
 }
 
@@ -169,12 +271,12 @@ note_departures(XLogRecPtr decoded, int64 now)
 		if (now - standby->seen_at < mlc_delete_max_lag)
 			continue;
 
-		/* A name from the file has no position, and may be our own. */
+		/* One from the file has no position. */
 		if (!standby->is_ignored && standby->replayed != InvalidXLogRecPtr && standby->replayed < decoded)
 			report_lag(standby);
 		standbys = foreach_delete_current(standbys, lc);
 		pfree(standby);
-		save_names();
+		mlc_standbys_save();
 	}
 }
 
@@ -204,7 +306,7 @@ mlc_standbys_replayed(XLogRecPtr decoded)
 	XLogRecPtr	lowest = PG_UINT64_MAX;
 
 	if (!is_loaded)
-		load_names(now);
+		load_standbys(now);
 	is_loaded = true;
 	note_departures(decoded, now);
 	for (int i = 0; i < max_wal_senders; i++)
@@ -212,12 +314,14 @@ mlc_standbys_replayed(XLogRecPtr decoded)
 		WalSnd	   *sender = &WalSndCtl->walsnds[i];
 		pid_t		pid;
 		XLogRecPtr	replayed;
+		TimestampTz reply_time;
 		PGPROC	   *proc;
 		Standby    *standby;
 
 		SpinLockAcquire(&sender->mutex);
 		pid = sender->pid;
 		replayed = sender->apply;
+		reply_time = sender->replyTime;
 		SpinLockRelease(&sender->mutex);
 
 		/*
@@ -229,6 +333,9 @@ mlc_standbys_replayed(XLogRecPtr decoded)
 			continue;
 		if ((standby = standby_of(pid, now)) == NULL)
 			continue;
+		if (reply_time != standby->reply_time)
+			standby->heard_at = now;
+		standby->reply_time = reply_time;
 		standby->replayed = replayed;
 		measure_lag(standby, decoded, now);
 	}

@@ -19,6 +19,9 @@
  */
 extern XLogRecPtr mlc_standbys_replayed(XLogRecPtr decoded);
 
+/* Writes the standbys that we know into the slot's directory.  Call it when the slot was made anew. */
+extern void mlc_standbys_save(void);
+
 /* Does the action "delete" wait for a standby that lacks this position? */
 extern bool mlc_standbys_are_behind(XLogRecPtr decoded);
 

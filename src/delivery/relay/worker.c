@@ -20,6 +20,7 @@
 #include "delivery/decode/deaths.h"
 #include "delivery/decode/intake.h"
 #include "delivery/decode/slot.h"
+#include "delivery/deliver/standbys.h"
 #include "delivery/deliver/term.h"
 #include "miscadmin.h"
 #include "delivery/relay/agenda.h"
@@ -60,7 +61,10 @@ turn_alone(void)
 		return false;
 	}
 	if (mlc_targets != NIL && mlc_slot_skip_backlog())
+	{
+		mlc_standbys_save();
 		mlc_feed_rewind();
+	}
 	return true;
 }
 

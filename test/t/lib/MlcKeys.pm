@@ -113,6 +113,19 @@ sub delays
 	return;
 }
 
+# Lets the delays of all commits so far pass, and leaves one of 20 ms.  Their deletions come in order.
+sub pass_delays
+{
+	my ($self) = @_;
+
+	$self->delays('10min');
+	$self->apply("SELECT mlcache.invalidate('page:last')");
+	$self->put('page:last');
+	$self->delays('20ms');
+	$self->wait_for('the last delay', sub { !$self->present('page:last') });
+	return $self->apply("SELECT mlcache.invalidate('fence')");
+}
+
 # The position behind which a single Redis is still owed deletions, or ''.
 sub pending
 {
