@@ -64,6 +64,22 @@ class Late(Cdn, unittest.TestCase):
             self.account.calls.clear()
         self.assert_comes("maker:1")
 
+    def test_after_an_older_transaction_that_the_slot_has_not_waited_for(self) -> None:
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}', action => 'delete')",
+                     delete_delays="10min", delete_max_lag="10min", slot_max_dead_rows="0")
+        with closing(psycopg2.connect("")) as reader:
+            reader.cursor().execute("TABLE maker")
+            applied(self.change(1))
+            configure("mlcache.delete_delays", "'1ms'")
+            self.assert_comes("maker:1", times=2)
+            changed = sql("SELECT pg_current_wal_insert_lsn()")
+            sql("CREATE TABLE passing (); DROP TABLE passing")
+            until("the slot to pass it", lambda: sql(
+                "SELECT bool_and(confirmed_flush_lsn > %s) FROM pg_replication_slots", changed))
+            applied(change(1))
+            self.account.calls.clear()
+        self.assert_comes("maker:1")
+
     def test_after_the_last_delay_while_a_purge_of_redis_is_held(self) -> None:
         self.prepare("SELECT mlcache.attach('maker', 'maker:{id}', action => 'delete')",
                      delete_delays="10min", delete_max_lag="10min")

@@ -432,6 +432,20 @@ mlc_slot_retained(void)
 	return restart == InvalidXLogRecPtr || now < restart ? 0 : now - restart;
 }
 
+uint64
+mlc_slot_retention_limit(void)
+{
+	uint64		megabytes = PG_UINT64_MAX;
+
+	if (max_slot_wal_keep_size_mb >= 0)
+		megabytes = max_slot_wal_keep_size_mb;
+	if (mlc_slot_max_retained >= 0)
+		megabytes = Min(megabytes, (uint64) mlc_slot_max_retained);
+	if (megabytes == PG_UINT64_MAX)
+		return PG_UINT64_MAX;
+	return Max(megabytes, 1) * 1024 * 1024;
+}
+
 int64
 mlc_slot_usage(Oid dbid, int *used, int *max)
 {

@@ -72,6 +72,9 @@ extern XLogRecPtr mlc_slot_confirmed(void);
 /* How much WAL the slot holds back, in bytes. */
 extern uint64 mlc_slot_retained(void);
 
+/* The bytes of WAL that the slot may hold; PG_UINT64_MAX: any number. */
+extern uint64 mlc_slot_retention_limit(void);
+
 /*
  * For any backend: bytes of WAL that the slot of a database holds back, -1
  * where there is none; how many slots are in use, of how many (may be NULL).

@@ -10,7 +10,8 @@
  *
  * A standby or an older transaction can show the old row for longer than that.  So a batch
  * that has not settled (settle.c) half a delay before its last deletion is held in one more
- * queue, until the last delay after it settles.  That queue never pauses delivery.
+ * queue, until the last delay after it settles.  That queue never pauses delivery.  A long
+ * transaction lets many batches settle at once, so they leave it at a limited pace.
  *
  * The queues are in memory.  The state in Redis has a position, "pending", that lies before
  * every commit with a deletion to come, and the slot does not pass it.  A target that
@@ -18,16 +19,20 @@
  * position moves only when all that was sent has been answered, and it reaches a replica
  * behind the deletions.  So keys can be passed over while their target is down.
  *
+ * A held batch must cost neither the slot nor the removal of dead catalog rows.  Before it
+ * would, it is sent early and released: "pending" passes it.  It is still sent once more
+ * after it settles, but a relay that ends or has lost the target by then does not make up for it.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/xlog.h"
 #include "base/clock.h"
 #include "base/delays.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "delivery/decode/intake.h"
+#include "delivery/decode/slot.h"
 #include "delivery/deliver/dialect.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/joining.h"
@@ -44,6 +49,9 @@
 #include "utils/memutils.h"
 
 #define HELD MLC_MAX_DELAYS		/* the queue behind those of the delays */
+#define RELEASED (HELD + 1)		/* and the one behind that */
+#define HELD_PACE 4				/* held batches go this much faster than they
+								 * came */
 #define STEP_PAUSE 10			/* ms, so that batches share commands */
 #define TELL_PAUSE 200			/* ms between two moves of "pending" */
 #define KEYS_A_STEP (4 * MLC_BATCH_EVENTS)	/* from each queue */
@@ -54,9 +62,11 @@ typedef struct Repetition
 	dlist_node	node;
 	int64		sent_at;		/* by mlc_clock_ms() */
 	MlcVersion	before;			/* its commits come after this */
+	uint64		dead_rows;		/* mlc_slot_dead_rows() at sent_at */
 	MlcSettling settling;
 	bool		is_purge;
 	bool		is_only_if_late;	/* it is not repeated after the last delay */
+	bool		is_released;	/* the slot may have passed its commits */
 	XLogRecPtr	floor;			/* of a purge that is being repeated */
 	int			len;
 	char		names[FLEXIBLE_ARRAY_MEMBER];	/* each ends with a zero */
@@ -71,18 +81,22 @@ typedef struct ToldPending
 
 typedef struct MlcRepeats
 {
-	dlist_head	queues[HELD + 1];
+	dlist_head	queues[RELEASED + 1];
 	dlist_head	purging;		/* purges that have left the last queue */
 	MlcUnlinks	unlinks;
 	Size		bytes;			/* in the queues of the delays */
-	Size		held_bytes;
+	Size		held_bytes;		/* in HELD and RELEASED */
 	MlcVersion	timed_from;		/* what "pending" would be without HELD */
+	MlcVersion	released_from;	/* before all that were released */
+	int64		paced_sent_at;	/* of the last held batch that went on time */
+	double		paced_at;		/* when that was due */
 	int64		stepped_at;
 	int64		told_at;
 	ToldPending told[MLC_MAX_TARGETS];
 } MlcRepeats;
 
 static const MlcVersion nothing = {0};
+static XLogRecPtr release_to = InvalidXLogRecPtr;
 
 /* The result has MLC_REPEAT_LOST_KEYS if either has. */
 static MlcVersion
@@ -95,15 +109,33 @@ earlier(MlcVersion a, MlcVersion b)
 	return both.before;
 }
 
-/* Do the held deletions take too much memory, or so much WAL that the slot is in danger? */
+/* Must the head of this queue of held batches go for want of memory?  The oldest go first. */
 static bool
-holds_too_much(const MlcRepeats *repeats, const Repetition *oldest)
+must_make_room(MlcRepeats *repeats, int queue)
 {
-	uint64		wal_limit = (uint64) max_slot_wal_keep_size_mb * 1024 * 1024 / 2;
+	if (repeats->held_bytes <= (Size) mlc_relay_work_mem * 1024)
+		return false;
+	return queue == RELEASED || dlist_is_empty(&repeats->queues[RELEASED]);
+}
 
-	if (repeats->held_bytes > (Size) mlc_relay_work_mem * 1024)
+/*
+ * PostgreSQL keeps only one candidate for restart_lsn, which therefore trails twice as far as
+ * the confirmed position.  So a quarter of the limit takes the slot to half of it.
+ */
+static bool
+holds_too_much_wal(const Repetition *held)
+{
+	return mlc_intake_position().lsn > held->before.lsn + mlc_slot_retention_limit() / 4;
+}
+
+static bool
+must_release(const Repetition *held)
+{
+	if (held->before.lsn < release_to || holds_too_much_wal(held))
 		return true;
-	return max_slot_wal_keep_size_mb >= 0 && mlc_intake_position().lsn > oldest->before.lsn + wal_limit;
+
+	/* The window counts dead rows only from when "pending" has passed them. */
+	return mlc_slot_max_dead_rows >= 0 && mlc_slot_dead_rows() - held->dead_rows > (uint64) mlc_slot_max_dead_rows;
 }
 
 static int64
@@ -114,6 +146,15 @@ held_until(const Repetition *held)
 	if (held->settling.settled_at == 0)
 		return held->sent_at + mlc_delete_max_lag + mlc_delays_last();
 	return held->settling.settled_at + mlc_delays_last();
+}
+
+/* The same, or later if that is too soon after the batch before it.  A lull counts as one delay. */
+static double
+paced_until(const MlcRepeats *repeats, const Repetition *held)
+{
+	int64		gap = Min(Max(held->sent_at - repeats->paced_sent_at, 0), mlc_delays_last());
+
+	return Max((double) held_until(held), repeats->paced_at + (double) gap / HELD_PACE);
 }
 
 /* When the head of a queue is due.  The setting may have lost that queue's delay. */
@@ -127,9 +168,13 @@ due_at(MlcRepeats *repeats, int queue)
 	if (dlist_is_empty(&repeats->queues[queue]))
 		return PG_INT64_MAX;
 	head = dlist_head_element(Repetition, node, &repeats->queues[queue]);
-	if (queue != HELD)
+	if (queue < HELD)
 		return head->sent_at + delay;
-	return holds_too_much(repeats, head) ? repeats->stepped_at : held_until(head);
+	if (must_make_room(repeats, queue))
+		return repeats->stepped_at;
+	if (queue == HELD && must_release(head))
+		return repeats->stepped_at;
+	return (int64) paced_until(repeats, head);
 }
 
 static int64
@@ -137,7 +182,7 @@ next_due(MlcRepeats *repeats)
 {
 	int64		next = PG_INT64_MAX;
 
-	for (int i = 0; i <= HELD; i++)
+	for (int i = 0; i <= RELEASED; i++)
 		next = Min(next, due_at(repeats, i));
 	return next;
 }
@@ -173,13 +218,19 @@ bring_deadline_forward(MlcDestination *destination)
 
 /* ---- the position in Redis ---- */
 
+/* Looks only at those that were released, or only at the others. */
 static MlcVersion
-oldest_in(dlist_head *queue, MlcVersion oldest)
+oldest_in(dlist_head *queue, bool is_released, MlcVersion oldest)
 {
 	dlist_iter	iter;
 
 	dlist_foreach(iter, queue)
-		oldest = earlier(oldest, dlist_container(Repetition, node, iter.cur)->before);
+	{
+		const Repetition *repetition = dlist_container(Repetition, node, iter.cur);
+
+		if (repetition->is_released == is_released)
+			oldest = earlier(oldest, repetition->before);
+	}
 	return oldest;
 }
 
@@ -224,6 +275,23 @@ mlc_repeat_limit(XLogRecPtr lsn)
 	return lsn;
 }
 
+void
+mlc_repeat_release(XLogRecPtr lsn)
+{
+	release_to = lsn;
+}
+
+XLogRecPtr
+mlc_repeat_settled_limit(XLogRecPtr lsn)
+{
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		if (destination->repeats && destination->repeats->released_from.lsn != InvalidXLogRecPtr)
+			lsn = Min(lsn, destination->repeats->released_from.lsn);
+	}
+	return mlc_repeat_limit(lsn);
+}
+
 XLogRecPtr
 mlc_repeat_timed_limit(XLogRecPtr lsn)
 {
@@ -246,6 +314,8 @@ mlc_repeat_has_lost_keys(bool with_held)
 		{
 			MlcVersion	pending = with_held ? told_pending(destination->repeats, target) : destination->repeats->timed_from;
 
+			if (with_held)
+				pending = earlier(pending, destination->repeats->released_from);
 			if (mlc_target_is_live(target) && pending.lsn != InvalidXLogRecPtr &&
 				pending.tli == MLC_REPEAT_LOST_KEYS)
 				return true;
@@ -262,7 +332,7 @@ need_repeats(MlcDestination *destination)
 	if (destination->repeats)
 		return destination->repeats;
 	destination->repeats = MemoryContextAllocZero(destination->context, sizeof(MlcRepeats));
-	for (int i = 0; i <= HELD; i++)
+	for (int i = 0; i <= RELEASED; i++)
 		dlist_init(&destination->repeats->queues[i]);
 	dlist_init(&destination->repeats->purging);
 	return destination->repeats;
@@ -277,9 +347,11 @@ enqueue(MlcDestination *destination, MlcVersion before, XLogRecPtr end, bool is_
 
 	repetition->sent_at = mlc_clock_ms();
 	repetition->before = before;
+	repetition->dead_rows = mlc_slot_dead_rows();
 	repetition->settling = mlc_settle_begin(end);
 	repetition->is_purge = is_purge;
 	repetition->is_only_if_late = false;
+	repetition->is_released = false;
 	repetition->len = len;
 	memcpy(repetition->names, names, len);
 	dlist_push_tail(&repeats->queues[0], &repetition->node);
@@ -430,7 +502,7 @@ note_settled(MlcRepeats *repeats)
 {
 	dlist_iter	iter;
 
-	for (int i = 0; i <= HELD; i++)
+	for (int i = 0; i <= RELEASED; i++)
 	{
 		dlist_foreach(iter, &repeats->queues[i])
 			mlc_settle_update(&dlist_container(Repetition, node, iter.cur)->settling);
@@ -439,31 +511,62 @@ note_settled(MlcRepeats *repeats)
 
 /* It holds a copy, since a purge is in the list "purging" meanwhile. */
 static void
-hold_if_late(MlcDestination *destination, const Repetition *done)
+hold(MlcDestination *destination, int queue, const Repetition *done)
 {
-	MlcRepeats *repeats = destination->repeats;
-	int64		settled_at = done->settling.settled_at;
-	Repetition *copy;
+	Repetition *copy = MemoryContextAlloc(destination->context, sizeof(Repetition) + done->len);
 
-	if (!mlc_delays_await_readers())
-		return;
-	if (settled_at != 0 && settled_at + mlc_delays_last() / 2 <= repeats->stepped_at)
-		return;
-	copy = MemoryContextAlloc(destination->context, sizeof(Repetition) + done->len);
 	memcpy(copy, done, sizeof(Repetition) + done->len);
 	copy->is_only_if_late = false;
-	dlist_push_tail(&repeats->queues[HELD], &copy->node);
-	repeats->held_bytes += GetMemoryChunkSpace(copy);
+	copy->is_released = queue == RELEASED;
+	dlist_push_tail(&destination->repeats->queues[queue], &copy->node);
+	destination->repeats->held_bytes += GetMemoryChunkSpace(copy);
 }
 
 static void
-end_hold(MlcDestination *destination, Repetition *held)
+hold_if_late(MlcDestination *destination, const Repetition *done)
 {
-	destination->repeats->held_bytes -= GetMemoryChunkSpace(held);
-	if (held_until(held) > destination->repeats->stepped_at)
-		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name,
-								  "The deletions that wait for a standby or an older transaction have filled mlcache.relay_work_mem, or hold half of max_slot_wal_keep_size. The oldest were sent early, so their keys can keep old rows.",
-								  "Raise that setting, and call mlcache.invalidate_pattern() once the standbys have caught up.");
+	int64		settled_at = done->settling.settled_at;
+
+	if (!mlc_delays_await_readers())
+		return;
+	if (settled_at != 0 && settled_at + mlc_delays_last() / 2 <= destination->repeats->stepped_at)
+		return;
+	hold(destination, HELD, done);
+}
+
+static void
+report_early(const MlcDestination *destination, const char *detail)
+{
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name, detail,
+							  "Raise that setting, and call mlcache.invalidate_pattern() once the standbys have caught up.");
+}
+
+/* The batch has left HELD or RELEASED, and is about to be sent. */
+static void
+end_hold(MlcDestination *destination, int queue, Repetition *held)
+{
+	MlcRepeats *repeats = destination->repeats;
+	double		due = paced_until(repeats, held);
+	bool		lacks_memory = must_make_room(repeats, queue);
+
+	repeats->held_bytes -= GetMemoryChunkSpace(held);
+	if ((int64) due <= repeats->stepped_at)
+	{
+		repeats->paced_at = due;
+		repeats->paced_sent_at = held->sent_at;
+	}
+
+	/* One that has waited only for its turn is not early. */
+	if (held_until(held) <= repeats->stepped_at)
+		return;
+	if (lacks_memory)
+	{
+		report_early(destination, "The deletions that wait for a standby or an older transaction have filled mlcache.relay_work_mem. The oldest were sent early, so their keys can keep old rows.");
+		return;
+	}
+	if (holds_too_much_wal(held))
+		report_early(destination, "The deletions that wait for a standby or an older transaction have held a quarter of max_slot_wal_keep_size or mlcache.slot_max_retained. The oldest were sent early, and their keys can keep old rows if the relay restarts or loses Redis before the wait is over.");
+	hold(destination, RELEASED, held);
 }
 
 /* ---- deleting ---- */
@@ -533,11 +636,12 @@ run_queue(MlcDestination *destination, int queue, List *targets)
 		dlist_node *node = dlist_pop_head_node(&repeats->queues[queue]);
 		Repetition *due = dlist_container(Repetition, node, node);
 
-		owed.before = earlier(owed.before, due->before);
+		if (!due->is_released)
+			owed.before = earlier(owed.before, due->before);
 		for (int at = 0; !due->is_purge && at < due->len; at += (int) strlen(due->names + at) + 1)
 			keys = lappend(keys, due->names + at);
-		if (queue == HELD)
-			end_hold(destination, due);
+		if (queue >= HELD)
+			end_hold(destination, queue, due);
 		else if (is_last)
 		{
 			repeats->bytes -= GetMemoryChunkSpace(due);
@@ -576,12 +680,14 @@ step(MlcDestination *destination)
 	repeats->stepped_at = mlc_clock_ms();
 	if (repeats->stepped_at >= repeats->told_at + TELL_PAUSE)
 	{
-		MlcVersion	oldest = oldest_in(&repeats->purging, missed.before);
+		MlcVersion	oldest = oldest_in(&repeats->purging, false, missed.before);
 
 		for (int i = 0; i < MLC_MAX_DELAYS; i++)
-			oldest = oldest_in(&repeats->queues[i], oldest);
+			oldest = oldest_in(&repeats->queues[i], false, oldest);
 		repeats->timed_from = oldest;
-		oldest = oldest_in(&repeats->queues[HELD], oldest);
+		oldest = oldest_in(&repeats->queues[HELD], false, oldest);
+		repeats->released_from = oldest_in(&repeats->purging, true, nothing);
+		repeats->released_from = oldest_in(&repeats->queues[RELEASED], true, repeats->released_from);
 		repeats->told_at = repeats->stepped_at;
 		foreach_ptr(MlcTarget, target, destination->targets)
 			tell(repeats, target, oldest);
@@ -591,7 +697,7 @@ step(MlcDestination *destination)
 		if (mlc_target_is_live(target))
 			live = lappend(live, target);
 	}
-	for (int i = 0; i <= HELD; i++)
+	for (int i = 0; i <= RELEASED; i++)
 		run_queue(destination, i, live);
 	foreach_ptr(MlcTarget, target, live)
 		(void) mlc_pipeline_push(target);

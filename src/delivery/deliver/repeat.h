@@ -27,6 +27,12 @@ extern bool mlc_repeat_is_full(void);
 /* The given position, or an earlier one that the slot must not pass yet. */
 extern XLogRecPtr mlc_repeat_limit(XLogRecPtr lsn);
 
+/* Has the held deletions of commits up to this position go early, so that the slot can pass it. */
+extern void mlc_repeat_release(XLogRecPtr lsn);
+
+/* The given position, or an earlier one before all deletions to come, even those that were released. */
+extern XLogRecPtr mlc_repeat_settled_limit(XLogRecPtr lsn);
+
 /* The same without the deletions that wait for a standby or an older transaction. */
 extern XLogRecPtr mlc_repeat_timed_limit(XLogRecPtr lsn);
 

@@ -141,7 +141,7 @@ quiet_position(void)
 		lowest = Min(lowest, target->frontier->known.lsn);
 		lowest = Min(lowest, mlc_frontier_shown(target));
 	}
-	return mlc_repeat_limit(lowest);
+	return mlc_repeat_settled_limit(lowest);
 }
 
 void

@@ -13,6 +13,8 @@
  * A slot also keeps dead rows in the catalogs of all databases, and each new temporary table
  * reads those of its predecessors.  So the window is given up when it holds too many.
  *
+ * Deletions that wait for late readers hold the slot no longer than the window does.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -82,21 +84,6 @@ mlc_confirm_lowest(void)
 	return mlc_refresh_limit(mlc_repeat_limit(lowest));
 }
 
-/* The bytes of WAL that the slot may hold; PG_UINT64_MAX: any number. */
-static uint64
-retention_limit(void)
-{
-	uint64		megabytes = PG_UINT64_MAX;
-
-	if (max_slot_wal_keep_size_mb >= 0)
-		megabytes = max_slot_wal_keep_size_mb;
-	if (mlc_slot_max_retained >= 0)
-		megabytes = Min(megabytes, (uint64) mlc_slot_max_retained);
-	if (megabytes == PG_UINT64_MAX)
-		return PG_UINT64_MAX;
-	return Max(megabytes, 1) * 1024 * 1024;
-}
-
 /*
  * A slot keeps WAL from a record of running transactions on, and PostgreSQL writes
  * one only every 15 s.  This writes one for each sixteenth of the limit.
@@ -154,13 +141,16 @@ confirm(TimestampTz now, XLogRecPtr end, uint64 limit, bool shedding)
 {
 	static TimestampTz confirmed_at = 0;
 	XLogRecPtr	lowest = mlc_confirm_lowest();
-	bool		urgent = shedding || !needs_window() || mlc_slot_retained() > limit / 2;
+	bool		must_advance = shedding || mlc_slot_retained() > limit / 2;
+	bool		urgent = must_advance || !needs_window();
 	int			distance = mlc_slot_is_failover() && !urgent ?
 	Min(mlc_redelivery_window / 10, SAVE_DISTANCE) : 0;
 	int			old = 0;
 
 	if (XLogRecPtrIsInvalid(lowest))
 		return;
+	if (must_advance)
+		mlc_repeat_release(end);
 	log_restart_point(end, limit);
 	past = mlc_grow(TopMemoryContext, past, npast,
 					&past_size, sizeof(PastPosition));
@@ -200,7 +190,7 @@ mlc_confirm_run(void)
 
 	if (!TimestampDifferenceExceeds(ran_at, now, NEAR_LIMIT_PAUSE))
 		return;
-	limit = retention_limit();
+	limit = mlc_slot_retention_limit();
 	shedding = sheds_dead_rows();
 	if (!shedding && !TimestampDifferenceExceeds(ran_at, now, PAUSE) && mlc_slot_retained() <= limit / 4)
 		return;

@@ -401,7 +401,7 @@ progress_of_redis(XLogRecPtr sent)
 	if (!mlc_repeat_has_lost_keys(false))
 		redis.deleted = mlc_repeat_timed_limit(redis.applied);
 	if (!mlc_repeat_has_lost_keys(true))
-		redis.settled = mlc_repeat_limit(redis.applied);
+		redis.settled = mlc_repeat_settled_limit(redis.applied);
 	return redis;
 }
 
