@@ -92,6 +92,9 @@ $reader = transaction();
 $t->delays('10min');
 $t->apply($update);
 
+# The checkpoint's record takes the slot's one candidate, so the dead rows need a later record.
+$t->sql('CHECKPOINT');
+
 my $xid = kill_rows(2200);
 
 $t->apply($update);

@@ -129,7 +129,9 @@ for my $case ([ 'copy', 0, 'a restored backup' ], [ 'copy', 1, 'a promoted stand
 	my $node = MlcNode->new("$backup$is_standby");
 
 	$node->init_from_backup($primary, $backup, has_streaming => $is_standby);
-	$node->append_conf('postgresql.conf', "listen_addresses = ''");
+
+	# A hot standby would drop the slot that came along.
+	$node->append_conf('postgresql.conf', "listen_addresses = ''\nhot_standby = off");
 	$t->{node} = $node;
 	$node->start;
 	$node->promote if $is_standby;
