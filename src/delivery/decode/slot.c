@@ -500,6 +500,22 @@ mlc_slot_is_usable(Oid dbid)
 }
 
 void
+mlc_slot_find_used_by(const PGPROC *sender, NameData *name)
+{
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
+
+		SpinLockAcquire(&slot->mutex);
+		if (slot->in_use && slot->data.persistency == RS_PERSISTENT && MLC_SLOT_IS_USED_BY(slot, sender))
+			*name = slot->data.name;
+		SpinLockRelease(&slot->mutex);
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+}
+
+void
 mlc_slot_give_up(Oid dbid)
 {
 	int64		retained;

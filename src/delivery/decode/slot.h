@@ -12,6 +12,7 @@
 
 #include "access/xlogdefs.h"
 #include "delivery/decode/plugin.h"
+#include "storage/proc.h"
 
 /* "mlcache_<oid of the database>", in a static buffer. */
 extern const char *mlc_slot_name(Oid dbid);
@@ -83,6 +84,9 @@ extern int64 mlc_slot_usage(Oid dbid, int *used, int *max);
 
 /* For any backend: could a relay go on from the slot of a database? */
 extern bool mlc_slot_is_usable(Oid dbid);
+
+/* Sets name to that of the persistent slot which a WAL sender uses.  Leaves it alone if there is none. */
+extern void mlc_slot_find_used_by(const PGPROC *sender, NameData *name);
 
 /*
  * Drops a database's slot when it holds more than mlcache.slot_max_retained

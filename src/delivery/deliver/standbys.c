@@ -29,7 +29,6 @@
 #include "delivery/deliver/standbys.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "replication/slot.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
 #include "shm/trouble.h"
@@ -117,22 +116,6 @@ mlc_standbys_save(void)
 		ereport(LOG, (errcode_for_file_access(), errmsg("mlcache: could not write file \"%s\": %m", path)));
 }
 
-static void
-find_slot(const PGPROC *sender, NameData *name)
-{
-	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-	for (int i = 0; i < max_replication_slots; i++)
-	{
-		ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
-
-		SpinLockAcquire(&slot->mutex);
-		if (slot->in_use && slot->data.persistency == RS_PERSISTENT && MLC_SLOT_IS_USED_BY(slot, sender))
-			*name = slot->data.name;
-		SpinLockRelease(&slot->mutex);
-	}
-	LWLockRelease(ReplicationSlotControlLock);
-}
-
 /* Returns false if the sender has ended. */
 static bool
 identify(pid_t sender, StandbyIdentity *identity)
@@ -143,7 +126,7 @@ identify(pid_t sender, StandbyIdentity *identity)
 	if (proc == NULL)
 		return false;
 	memset(identity, 0, sizeof(StandbyIdentity));
-	find_slot(proc, &identity->slot);
+	mlc_slot_find_used_by(proc, &identity->slot);
 	pgstat_clear_backend_activity_snapshot();
 	for (int i = 1; i <= pgstat_fetch_stat_numbackends(); i++)
 	{

@@ -113,7 +113,7 @@ sub delays
 	return;
 }
 
-# Lets the delays of all commits so far pass, and leaves one of 20 ms.  Their deletions come in order.
+# Waits out the delays of all commits so far, and leaves one of 20 ms.  Their deletions come in order.
 sub pass_delays
 {
 	my ($self) = @_;
