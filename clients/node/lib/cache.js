@@ -11,7 +11,7 @@ const { Floor, Lock, anyHeld } = require('./lock');
 const { Memoizer } = require('./memoize');
 const { Monitor } = require('./monitor');
 const { checkInteger, hasPosition, withDefaults } = require('./options');
-const { currentLoan, mayBeInTransaction, withConnection, withFreeConnection } = require('./pool');
+const { currentLoan, mayBeInTransaction, withConnection } = require('./pool');
 const { hasOwnView, load, select } = require('./postgres');
 const { Recorder } = require('./recorder');
 const { Redis, messageOf } = require('./redis');
@@ -536,7 +536,6 @@ class Cache {
         ? this.#gateway.fcall(server, 'mlc_get_tagged', keys, ...args, ttl)
         : this.#gateway.fcall(server, 'mlc_get', keys, ...args));
       if (reply[0] !== 'busy' || !waiting.goesOn(reply[1])) return reply;
-      if (await waiting.isBlocked((work) => withFreeConnection(this.#database, work), mayBeInTransaction(this.#database))) return reply;
       await sleep(waiting.pause);
     }
   }

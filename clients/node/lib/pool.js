@@ -4,7 +4,6 @@
 // Inside a loader that is the loader's own, because loaders that each waited for a second one
 // would deadlock the pool. The exception is a loader's connection that is busy, since it may be
 // streaming rows until the call returns.
-const { shareLook } = require('./blockage');
 const { OwnStorage } = require('./context');
 
 /** @import { Database } from './index' */
@@ -46,13 +45,6 @@ async function withConnection(database, work) {
   return useAndRelease(await database.connect(), work);
 }
 
-/** Does nothing if it would have to wait for a connection. @param {any} database @param {import('./blockage').Look} look */
-async function withFreeConnection(database, look) {
-  if (isPool(database) ? !hasRoom(database) : database.readyForQuery === false) return undefined;
-  const run = () => withConnection(database, look);
-  return isPool(database) && !currentLoan(database) ? shareLook(database, run) : run();
-}
-
 /** As in pool.query(), an error closes the connection. @template T @param {any} connection @param {(connection: any) => Promise<T>} work */
 async function useAndRelease(connection, work) {
   const ignore = () => {}; // A lost connection fails its queries, and must not end the process.
@@ -85,4 +77,4 @@ async function callLoader(pool, connection, loader) {
   }
 }
 
-module.exports = { callLoader, currentLoan, hasRoom, isPool, mayBeInTransaction, useAndRelease, withConnection, withFreeConnection };
+module.exports = { callLoader, currentLoan, hasRoom, isPool, mayBeInTransaction, useAndRelease, withConnection };

@@ -25,10 +25,9 @@ const { GIVEN_BACK, Waiting, isLasting, keepAlive, newToken, usualPatience } = r
  * @property {boolean} standby Whether it reads from one, and so cannot fill.
  * @property {boolean} [storesAtOnce] Whether a key is stored before it has repeated.
  * @property {() => boolean} mayWait Whether it may wait for the load of another caller.
- * @property {import('./blockage').Lend} lend
  * @property {() => Promise<boolean>} [confirm] Has the last word on a hit.
  */
-/** @template T @typedef {Pick<Job<T>, 'serializer' | 'confirm' | 'mayWait' | 'lend'> & {fits: (entry: Kept) => boolean}} Search */
+/** @template T @typedef {Pick<Job<T>, 'serializer' | 'confirm' | 'mayWait'> & {fits: (entry: Kept) => boolean}} Search */
 
 const MAX_LABELS = 1000;
 const MAX_REASONS = 20; // of one label
@@ -120,7 +119,7 @@ class Recorder {
     const mayFill = !job.standby && (job.storesAtOnce || this.#hasRepeated(load));
     const mayWait = () => !outer.some(({ key }) => key === load.key) && job.mayWait();
     const fits = (/** @type {Kept} */ { borrowed }) => borrowed.length === 0 || this.innerVaries.areUnchanged(borrowed, outer);
-    const search = { serializer: job.serializer, confirm: job.confirm, lend: job.lend, mayWait, fits };
+    const search = { serializer: job.serializer, confirm: job.confirm, mayWait, fits };
     const isDoubted = request.kind === 'function' && isDrawn(this.settings);
     const { reply, entry } = await outside(() => this.#find(server, load, mayFill ? token : '', search, isDoubted));
     const verifies = isDoubted && reply[0] === 'hit';
@@ -196,7 +195,7 @@ class Recorder {
    * Asks for the value or, with a token, a lease, and again for a while if somebody else is loading.
    * @template T @param {Server} server @param {Load} load @param {string} token @param {Search<T>} job
    */
-  async #ask(server, load, token, { serializer, mayWait, lend, confirm, fits }) {
+  async #ask(server, load, token, { serializer, mayWait, confirm, fits }) {
     const [{ lease, patience }, { floor }] = [this.settings, this.sessions];
     const waiting = new Waiting(patience ?? usualPatience(lease));
     let hasRemoved = false;
@@ -221,7 +220,7 @@ class Recorder {
         if (entry && fits(entry)) return { reply, entry };
       }
       if (!waiting.goesOn(reply[1])) return { reply };
-      if (reply[1] > GIVEN_BACK && (this.refusalOf(load.source) || !mayWait() || await waiting.isBlocked(lend))) return { reply };
+      if (reply[1] > GIVEN_BACK && (this.refusalOf(load.source) || !mayWait())) return { reply };
       await sleep(waiting.pause);
     }
   }

@@ -84,19 +84,6 @@ class Sessions {
     return useAndRelease(client, async () => work(this.of(client)));
   }
 
-  /**
-   * Runs our own queries on the caller's session, or else on a spare one, unless that means waiting.
-   * @param {Session | undefined} held @param {import('./blockage').Look} look
-   */
-  async withFreeWire(held, look) {
-    /** @type {import('./blockage').Answer | undefined} */
-    let answer;
-    const use = (/** @type {Session | null} */ session) => session?.turn(this, async () => { answer = await look(session.wire); });
-    if (held?.wire.isIdle) await use(held);
-    else if (hasRoom(this.pool)) await this.withSpare(use);
-    return answer;
-  }
-
   /** A caller that holds a connection of a full pool might wait for itself. */
   get mayHaveSpare() {
     return heldSessions(this).length === 0 || hasRoom(this.pool);

@@ -98,7 +98,6 @@ async function read(recorder, session, query, choice) {
     standby: session.isOnStandby,
     // The caller who loads may be waiting for a lock of this transaction.
     mayWait: () => !session.isInTransaction && performance.now() < began + patience,
-    lend: (work) => work(wire),
     confirm: () => session.confirm(),
     produce: async (load) => {
       isHit = false;

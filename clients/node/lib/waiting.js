@@ -3,7 +3,6 @@
 
 const { randomUUID } = require('node:crypto');
 const { clearInterval, setInterval } = require('node:timers');
-const { Blockage } = require('./blockage');
 const { DEFAULTS } = require('./options');
 
 const GIVEN_BACK = 1; // ms that are left of a lease that is given back
@@ -44,17 +43,10 @@ function keepAlive(gateway, server, key, token, reply, servesStale) {
 class Waiting {
   pause = 0;
   #left = Infinity;
-  /** @type {Blockage | undefined} */
-  #blockage;
 
   /** @param {number} patience */
   constructor(patience) {
     this.giveUp = performance.now() + patience;
-  }
-
-  /** @param {import('./blockage').Lend} lend */
-  isBlocked(lend, holdsLocks = false) {
-    return (this.#blockage ??= new Blockage()).isFound(lend, holdsLocks);
   }
 
   /** Takes the ms of the answer 'busy', and sets the next pause. @param {number} left */

@@ -3,7 +3,7 @@ import asyncio
 import base64
 import json
 import zlib
-from typing import Any, Awaitable, Callable
+from typing import Any, Callable
 
 from . import _clock as time
 from . import _codec
@@ -73,7 +73,7 @@ class Entries:
         return True
 
     async def find(self, load: Load, may_fill: bool, may_be_stale: bool,
-                   may_wait: Callable[[Waiting], Awaitable[bool]]) -> None:
+                   may_wait: Callable[[], bool]) -> None:
         """Gives the load a value, or a lease, or else only an outcome."""
         token = new_token(self.options)
         try:
@@ -87,7 +87,7 @@ class Entries:
             look_again()
 
     async def _find(self, load: Load, token: str, may_fill: bool, may_be_stale: bool,
-                    may_wait: Callable[[Waiting], Awaitable[bool]]) -> None:
+                    may_wait: Callable[[], bool]) -> None:
         options, namespace = self.options, load.server.namespace
         waiting, dropped = None, False
         while True:
@@ -112,8 +112,7 @@ class Entries:
                 if (previous := await self._previous(load)) and self._take(load, previous, "stale"):
                     return
             waiting, load.busy_for = waiting or Waiting(self.patience), reply[1]
-            if (not waiting.goes_on(reply[1])
-                    or reply[1] > GIVEN_BACK and not await may_wait(waiting)):
+            if not waiting.goes_on(reply[1]) or reply[1] > GIVEN_BACK and not may_wait():
                 break
             await self.gateway.io.sleep(waiting.pause)
         if word == "lease":

@@ -4,7 +4,6 @@ import os
 from typing import Any, Awaitable, Callable
 
 from . import _clock as time
-from ._blockage import Blockage
 from ._gateway import Gateway
 from ._interrupts import let_through
 from ._options import Options, ms
@@ -61,7 +60,6 @@ class Waiting:
 
     def __init__(self, patience: float) -> None:
         self.give_up = time.monotonic() + patience
-        self.blockage = Blockage()
 
     def goes_on(self, left: int) -> bool:
         """Takes the ms of the answer "busy", and sets the next pause."""

@@ -330,8 +330,7 @@ class Reader:
             if reply[0] != "busy":
                 return reply
             waiting = waiting or Waiting(self._patience())
-            if not waiting.goes_on(reply[1]) or await waiting.blockage.is_found(
-                    lambda blockage: blockage.ask_database(self.io)):
+            if not waiting.goes_on(reply[1]):
                 return reply
             await self.io.sleep(waiting.pause)
 

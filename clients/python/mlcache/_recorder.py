@@ -11,8 +11,7 @@ from . import _clock as time
 from . import _drivers as drivers
 from . import _postgres as postgres
 from ._admission import Admission
-from ._blockage import Blockage
-from ._database import IDLE, is_exhausted
+from ._database import IDLE
 from ._drivers.django import run_hooks
 from ._entries import FORMAT, Entries, encode
 from ._gateway import Gateway
@@ -199,9 +198,7 @@ class Recorder:
             if (load := found[0]).outcome != "busy":
                 return load
             if (waiting.pause and self.refusals.is_failing(request.label)
-                    or not waiting.goes_on(load.busy_for)
-                    or waiting.blockage.is_due()
-                    and await self.in_thread(lambda: self._is_blocked(waiting, given))):
+                    or not waiting.goes_on(load.busy_for)):
                 self.gateway.monitor.count_recorded(load.key, "busy")
                 return load
             await asyncio.sleep(waiting.pause)
@@ -241,7 +238,7 @@ class Recorder:
             elif is_doubted or not await self.entries.find_near(load):
                 # The loader may be queued behind a migration that waits for this transaction.
                 free = not request.statement or given.sessions[0].status() == IDLE
-                await self._find(load, given, STANDBY in report.flags, bool(outers), wait and free)
+                await self._find(load, STANDBY in report.flags, bool(outers), wait and free)
                 if is_doubted and load.outcome == "redis":
                     load.hit, load.outcome, load.verifies, load.token = False, "", True, "verify"
         if request.hook and (load.hit or load.token):
@@ -300,27 +297,13 @@ class Recorder:
         from ._verify import is_drawn
         return is_drawn(self.gateway.options)
 
-    async def _find(self, load: Load, given: Given, standby: bool, nested: bool,
-                    wait: bool) -> None:
-        async def may_wait(waiting: Waiting) -> bool:
-            return (wait and not self.refusals.is_failing(load.request.label)
-                    and not await self._is_blocked(waiting, given))
-
+    async def _find(self, load: Load, standby: bool, nested: bool, wait: bool) -> None:
+        label = load.request.label
         may_fill = not standby and self._admits(load)
-        await self.entries.find(load, may_fill, not nested, may_wait)
+        await self.entries.find(load, may_fill, not nested,
+                                lambda: wait and not self.refusals.is_failing(label))
         if standby and load.outcome == "not_stored":
             load.outcome = "standby"
-
-    async def _is_blocked(self, waiting: Waiting, given: Given) -> bool:
-        async def look(blockage: Blockage) -> bool:
-            held = _usable(self._held(given.sessions))
-            if not held and is_exhausted(self.io.database):
-                return False
-            async with self._session(held) as session:
-                return bool(session) and await blockage.ask(
-                    session.status(), lambda query: record(session, (), query, session.text))
-
-        return await waiting.blockage.is_found(look)
 
     def _admits(self, load: Load) -> bool:
         request = load.request

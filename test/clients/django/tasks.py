@@ -4,19 +4,17 @@ import functools
 import itertools
 import pickle
 import threading
-from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 
 from asgiref.sync import async_to_sync, sync_to_async
-from common import REDIS, Case, Session, start
-from mlctest import PATIENCE, main, until
+from common import Case, start
+from mlctest import PATIENCE, main
 
 Case.session = start("tasks", "MLCACHE['OPTIONS']['vary'] = ()")
 
 if True:    # models can be imported only now
     from django import forms
     from django.core.exceptions import SynchronousOnlyOperation
-    from django.db import OperationalError, connection
     from django.http import Http404, HttpResponse
     from django.test import RequestFactory
     from django.utils.decorators import method_decorator
@@ -214,32 +212,6 @@ class Tasks(Case):
                          [*"aab"])
         self.assertEqual(self.runs_of(
             lambda: async_to_sync(read)(RequestFactory().post("/", {"q": "b"})), "b"), 0)
-
-    def test_a_waiter_behind_a_migration_meets_its_lock_timeout(self):
-        async def read():
-            return await sync_to_async(names)()
-
-        view = cache_view()(lambda _: HttpResponse(names()))
-        calls = (memoize()(names), async_to_sync(memoize()(read)), names,
-                 lambda: view(RequestFactory().get("/")).content)
-        self.addCleanup(connection.close)
-        connection.cursor().execute("SET lock_timeout = 50")
-        for call in calls:
-            self.cached(call)
-        keys = REDIS.keys("#r:*")
-        guards = [f"mlc:{{{key}}}" for key in keys]
-        REDIS.delete(*keys, *guards)
-        self.addCleanup(REDIS.delete, *guards)
-        for key in keys:
-            REDIS.fcall("mlc_get", 1, key, "other", PATIENCE * 500, key.split(":")[1])
-        worker, migration = self.enterContext(ThreadPoolExecutor(1)), Session("tasks")
-        migration("BEGIN; LOCK shop_product")
-        self.addCleanup(migration, "ROLLBACK")
-        worker.submit(Session("tasks"), "TABLE shop_product")
-        until(lambda: self.session("SELECT count(*) FROM pg_locks WHERE NOT granted"))
-        for call in calls:
-            self.assertRaisesRegex(OperationalError, "lock timeout", call)
-        self.assertEqual(REDIS.exists(*guards), len(guards), "they have waited for the leases")
 
 
 main()

@@ -343,19 +343,6 @@ test('a caller does not wait for one load after another', async () => {
   assert.deepEqual([value, app.outcomes.includes('busy')], ['boot', true]);
 });
 
-test('the waiters of a key take one connection to look for locks', async () => {
-  const app = application();
-  const read = (key) => app.cache.getOrLoad(key, "SELECT 'boot'", { ttl: 1000 });
-  await read('first');
-  await redis.call('FCALL', 'mlc_get', 1, 'awaited', 'other', 600000, database);
-  const before = app.trips;
-  const reads = Promise.all(Array(20).fill('awaited').map(read));
-  await until(() => app.trips > before && app.raw.idleCount === app.raw.totalCount);
-  const connections = app.raw.totalCount;
-  await redis.call('FCALL', 'mlc_give_back', 1, 'awaited', 'other');
-  assert.deepEqual([connections, ...new Set(await reads)], [1, 'boot']);
-});
-
 test('the previous value is given for no longer than stale', async () => {
   const app = application({ patience: 0 });
   let gate = null;

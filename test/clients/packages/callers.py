@@ -588,20 +588,6 @@ class Tasks(Case):
         self.go.set()
         self.assertEqual([await loading, *entries()], ["pump", key])
 
-    async def test_the_waiters_of_a_key_take_one_connection_to_look_for_locks(self):
-        pool = await self.enterAsyncContext(psycopg_pool.AsyncConnectionPool(
-            min_size=1, max_size=20, open=False, kwargs={"autocommit": True}))
-        await pool.wait()
-        cache = await self.enterAsyncContext(mlcache.AsyncCache(URL, pool, OPTIONS))
-        await cache.get_or_load("first", NAME, ttl=1)
-        REDIS.fcall("mlc_get", 1, "awaited", "other", 600000)
-        pool.pop_stats()
-        reads = asyncio.gather(*(cache.get_or_load("awaited", NAME, ttl=1) for _ in range(20)))
-        await asyncio.to_thread(until, lambda: pool.get_stats().get("requests_num", 0) > 1)
-        size = pool.get_stats()["pool_size"]
-        REDIS.fcall("mlc_give_back", 1, "awaited", "other")
-        self.assertEqual([size, *set(await reads)], [1, "shoe"])
-
     async def test_a_task_leaves_its_parents_connection_alone(self):
         pool = await self.enterAsyncContext(asyncpg.create_pool(min_size=2, max_size=2))
         cache = await self.enterAsyncContext(mlcache.AsyncCache(URL, pool, OPTIONS))
