@@ -6,7 +6,7 @@
  * Keys and kinds are hashes that include the database.  A kind is a rule or a query.
  *
  * A round is a load, together with those that join it once it is overdue.  It ends with the first
- * of them, or when a change lets another load begin.  A reader waits for one round.
+ * of them, or when a change lets another load begin.  A reader waits for two rounds at most.
  *
  *-------------------------------------------------------------------------
  */

@@ -37,6 +37,7 @@
 #define BRIEF_WAIT 100			/* ms after which we see whom we hold up */
 #define SLACK 750				/* ms for stalls, and for a batch of mget */
 #define JOINT_LEASES 3			/* of a load and the one that joins it */
+#define AWAITED_ROUNDS 2		/* a load, and one more if it stores nothing */
 
 /* The reads of this session that are in flight. */
 static dlist_head held = DLIST_STATIC_INIT(held);
@@ -294,14 +295,17 @@ holds_others_up(void)
 	return mlc_own_locks_any(has_waiters) && !MLC_FAULT_SKIP("lease-deadlock");
 }
 
-/* Makes the read impatient once the round that it met first is over. */
+/*
+ * Makes the read impatient once the round that it met first and the next one are over.  So one
+ * waiter repeats a load that has stored nothing, and a key that keeps changing holds nobody for long.
+ */
 static void
 follow_round(MlcRead *read, const MlcFlight *flight)
 {
 	if (!wait_follows_loads())
 		return;
 	if (read->lease.awaited_round != 0)
-		read->impatient |= flight->round != read->lease.awaited_round;
+		read->impatient |= flight->round - read->lease.awaited_round >= AWAITED_ROUNDS;
 	else if (flight->loader)
 		read->lease.awaited_round = flight->round;
 }

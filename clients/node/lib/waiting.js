@@ -43,6 +43,7 @@ function keepAlive(gateway, server, key, token, reply, servesStale) {
 class Waiting {
   pause = 0;
   #left = Infinity;
+  #isSecondLoad = false;
 
   /** @param {number} patience */
   constructor(patience) {
@@ -53,7 +54,10 @@ class Waiting {
   goesOn(left) {
     // A server of 1.7 gives a longer lease to the reader that joins an overdue load.
     const isJoined = this.#left < NEARLY_OVER && left > DEFAULTS.lease;
-    if (Number(left) > this.#left && !isJoined) return false; // The load has stored nothing, and another has begun.
+    if (Number(left) > this.#left && !isJoined) { // The load has stored nothing, and another has begun.
+      if (this.#isSecondLoad) return false;
+      this.#isSecondLoad = true;
+    }
     if (left > GIVEN_BACK) this.#left = left;
     this.pause = Math.min(this.pause * 2 || 1, 50);
     return performance.now() < this.giveUp;

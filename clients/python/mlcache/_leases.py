@@ -57,6 +57,7 @@ def keep_alive(gateway: Gateway, server: Server, key: str, token: str, reply: An
 
 class Waiting:
     pause, left = 0.0, math.inf
+    is_second_load = False
 
     def __init__(self, patience: float) -> None:
         self.give_up = time.monotonic() + patience
@@ -65,8 +66,10 @@ class Waiting:
         """Takes the ms of the answer "busy", and sets the next pause."""
         # A server of 1.7 gives a longer lease to the reader that joins an overdue load.
         is_joined = self.left < NEARLY_OVER and left > ms(Options.lease)
-        if left > self.left and not is_joined:
-            return False        # the load has stored nothing, and another has begun
+        if left > self.left and not is_joined:      # the load stored nothing, and another has begun
+            if self.is_second_load:
+                return False
+            self.is_second_load = True
         if left > GIVEN_BACK:
             self.left = left
         self.pause = min(self.pause * 2 or 0.001, 0.05)

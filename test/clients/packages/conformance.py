@@ -368,15 +368,6 @@ class Reads(Scenario):
             until(lambda: begin_a_load() and read.done())
         self.assertEqual(read.result(), "mine")
 
-    def test_a_reader_waits_for_one_load_only(self):
-        self.open()
-        REDIS.fcall("mlc_get", 1, self.free, "other", 600_000)
-        WIRE.commands.clear()
-        self.cache.begin("by_query", self.free, "SELECT 'mine'")
-        until(lambda: WIRE.count(b"mlc_get") > 1)
-        REDIS.fcall("mlc_get", 1, self.free, "other", 1_200_000)
-        self.assertEqual(self.cache.answer(), "mine")
-
     def test_a_reader_waits_on_when_a_longer_lease_follows_an_overdue_one(self):
         """These are the answers of a server of 1.7 during a slow load."""
         self.open()

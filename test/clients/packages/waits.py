@@ -1,4 +1,4 @@
-"""When a client stops waiting for the load of another, which in these tests never ends."""
+"""How a client waits for the load of another, and when it stops."""
 import os
 import unittest
 
@@ -39,6 +39,15 @@ class Waits(Scenario):
                 REDIS.fcall("mlc_give_back", 1, key, "other")
             self.assertIn("old", str(self.cache.answer()))
             self.assertEqual(after, before)
+
+    def test_a_reader_waits_for_a_second_load_but_no_third(self):
+        self.open()
+        lease(self.free)
+        self.cache.begin("by_query", self.free, "SELECT 'mine'")
+        for next_length in 1_200_000, 1_800_000:
+            self.await_asks(2)
+            REDIS.fcall("mlc_get", 1, self.free, "other", next_length)
+        self.assertEqual([self.cache.answer(), REDIS.get(self.free)], ["mine", None])
 
     @unittest.skipUnless(os.environ.get("MLC_LONG"), "takes 15 s")
     def test_the_default_patience_is_three_leases(self):

@@ -27,6 +27,7 @@ GATES = "SET mlcache.fault_points = 'get-snapshot=wait, fetch-before-run=wait'"
 STOPPED_CLOCK = "SET mlctest.deadlines = none"
 GATE_LOCKS = ("SELECT pg_advisory_lock(classid, objid) FROM unnest("
               "'{get-snapshot, fetch-before-run}'::text[]) name, mlcache.fault_lock(name)")
+BUSY_LOCK = "SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('get-busy')"
 pool = ThreadPoolExecutor(64)
 ids = iter(range(1, 100))
 
@@ -242,10 +243,14 @@ def lease_is_kept():
     check("and would lose it otherwise", seen == [(0, "load"), (0, "load")], seen)
 
 
+def waiting_for(sessions, *events):
+    pids = admin("SELECT coalesce(array_agg(pid), '{}') FROM pg_stat_activity"
+                 f" WHERE wait_event = ANY (ARRAY{list(events)})")
+    return [session for session in sessions if session.pid in pids]
+
+
 def loading_now(sessions):
-    pids = [session.pid for session in sessions]
-    return admin("SELECT count(*) FROM pg_stat_activity"
-                 f" WHERE wait_event = 'PgSleep' AND pid = ANY (ARRAY{pids})")
+    return waiting_for(sessions, "PgSleep")
 
 
 def end_all(sessions):
@@ -254,28 +259,57 @@ def end_all(sessions):
 
 
 def behind_endless_load(way, *settings):
-    """A row, its loader and three waiters."""
+    """A row, its loader and four waiters."""
     row, loader = new_row(1000), Session("SET mlcache.lease_timeout = '1 h'")
     loader.start(way, row, "Timeout")
-    waiters = [Session("SET mlcache.fault_points = 'get-busy=wait'", *settings) for _ in range(3)]
-    keeper = Session("SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('get-busy')")
+    waiters = [Session("SET mlcache.fault_points = 'get-busy=wait'", *settings) for _ in range(4)]
+    keeper = Session(BUSY_LOCK)
     for waiter in waiters:
         waiter.start(way, row, "Lock")
     keeper.connection.close()
     return row, loader, waiters
 
 
-def one_load_only(way):
+def two_loads_only(way):
     """The other ways may notice a change only when the load ends."""
     for ending in ["cancel"] + ["change"] * (way in ("get", "mget")):
         row, loader, waiters = behind_endless_load(way, "SET mlcache.lease_timeout = '1 h'")
-        if ending == "cancel":
-            admin(f"SELECT pg_cancel_backend({loader.pid})")
-        else:
-            change(row)
-        seen = until(lambda waiters=waiters: loading_now(waiters) == 3, "three loads at once")
-        check(f"{way}: after a {ending}, nobody waits for a second load", seen, seen)
-        end_all([loader, *waiters])
+        everybody, loading = [loader, *waiters], [loader]
+        for expected, claim in (1, "one waiter loads"), (3, "nobody waits for a third load"):
+            if ending == "cancel":
+                admin(f"SELECT pg_cancel_backend({loading[0].pid})")
+            else:
+                change(row)
+            loading = settled(waiters, expected)
+            check(f"{way}: after a {ending}, {claim}", len(loading) == expected, len(loading))
+            waiters = [waiter for waiter in waiters if waiter not in loading]
+        end_all(everybody)
+
+
+def settled(waiters, least):
+    """Those that load, once so many do and each of the others has chosen to wait on twice."""
+    until(lambda: len(loading_now(waiters)) >= least, f"{least} loads at once")
+    for _ in range(2):
+        keeper = Session(BUSY_LOCK)
+        until(lambda: len(waiting_for(waiters, "PgSleep", "advisory")) == len(waiters), "a pause")
+        keeper.connection.close()
+    return loading_now(waiters)
+
+
+def stampede_with_a_write(way):
+    row = new_row(0.1)
+    first, *others = (Session("SET mlcache.lease_timeout = '1 h'") for _ in range(16))
+    keeper = Session(GATE_LOCKS)
+    first(GATES)
+    reads = [first.start(way, row, "Lock")]
+    for other in others:
+        other(STOPPED_CLOCK)
+        reads.append(other.start(way, row, "Extension"))
+    change(row)
+    keeper.connection.close()
+    seen = [read.result() for read in reads]
+    check(f"16 readers by {way} and one write cause at most three loads",
+          sum(source not in HITS for _, source in seen) <= 3, seen)
 
 
 def lock_timeouts(way):
@@ -303,7 +337,7 @@ def first_slow_loads():
     for waiter in waiters:
         pool.submit(waiter.read, "fetch", row)
     await_age(loader, 3.5)
-    seen = loading_now(waiters)
+    seen = len(loading_now(waiters))
     check("one reader joins a load that takes unusually long, and the others wait", seen == 1, seen)
     end_all([loader, *waiters])
 
@@ -413,7 +447,8 @@ admin = Session()
 set_up()
 for each_way in WAYS:
     endings(each_way)
-    one_load_only(each_way)
+    two_loads_only(each_way)
+    stampede_with_a_write(each_way)
     lock_timeouts(each_way)
 if CACHE != "cluster":
     first_slow_loads()
