@@ -20,7 +20,7 @@ from ._options import Options
 from ._redis import UNLIMITED, node_of, own_client, pools_of, timeout_of
 
 if TYPE_CHECKING:
-    from ._events import AsyncEvents
+    from ._iterators import AsyncEvents
 
 T = TypeVar("T")
 
@@ -312,7 +312,7 @@ class AsyncCache(BaseCache):
 
     def events(self, after: str | None = None) -> "AsyncEvents":
         """Without a position, it begins with a gap if its first step comes late."""
-        from ._events import AsyncEvents
+        from ._iterators import AsyncEvents
         return AsyncEvents(self._follow(after))
 
     def lock(self, name: str, *, ttl: float = 30, wait: float = 0, shared: bool = False,

@@ -26,7 +26,7 @@ Taker = Literal["redis", "postgres"]
 def _import_the_rest() -> None:
     """A child would wait for ever for an import that another thread of its parent has begun."""
     drivers = [f"_drivers.{each}" for each in (*DRIVERS, "sqlalchemy")]
-    for name in "_reader", "_follower", "_merge", "_verify", *drivers:
+    for name in "_reader", "_iterators", "_merge", "_verify", *drivers:
         importlib.import_module("." + name, __package__)
 
 

@@ -22,7 +22,7 @@ from ._options import Options
 from ._redis import node_of, own_client, pools_of, timeout_of
 
 if TYPE_CHECKING:
-    from ._events import Events
+    from ._iterators import Events
 
 _caches: weakref.WeakSet[BaseCache] = weakref.WeakSet()
 
@@ -270,7 +270,7 @@ class Cache(BaseCache):
         It waits while Redis is away.  An event with the op "gap" stands for any that may be
         missing.  Raises LookupError if the server lacks the option stream.
         """
-        from ._events import Events
+        from ._iterators import Events
         return Events(self._follow(after))
 
     def lock(self, name: str, *, ttl: float = 30, wait: float = 0, shared: bool = False,

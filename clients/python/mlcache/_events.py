@@ -1,11 +1,7 @@
-"""Cache.events(): its events, and the iterators that give them."""
-from typing import TYPE_CHECKING, Any, NamedTuple
+"""The events of Cache.events()."""
+from typing import Any, NamedTuple
 
-from ._io import run
 from ._stream import fields
-
-if TYPE_CHECKING:
-    from ._follower import Follower
 
 
 class EventTuple(NamedTuple):
@@ -49,38 +45,3 @@ def event_of(position: str, pairs: list[Any]) -> Event:
     if "template" in entry:
         event.template = entry["template"]
     return event
-
-
-class Events:
-    def __init__(self, follower: "Follower") -> None:
-        self._follower = follower
-        run(follower.begin())
-
-    def __iter__(self) -> "Events":
-        return self
-
-    def __next__(self) -> Event:
-        if (event := run(self._follower.next_event())) is None:
-            raise StopIteration
-        return event
-
-    def close(self) -> None:
-        """Ends the iteration, also from another thread, and closes its connection."""
-        run(self._follower.close())
-
-
-class AsyncEvents:
-    def __init__(self, follower: "Follower") -> None:
-        self._follower = follower
-
-    def __aiter__(self) -> "AsyncEvents":
-        return self
-
-    async def __anext__(self) -> Event:
-        if (event := await self._follower.next_event()) is None:
-            raise StopAsyncIteration
-        return event
-
-    async def aclose(self) -> None:
-        """Ends the iteration, also from another task, and closes its connection."""
-        await self._follower.close()
