@@ -17,7 +17,8 @@ from ._io import (PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, 
                   published)
 from ._locks import BaseLock
 from ._options import Options
-from ._redis import UNLIMITED, node_of, own_client, pools_of, timeout_of
+from ._placeholders import fetch_row
+from ._redis import UNLIMITED, can_spare_busy, node_of, own_client, pools_of, timeout_of
 
 if TYPE_CHECKING:
     from ._iterators import AsyncEvents
@@ -193,9 +194,7 @@ class AsyncIo(Exchanges):
 
     async def row(self, connection: Any, query: str, params: Params = None) -> Sequence[Any]:
         if hasattr(connection, "fetchrow"):     # asyncpg
-            values = list(params or ())
-            numbered = query % tuple(f"${n + 1}" for n in range(len(values))) if values else query
-            return columns(await connection.fetchrow(numbered, *values))
+            return columns(await fetch_row(connection, query, params))
         async with connection.cursor() as cursor:
             await cursor.execute(query, params)
             return columns(cursor.description and await cursor.fetchone())

@@ -1,5 +1,5 @@
 """Reads keys through the extension."""
-from typing import Any, Callable, Sequence
+from typing import Any, Callable, NamedTuple, Sequence
 
 from ._database import FAILED, IDLE, IN_TRANSACTION, autocommits, status
 from ._io import Io, Params
@@ -74,18 +74,30 @@ async def _attempt(io: Io, query: str, params: Params,
         return result
 
 
-def _diagnostics(error: BaseException) -> Any:
-    return getattr(error, "diag", None) or getattr(error.__cause__, "diag", None)   # Django wraps
+class Diagnostics(NamedTuple):
+    sqlstate: str = ""      # empty unless PostgreSQL has raised the error
+    context: str | None = None
+    source_file: str | None = None
+
+
+def _diagnostics(error: BaseException) -> Diagnostics:
+    each: Any
+    for each in error, error.__cause__:     # Django wraps the driver's error
+        if found := getattr(each, "diag", None):
+            return Diagnostics(found.sqlstate or "", found.context, found.source_file)
+        if source_file := getattr(each, "server_source_filename", None):    # asyncpg
+            return Diagnostics(each.sqlstate, each.context, source_file)
+    return Diagnostics()
 
 
 def _is_of_a_key(error: BaseException) -> bool:
-    found = _diagnostics(error)
-    return bool(found and found.sqlstate and not found.sqlstate.startswith(NOT_OF_A_KEY))
+    sqlstate = _diagnostics(error).sqlstate
+    return bool(sqlstate) and not sqlstate.startswith(NOT_OF_A_KEY)
 
 
 def _is_bad_value(error: BaseException) -> bool:
     """An error of the rule's loader has a context.  Only bytea refuses a value with 22023."""
     found = _diagnostics(error)
-    return bool(found and not found.context and (
+    return not found.context and (
         found.sqlstate in BAD_VALUE
-        or found.sqlstate == "22023" and found.source_file == "encode.c"))
+        or found.sqlstate == "22023" and found.source_file == "encode.c")

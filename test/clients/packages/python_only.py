@@ -13,6 +13,7 @@ import asyncpg
 import mlcache
 import psycopg
 import psycopg2.pool
+import psycopg_pool
 import redis.asyncio.retry
 import redis.backoff
 import redis.retry
@@ -92,6 +93,87 @@ class Python(unittest.TestCase):
                     return await cache.get(self.key)
 
         self.assertIn("old", asyncio.run(asyncio.wait_for(read(), PATIENCE)))
+
+    def alike_on_asyncpg(self, read):
+        """Returns what read() gives on psycopg, with a pool or a transaction of either driver."""
+        async def on(database):
+            async with mlcache.AsyncCache(URL, database, OPTIONS) as cache:
+                return await read(cache)
+
+        async def results():
+            async with await psycopg.AsyncConnection.connect(autocommit=True) as connection:
+                expected = await on(connection)
+            async with asyncpg.create_pool(min_size=1, max_size=1) as pool:
+                self.assertEqual(await on(pool), expected)
+                async with pool.acquire() as connection, connection.transaction():
+                    self.assertEqual(await on(connection), expected)
+            return expected
+
+        return asyncio.run(results())
+
+    def test_asyncpg_finds_no_row_for_an_id_of_the_wrong_type(self):
+        sql("CREATE TABLE cast_off (id text PRIMARY KEY)")
+        applied("SELECT mlcache.attach('cast_off', key => 'cast:{id}', loader => 'SELECT $1::int')")
+        wrong = ["product:x", "product:99999999999", "product:%00"]
+
+        async def read(cache):
+            return ([await cache.get(key) for key in wrong],
+                    await cache.get_many([*wrong, "cast:x", self.key]))
+
+        self.assertEqual(self.alike_on_asyncpg(read), ([None] * 3, {
+            **dict.fromkeys(wrong), self.key: f'{{"id":{self.number},"name":"old"}}'}))
+
+    def test_asyncpg_takes_the_parameters_of_psycopg(self):
+        name = "SELECT name FROM product WHERE id = "
+        cases = [(name + "%s", [self.number], "old"), (name + "%s", [str(self.number)], "old"),
+                 (name + "%s", [2 ** 70], None),
+                 (name + "%(id)s AND name LIKE 'o%%' AND id = %(id)s",
+                  {"unused": 0, "id": self.number}, "old"),
+                 ("SELECT concat(%s::text, %s::text, '$1', 1 -%s)", [42, "'\\%s", -1], "42'\\%s$12"),
+                 ("SELECT %(text)s || %(id)s::text -- %(text)s", {"text": "\n|| 'ü", "id": 1},
+                  "\n|| 'ü1"),
+                 ("SELECT %s::text || cardinality(%s::int[])", [1.5, [1, 2]], "1.52")]
+
+        async def read(cache):
+            return [await cache.get_or_load(os.urandom(8).hex(), query, params)
+                    for query, params, _ in cases]
+
+        self.assertEqual(self.alike_on_asyncpg(read), [value for _, _, value in cases])
+
+    def test_asyncpg_takes_its_own_placeholders(self):
+        async def read():
+            async with (asyncpg.create_pool(min_size=1) as pool,
+                        mlcache.AsyncCache(URL, pool, OPTIONS) as cache):
+                return await cache.get_or_load(
+                    "numbered", "SELECT name || '%s' FROM product WHERE id = $1", [self.number])
+
+        self.assertEqual([asyncio.run(read()), REDIS.get("numbered")], ["old%s"] * 2)
+
+    def test_16_readers_load_once_and_after_a_write_once_more(self):
+        def load(connection):
+            name, = connection.execute(
+                "SELECT name FROM product WHERE id = %s", [self.number]).fetchone()
+            loads.append(name)
+            await_asks()
+            if len(loads) <= writes:
+                applied("SELECT mlcache.invalidate(%s)", key)
+            return name
+
+        def await_asks():
+            """Until all other readers have had the time to ask a few times."""
+            def calls():
+                return REDIS.info("commandstats")["cmdstat_fcall"]["calls"]
+
+            enough = calls() + 150
+            until(lambda: len(loads) > 2 or calls() > enough)
+
+        for writes in 0, 1:
+            key, loads = f"stampede:{writes}", []
+            with (psycopg_pool.ConnectionPool(min_size=2) as pool, ThreadPoolExecutor(16) as workers,
+                  mlcache.Cache(URL, pool, mlcache.Options(timeout=PATIENCE, lease=600)) as cache):
+                reads = [workers.submit(cache.get_or_load, key, load) for _ in range(16)]
+                self.assertEqual([read.result() for read in reads], ["old"] * 16)
+            self.assertEqual(len(loads), 1 + writes)
 
     def test_a_hit_of_any_size_comes_over_a_connection_that_redis_may_close(self):
         name = "é\r\n" * 100_000
