@@ -4,6 +4,7 @@
 // Each page is read from the last known entry on, that one included. Redis trims the oldest
 // entries and a failover loses the newest, so nothing is missing for as long as that entry is there.
 // A stream without entries has the position '0-N', where N counts those that are gone.
+const { clearTimeout, setTimeout } = require('node:timers');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { NO_SERVER } = require('./postgres');
 const { isReply, messageOf } = require('./redis');
@@ -22,6 +23,7 @@ const WARN_AFTER = 4; // checks in a row that find Redis unarmed
 // All in ms.
 const PAUSE = 100; // after a failure
 const CHECK_EVERY = 1000;
+const REST = 1000; // without a call of next(), after which the iterator may have been dropped
 const ARMING_WAIT = 5000;
 const NEEDS_STREAM = "events() needs a server with the option stream: ALTER SERVER ... OPTIONS (ADD stream '100000')";
 
@@ -131,6 +133,11 @@ class Follower {
 
   async close() {
     this.isClosed = () => true;
+    await this.#letGo();
+  }
+
+  /** Leaves nothing that would keep the follower or its connection. The next step connects again. */
+  async #letGo() {
     this.running.delete(this);
     await this.#link.hangUp();
   }
@@ -143,10 +150,16 @@ class Follower {
         // A truncate at the end of a full page may belong to a gap on the next one.
         if (!this.#isAtEnd && this.#ready.at(-1)?.op === 'truncate') continue;
         const events = this.#ready.splice(0);
-        for (const event of events) {
-          if (this.isClosed()) return;
-          yield event;
+        const rest = setTimeout(() => this.#letGo(), REST).unref();
+        try {
+          for (const event of events) {
+            if (this.isClosed()) return;
+            yield event;
+          }
+        } finally {
+          clearTimeout(rest);
         }
+        this.running.add(this);
         if (events.at(-1)?.op === 'gap' && !this.isClosed()) await this.#warnIfOff();
       }
     } finally {

@@ -81,6 +81,7 @@ const agent = {
     events = cache.events(typeof after === 'object' ? null : after);
   },
   nextEvent: async () => (await events.next()).value,
+  async poll(after) { return (await cache.events(after).next()).value.payload; },
   leaveWaiting() { waiting = agent.nextEvent(); },
   unfollow: () => events.return().then(() => waiting),
   newLock(handle, name, options) { locks[handle] = cache.lock(name, options); },

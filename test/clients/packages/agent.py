@@ -134,6 +134,10 @@ class Agent(logging.Filter):
         return event and dict(zip(event._fields[:8], event, strict=True),
                               deleted=event.deleted, template=event.template)
 
+    async def poll(self, after):
+        events = self.cache.events(after)
+        return (await anext(events) if ASYNC else next(events)).payload
+
     def leave_waiting(self):
         self.waiting = asyncio.create_task(
             self.next_event() if ASYNC else asyncio.to_thread(next, self.events, None))

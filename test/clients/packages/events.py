@@ -200,6 +200,14 @@ class OneRedis(Anywhere):
         self.cache.follow()
         until(lambda: not own & WIRE.sockets)
 
+    def test_one_that_is_dropped_keeps_no_connection(self):
+        self.all_read("old")
+        position = self.end()
+        self.set("a")
+        others = set(WIRE.sockets)
+        self.assertEqual([self.cache.poll(position) for _ in range(3)], ["a"] * 3)
+        until(lambda: WIRE.sockets <= others)
+
     def test_it_ends_only_a_transaction_that_it_has_begun(self):
         state = "SELECT state FROM pg_stat_activity WHERE application_name = %s"
         self.reopen(pool=False, postgres={"autocommit": False, "application_name": self.client})
