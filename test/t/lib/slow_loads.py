@@ -305,7 +305,10 @@ def stampede_with_a_write(way):
     for other in others:
         other(STOPPED_CLOCK)
         reads.append(other.start(way, row, "Extension"))
-    change(row)
+    if CACHE == "stamps":   # There invalidate_tag() counts as DDL, so no earlier call can store.
+        admin(f"UPDATE shop SET sales = sales + 1 WHERE id = {row}")
+    else:
+        change(row)
     keeper.connection.close()
     seen = [read.result() for read in reads]
     check(f"16 readers by {way} and one write cause at most three loads",
