@@ -14,8 +14,9 @@ const { checkInteger, hasPosition, withDefaults } = require('./options');
 const { currentLoan, mayBeInTransaction, withConnection } = require('./pool');
 const { hasOwnView, load, select } = require('./postgres');
 const { Recorder } = require('./recorder');
-const { Redis, messageOf } = require('./redis');
+const { messageOf } = require('./redis');
 const { middleware, request } = require('./requests');
+const { SharedRedis } = require('./shared');
 const { Waiting, isLasting, keepAlive, newToken, usualPatience } = require('./waiting');
 const { withCaching, wrapPool } = require('./wrapper');
 
@@ -110,7 +111,7 @@ class Cache {
     }
     this.#settings = withDefaults(options);
     if (redis === null) this.#settings.enabled = false;
-    this.#redis = new Redis(redis, this.#settings.timeout);
+    this.#redis = new SharedRedis(redis, this.#settings.timeout);
     this.#database = database;
     this.#monitor = new Monitor(this.#settings);
     this.#gateway = new Gateway(this.#redis, database, this.#monitor, () => this.#nearCaches?.near.generation ?? 0, () => {

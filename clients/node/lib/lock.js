@@ -13,7 +13,7 @@ const { OwnStorage } = require('./context');
 const { checkInteger } = require('./options');
 const { currentLoan, hasRoom, isPool } = require('./pool');
 const { select } = require('./postgres');
-const { Redis, messageOf } = require('./redis');
+const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 
 /** @import * as api from './index' */
@@ -116,14 +116,14 @@ class Lock {
   #warn;
 
   /**
-   * @param {import('./redis').Redis} redis @param {api.Database} database
+   * @param {import('./shared').SharedRedis} redis @param {api.Database} database
    * @param {(message: string) => void} warn @param {string} name @param {api.LockOptions} options
    */
   constructor(redis, database, warn, name, { ttl = 30000, wait = 0, shared = false, owner }) {
     if (redis.client === null) throw new LockError('locks need a Redis, and this cache has none');
     checkInteger('ttl', ttl);
     if (wait !== Infinity) checkInteger('wait', wait, 0);
-    this.#redis = redis.isCluster && redis.isIoredis ? new Redis(redis.client, redis.timeout + DRIVER_TRIES) : redis;
+    this.#redis = redis;
     this.#database = database;
     this.#warn = warn;
     this.name = name;
@@ -315,8 +315,12 @@ class Lock {
 
   /** @param {string} name @param {(string | number)[]} args */
   #call(name, ...args) {
+    const redis = this.#redis;
+    const timeout = redis.timeout + (redis.isCluster && redis.isIoredis ? DRIVER_TRIES : 0);
     // The key leads a cluster's client to the master that has the locks, and asks for TRYAGAIN.
-    return this.#redis.fcall(name, [`mlc:lock:${this.#namespace}:retry`], this.#namespace, ...args);
+    const key = `mlc:lock:${this.#namespace}:retry`;
+    // A second release would report the lock as lost.
+    return redis.sendTested(['fcall', name, 1, key, this.#namespace, ...args], key, timeout, name === 'mlc_unlock');
   }
 }
 

@@ -3,7 +3,7 @@
 //
 // After a reconnect, ioredis and node-redis' Sentinel client repeat the commands that got no
 // answer, which would double a sum. So changes go over connections that never reconnect.
-const { isReply, messageOf } = require('./redis');
+const { IDLE_AFTER, PROBE, isReply, messageOf } = require('./redis');
 
 /** @import { Redis } from './redis' */
 
@@ -51,6 +51,8 @@ const sqlOf = (words) => (
 class Merger {
   /** By the driver's client of each master. @type {Map<unknown, Promise<Redis>>} */
   #links = new Map();
+  /** When each link last took a change. @type {WeakMap<Redis, number>} */
+  #usedAt = new WeakMap();
 
   /** @param {Redis} redis */
   constructor(redis) {
@@ -62,7 +64,7 @@ class Merger {
    * @param {string} key @param {string} namespace @param {string[]} words
    */
   async send(key, namespace, words) {
-    const link = await this.#link(await this.redis.master(key));
+    const link = await this.#liveLink(await this.redis.master(key));
     try {
       return { reply: await link.fcall('mlc_merge', [key], namespace, ...words) };
     } catch (cause) {
@@ -70,11 +72,22 @@ class Merger {
       if (!isReply(cause) || message.startsWith('READONLY')) link.retire();
       if (isReply(cause)) throw cause;
       return { cause };
+    } finally {
+      this.#usedAt.set(link, performance.now());
     }
   }
 
   async close() {
     await Promise.allSettled([...this.#links.values()].map(async (link) => (await link).retire()));
+  }
+
+  /** A load balancer may have forgotten an idle link, so that must answer first. @param {unknown} master */
+  async #liveLink(master) {
+    const link = await this.#link(master);
+    const isIdle = performance.now() >= (this.#usedAt.get(link) ?? Infinity) + IDLE_AFTER;
+    if (!isIdle || await link.send(PROBE).then(() => true, isReply)) return link;
+    link.retire();
+    return this.#link(master);
   }
 
   /** @param {unknown} master */

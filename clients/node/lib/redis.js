@@ -17,13 +17,18 @@ const messageOf = (error) => (error instanceof Error && error.message) || String
 /** Redis' own errors begin with a code. @param {unknown} error */
 const isReply = (error) => /^[A-Z]{3,} /.test(messageOf(error));
 
+/** After so many ms without an answer, a connection may be dead. */
+const IDLE_AFTER = 100;
+
+/** A command that ACLs let every reader send, unlike PING. */
+const PROBE = ['time'];
+
+/** Redis has not answered in time. */
+class Silence extends Error {}
+
 class Redis {
   #onEnd = () => {};
   #peeksReadOnly = false; // ACLs may allow only one of FCALL and FCALL_RO.
-  /** @type {Promise<void> | null} */
-  #opening = null;
-  /** The link that has replaced the application's connection. @type {Redis | null} */
-  #fresh = null;
 
   /** @param {any} client null if there is none @param {number} timeout */
   constructor(client, timeout) {
@@ -59,7 +64,7 @@ class Redis {
    * @param {string} [key] by which a cluster's client finds the master
    */
   async send(command, key) {
-    return plain(await this.#inTime((this.#fresh ?? this).#dispatch(command.map(String), key)));
+    return plain(await this.#inTime(this.#dispatch(command.map(String), key)));
   }
 
   /**
@@ -67,7 +72,7 @@ class Redis {
    * @param {string} key @param {string[][]} commands @returns {Promise<any[]>}
    */
   async pipeline(key, commands) {
-    const link = new Redis(await (this.#fresh ?? this).master(key), this.timeout);
+    const link = new Redis(await this.master(key), this.timeout);
     return this.#inTime(Promise.all(commands.map((command) => link.#dispatch(command).then(
       plain, (/** @type {unknown} */ error) => (isReply(error) ? error : Promise.reject(error))))));
   }
@@ -84,26 +89,9 @@ class Redis {
     return new Redis(await this.master(key), this.timeout).send(command);
   }
 
-  /**
-   * Has later commands use a new connection, and leaves the application's own as it is. If the
-   * new one cannot be opened or ends, they use the application's again.
-   */
-  reconnect() {
-    this.#opening ??= this.#replaceLink().catch(() => {}).finally(() => { this.#opening = null; });
-  }
-
-  async #replaceLink() {
-    const link = (await this.openLink(await this.master(''))).unref();
-    const old = this.#fresh;
-    link.onEnd(() => { if (this.#fresh === link) this.#fresh = null; });
-    this.#fresh = link;
-    await old?.retire();
-  }
-
-  /** Closes what reconnect() has opened. */
-  async close() {
-    await this.#opening;
-    await this.#fresh?.retire();
+  /** Settles when the key's master has answered or its connection has ended, however late. @param {string} key */
+  async awaitAnswer(key) {
+    await new Redis(await this.master(key), this.timeout).#dispatch(PROBE);
   }
 
   /** @param {string[]} args @param {string} [key] */
@@ -120,7 +108,7 @@ class Redis {
     return new Promise((resolve, reject) => {
       // After a blocked event loop, timers run before an answer that has long been there is read.
       const timer = setTimeout(() => setImmediate(
-        reject, new Error(`Redis did not answer within ${this.timeout} ms`)), this.timeout);
+        reject, new Silence(`Redis did not answer within ${this.timeout} ms`)), this.timeout);
       answer.then(resolve, reject).finally(() => clearTimeout(timer));
     });
   }
@@ -214,4 +202,4 @@ class Redis {
   }
 }
 
-module.exports = { Redis, isReply, messageOf };
+module.exports = { IDLE_AFTER, PROBE, Redis, Silence, isReply, messageOf };

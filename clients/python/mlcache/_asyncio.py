@@ -50,6 +50,12 @@ async def cancellable(step: Coroutine[Any, Any, T],
         raise
 
 
+async def close_idle(pool: Any) -> None:
+    if can_spare_busy(driver, pool):
+        with contextlib.suppress(*REDIS_ERRORS):    # they are given up either way
+            await pool.disconnect(inuse_connections=False)
+
+
 class LoopClient:
     """The connections to Redis that belong to one event loop."""
 
@@ -123,8 +129,7 @@ class AsyncIo(Exchanges):
         here = await self._here()
         old, here.client = here.client, own_client(driver, self.given, self.timeout)
         for pool in pools_of(old):
-            with contextlib.suppress(*REDIS_ERRORS):    # they are given up either way
-                await pool.disconnect(inuse_connections=False)
+            await close_idle(pool)
 
     def twin(self) -> "AsyncIo":
         twin = AsyncIo(self.given, self.database, self.timeout)
@@ -145,6 +150,12 @@ class AsyncIo(Exchanges):
                 await link.connection.disconnect()
         finally:        # a second cancel only cuts short the wait for the closed socket
             await link.pool.release(link.connection)
+
+    async def _drop_idle(self, pool: Any) -> None:
+        if self.is_cluster:
+            await close_idle(pool)
+        elif pool is (await self._here()).client.connection_pool:
+            await self.reconnect()      # to the sentinels too
 
     async def _write(self, connection: Any, commands: Commands, check_health: bool) -> None:
         packed = connection.pack_commands(commands)

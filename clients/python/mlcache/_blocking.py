@@ -19,7 +19,7 @@ from ._io import PURPOSE, Argument, Batch, Job, Params, Receive, Step, columns, 
 from ._jobs import Repeater, Worker
 from ._locks import BaseLock
 from ._options import Options
-from ._redis import node_of, own_client, pools_of, timeout_of
+from ._redis import can_spare_busy, node_of, own_client, pools_of, timeout_of
 
 if TYPE_CHECKING:
     from ._iterators import Events
@@ -50,7 +50,11 @@ class BlockingIo(Exchanges):
         self.forget_jobs()
 
     def direct(self, *command: Argument) -> Any:
-        return self.short_way and self.short_way.call(command)
+        try:
+            return self.short_way and self.short_way.call(command)
+        except TimeoutError:
+            run(self.reconnect())
+            raise
 
     async def masters(self, keys: Sequence[str]) -> list[str]:
         if not self.is_cluster:
@@ -71,8 +75,7 @@ class BlockingIo(Exchanges):
             self.short_way.close()
         old, self.client = self.client, own_client(driver, self.given, self.timeout)
         for pool in pools_of(old):
-            # A blocking pool cannot spare the connections in use, so it is left to the collector.
-            if not isinstance(pool, driver.BlockingConnectionPool):
+            if can_spare_busy(driver, pool):
                 pool.disconnect(inuse_connections=False)
 
     def twin(self) -> "BlockingIo":
@@ -95,6 +98,13 @@ class BlockingIo(Exchanges):
         if not is_finished:
             link.connection.disconnect()
         link.pool.release(link.connection)
+
+    async def _drop_idle(self, pool: Any) -> None:
+        if not self.is_cluster:
+            if pool is self.client.connection_pool:
+                await self.reconnect()      # to the sentinels too
+        elif can_spare_busy(driver, pool):
+            pool.disconnect(inuse_connections=False)
 
     async def _write(self, connection: Any, commands: Commands, check_health: bool) -> None:
         connection.send_packed_command(connection.pack_commands(commands), check_health)

@@ -3,18 +3,27 @@
 A time limit may strike between a command and its reply, and redis-py then lends the connection
 again.  So no reply of its execute_command() is used.  We close a connection that we leave by an
 exception, and one that the application uses too must first echo a random word.
+
+Redis or a load balancer may close or forget idle connections.  Once one is found dead, the other
+idle ones of its pool go too, or each would cost a timeout.  After a reset we send the commands
+again.  What must not be repeated gets a connection that has just answered.
 """
 import contextlib
 import os
 from typing import Any, AsyncIterator, Sequence
 
+from redis import exceptions
 from redis.exceptions import AskError, ClusterDownError, InvalidResponse, MovedError, ResponseError
 
+from . import _clock as time
 from ._interrupts import let_through
 from ._io import REDIS_ERRORS, Argument, Unsent, plain
 
 Commands = Sequence[Sequence[Argument]]
 REDIRECTIONS = 3
+IDLE_AFTER = 0.1        # seconds without an answer, after which a connection may be dead
+RESET = exceptions.ConnectionError, ConnectionError
+LOST = exceptions.ConnectionError, exceptions.TimeoutError, OSError
 # Where a command has its key, if not right after its name.
 KEY_AT: dict[Argument, int] = {"FCALL": 3, "FCALL_RO": 3, "XINFO": 2, b"XREAD": -2}
 
@@ -30,6 +39,15 @@ class Link:
         self.echo = os.urandom(8).hex() if is_shared else ""    # until it has come back
         self.is_new = True
 
+    def note_answer(self) -> None:
+        self.connection.mlcache_answered_at = time.monotonic()
+
+    def may_be_dead(self) -> bool:
+        answered_at = getattr(self.connection, "mlcache_answered_at", None)
+        if answered_at is None:
+            return bool(self.echo)      # one of our own pools has just opened it
+        return bool(time.monotonic() >= answered_at + IDLE_AFTER)
+
 
 class Exchanges:
     """A part of both kinds of Io, which supply the first group of methods."""
@@ -44,6 +62,10 @@ class Exchanges:
     async def _give_back(self, link: Link, is_finished: bool) -> None:
         raise NotImplementedError
 
+    async def _drop_idle(self, pool: Any) -> None:
+        """Has later commands to the pool's master use new connections."""
+        raise NotImplementedError
+
     async def _write(self, connection: Any, commands: Commands, check_health: bool) -> None:
         raise NotImplementedError
 
@@ -55,15 +77,29 @@ class Exchanges:
         raise NotImplementedError
 
     @contextlib.asynccontextmanager
-    async def link(self, key: str = "", ask: AskError | None = None) -> AsyncIterator[Link]:
+    async def link(self, key: str = "", ask: AskError | None = None, *,
+                   is_tested: bool = False) -> AsyncIterator[Link]:
         try:
-            link, is_finished = await self._take(key, ask), False
+            link = await self._take(key, ask)
         except REDIS_ERRORS as error:
             let_through(error)
             raise Unsent(str(error)) from error
+        is_lent = is_finished = False
         try:
+            if is_tested and link.may_be_dead():
+                await self.send(link, "TIME")       # the ACLs of readers allow no PING
+                with contextlib.suppress(ResponseError):    # a refusal is an answer too
+                    await self.reply(link)
+            is_lent = True
             yield link
             is_finished = True
+            link.note_answer()
+        except LOST as error:
+            let_through(error)
+            await self._drop_idle(link.pool)
+            if is_lent:
+                raise
+            raise Unsent(str(error)) from error
         finally:
             await self._give_back(link, is_finished)
 
@@ -87,10 +123,20 @@ class Exchanges:
             link.echo = ""
         return plain(await self._read(link.connection))
 
-    async def pipeline(self, key: str, commands: Commands,
-                       ask: AskError | None = None) -> list[Any]:
+    async def pipeline(self, key: str, commands: Commands, ask: AskError | None = None,
+                       once: bool = False) -> list[Any]:
+        try:
+            return await self._exchange(key, commands, ask, once)
+        except RESET as error:
+            let_through(error)
+            if once:
+                raise
+        return await self._exchange(key, commands, ask, once)
+
+    async def _exchange(self, key: str, commands: Commands, ask: AskError | None,
+                        is_tested: bool) -> list[Any]:
         replies = []
-        async with self.link(key, ask) as link:
+        async with self.link(key, ask, is_tested=is_tested) as link:
             await self._send(link, commands, check_health=True)
             for _ in commands:
                 try:
@@ -99,13 +145,13 @@ class Exchanges:
                     replies.append(error)
         return replies
 
-    async def redis(self, *command: Argument) -> Any:
+    async def redis(self, *command: Argument, once: bool = False) -> Any:
         if not self.is_cluster:
-            return await self._call("", command, None)
+            return await self._call("", command, None, once)
         key, ask = str(command[KEY_AT.get(command[0], 1)]), None
         for _ in range(REDIRECTIONS):
             try:
-                return await self._call(key, command, ask)
+                return await self._call(key, command, ask, once)
             except (MovedError, ClusterDownError):
                 ask = None
             except AskError as error:
@@ -117,13 +163,15 @@ class Exchanges:
                 let_through(error)
                 ask = None
             await self._route("GET", name_beside(key))
-        return await self._call(key, command, ask)
+        return await self._call(key, command, ask, once)
 
     async def find_master(self, key: str) -> None:
         await self._route("GET", name_beside(key), target_nodes="random")
 
-    async def _call(self, key: str, command: Sequence[Argument], ask: AskError | None) -> Any:
-        *_, reply = await self.pipeline(key, [("ASKING",), command] if ask else [command], ask)
+    async def _call(self, key: str, command: Sequence[Argument], ask: AskError | None,
+                    once: bool) -> Any:
+        commands = [("ASKING",), command] if ask else [command]
+        *_, reply = await self.pipeline(key, commands, ask, once)
         if isinstance(reply, ResponseError):
             raise reply
         return reply

@@ -130,16 +130,16 @@ class Gateway:
         """A copy of a database has its original's namespace, but not its claim."""
         if server.cluster:
             try:
-                async with self.io.link(key) as link:
-                    await self.io.send(
-                        link, "FCALL", "mlc_holds", 0, server.namespace, server.claim)
-                    return {1: "", 0: "unarmed", -1: "foreign"}[await self.io.reply(link)]
+                holds, = await self.io.pipeline(
+                    key, [("FCALL", "mlc_holds", 0, server.namespace, server.claim)])
             except REDIS_ERRORS as error:
-                if isinstance(error, ResponseError):    # release 1.0, or ACLs from before 1.2
-                    return ""
+                let_through(error)
                 # The driver mends its map of the slots only for commands that it routes itself.
                 await self.pipeline.send(peek(server, key))
                 return "unreachable"
+            if isinstance(holds, ResponseError):    # release 1.0, or ACLs from before 1.2
+                return ""
+            return {1: "", 0: "unarmed", -1: "foreign"}[holds]
         holder, system = await self.io.redis(
             "HMGET", "mlc:state:" + server.namespace, "holder", "sysid")
         if holder:

@@ -46,8 +46,12 @@ class Io(Protocol):
     def direct(self, *command: Argument) -> Any:
         """Sends a call that may be repeated by a shorter way.  Without a reply, use redis()."""
 
-    async def redis(self, *command: Argument) -> Any:
-        """Sends a command, and returns its reply as plain() makes it."""
+    async def redis(self, *command: Argument, once: bool = False) -> Any:
+        """Sends a command, and returns its reply as plain() makes it.
+
+        After a reset it is sent again.  With once, an idle connection is tested first instead.
+        A cluster's command is always sent again if its master fails.
+        """
 
     async def pipeline(self, key: str, commands: Sequence[Sequence[Argument]]) -> list[Any]:
         """Sends commands on one connection to the key's master.  A reply may be a ResponseError."""
@@ -76,10 +80,11 @@ class Io(Protocol):
     async def find_master(self, key: str) -> None:
         """Asks some node of a cluster who has the key, since its last master may be silent."""
 
-    def link(self, key: str = "") -> AsyncContextManager[Any]:
+    def link(self, key: str = "", *, is_tested: bool = False) -> AsyncContextManager[Any]:
         """Lends a connection to the key's master, which repeats no command.  May raise Unsent.
 
-        Read every reply, unless you leave by an exception.
+        Read every reply, unless you leave by an exception.  With is_tested, a connection that has
+        been idle must first answer.
         """
 
     async def send(self, link: Any, *command: Argument) -> None:

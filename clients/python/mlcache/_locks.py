@@ -16,11 +16,12 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 
-from redis.exceptions import TryAgainError
+from redis.exceptions import ResponseError, TryAgainError
 
 from . import _clock as time
 from ._database import is_exhausted
-from ._io import REDIS_ERRORS, Argument, Io, log
+from ._interrupts import let_through
+from ._io import REDIS_ERRORS, Argument, Io, Unsent, log
 from ._options import ms, positive
 from ._postgres import Locked, Server, current_loan, select
 from ._requests import look_again
@@ -305,8 +306,20 @@ class BaseLock:
         key = f"mlc:lock:{self._namespace}:retry"
         while True:
             try:
-                return await self._io.redis("FCALL", function, 1, key, self._namespace, *args)
+                return await self._send(function, 1, key, self._namespace, *args)
             except REDIS_ERRORS as error:
                 if not (self._granted and _is_moving(error)) or time.monotonic() >= give_up:
                     raise
             await self._io.sleep(MOVE_PAUSE)
+
+    async def _send(self, function: str, *args: Argument) -> Any:
+        """Tries once more if no answer comes, since the connection may have been forgotten."""
+        # A second release would report the lock as lost, or end the owner's next hold.
+        once = function == "mlc_unlock"
+        try:
+            return await self._io.redis("FCALL", function, *args, once=once)
+        except REDIS_ERRORS as error:
+            let_through(error)
+            if isinstance(error, ResponseError) or once and not isinstance(error, Unsent):
+                raise
+        return await self._io.redis("FCALL", function, *args, once=once)

@@ -54,7 +54,7 @@ async def _offer(reader: Reader, key: str, words: list[str]) -> bool:
         await gateway.failed("merging without Redis", error)
         return False
     try:
-        async with reader.io.link(key) as link:
+        async with reader.io.link(key, is_tested=True) as link:
             await reader.io.send(link, "FCALL", "mlc_merge", 1, key, server.namespace, *words)
             reply: str = await reader.io.reply(link)
     except REDIS_ERRORS as error:

@@ -77,6 +77,11 @@ def pools_of(client: Any) -> list[Any]:
     return [pool, *(each.connection_pool for each in sentinels)]
 
 
+def can_spare_busy(driver: Any, pool: Any) -> bool:
+    """Can it close only its idle connections?  A blocking pool is left to the collector instead."""
+    return not isinstance(pool, driver.BlockingConnectionPool)
+
+
 def timeout_of(given: Any, default: float) -> float:
     """That of the client which own_client() would make.  Raises ValueError for a wrong URL."""
     if given is None:

@@ -21,7 +21,7 @@ async function connect(address, username) {
   const { createClient, createCluster } = require('redis');
   const client = node
     ? createCluster({ rootNodes: [{ socket: node }] })
-    : createClient({ socket: { path: address }, ...login });
+    : createClient({ ...address.startsWith('redis://') ? { url: address } : { socket: { path: address } }, ...login });
   await client.connect();
   return client;
 }

@@ -44,13 +44,15 @@ class Agent(logging.Filter):
             self.database = await done(kind.connect(
                 row_factory=psycopg.rows.dict_row, **{"autocommit": True, **postgres}))
         driver = redis.asyncio if ASYNC else redis
-        timeout = 1 if options.get("timeout") == 1 else 30
+        timeout = min(options.get("timeout", 30), 30)
         self.client = isinstance(address, int) and (
             driver.RedisCluster("127.0.0.1", address, socket_timeout=timeout))
         if isinstance(address, dict):
             sentinel = driver.Sentinel([("127.0.0.1", address["sentinel"])], socket_timeout=timeout)
             self.client = sentinel.master_for("main")
         url = f"unix://{user}:secret@{address}" if user else f"unix://{address}"
+        if str(address).startswith("redis://"):
+            url = address
         if retries:         # as redis-py 6 does by default
             self.client = driver.Redis.from_url(
                 url, socket_timeout=600, retry=driver.retry.Retry(redis.backoff.NoBackoff(), 3),

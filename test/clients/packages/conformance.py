@@ -629,6 +629,18 @@ class Locks(Scenario):
             self.cache.on_lock(handle, method)
             self.assertEqual(self.modes(), left)
 
+    def test_a_release_whose_answer_is_lost_is_not_repeated(self):
+        self.open()
+        self.take("a", self.key)
+        WIRE.commands.clear()
+        with WIRE.losing(b":1\r\n") as lost:
+            self.cache.begin("on_lock", "a", "release")
+            until(lost)
+        with WIRE.cut():
+            pass
+        self.fails("", self.cache.answer)
+        self.assertEqual(WIRE.count(b"mlc_unlock"), 1 + (self.client == "ioredis"))     # by itself
+
     def test_a_nested_lock_that_is_not_had_leaves_the_outer_one(self):
         self.open()
         self.take("outer", self.key, owner="work", shared=True)
