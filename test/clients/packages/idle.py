@@ -94,7 +94,8 @@ class Idle:
                 place = {"database" if "redis" in client else "dbname": self.database}
                 agent.open(self.address, place, False, None,
                            **{**TIMES, "timeout": timeout, "near_silence": 1, "retry_after": 0.1})
-            runs = [scenario(agent, f"{self.id()}-{client}-{how}") for client, agent in AGENTS.items()]
+            runs = [scenario(agent, f"{self.id()}-{client}-{how}")
+                    for client, agent in AGENTS.items()]
             with ThreadPoolExecutor(len(runs)) as workers:
                 while any(list(workers.map(lambda run: next(run, False), runs))):
                     self.balancer.forget(how)
@@ -177,7 +178,8 @@ class OneRedis(Idle, unittest.TestCase):
         with (psycopg_pool.ConnectionPool(f"dbname={self.database}") as pool,
               mlcache.Cache(self.address, pool, mlcache.Options(timeout=PATIENCE)) as cache,
               ThreadPoolExecutor(4) as workers):
-            until(lambda: list(workers.map(job, range(8))) and len(self.balancer.flows - others) > 1)
+            until(lambda: list(workers.map(job, range(8)))
+                  and len(self.balancer.flows - others) > 1)
             own = self.balancer.flows - others
             self.balancer.forget("reset")
             job(0)

@@ -129,7 +129,8 @@ class Python(unittest.TestCase):
                  (name + "%s", [2 ** 70], None),
                  (name + "%(id)s AND name LIKE 'o%%' AND id = %(id)s",
                   {"unused": 0, "id": self.number}, "old"),
-                 ("SELECT concat(%s::text, %s::text, '$1', 1 -%s)", [42, "'\\%s", -1], "42'\\%s$12"),
+                 ("SELECT concat(%s::text, %s::text, '$1', 1 -%s)", [42, "'\\%s", -1],
+                  "42'\\%s$12"),
                  ("SELECT %(text)s || %(id)s::text -- %(text)s", {"text": "\n|| 'ü", "id": 1},
                   "\n|| 'ü1"),
                  ("SELECT %s::text || cardinality(%s::int[])", [1.5, [1, 2]], "1.52")]
@@ -169,7 +170,8 @@ class Python(unittest.TestCase):
 
         for writes in 0, 1:
             key, loads = f"stampede:{writes}", []
-            with (psycopg_pool.ConnectionPool(min_size=2) as pool, ThreadPoolExecutor(16) as workers,
+            with (psycopg_pool.ConnectionPool(min_size=2) as pool,
+                  ThreadPoolExecutor(16) as workers,
                   mlcache.Cache(URL, pool, mlcache.Options(timeout=PATIENCE, lease=600)) as cache):
                 reads = [workers.submit(cache.get_or_load, key, load) for _ in range(16)]
                 self.assertEqual([read.result() for read in reads], ["old"] * 16)

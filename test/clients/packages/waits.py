@@ -49,6 +49,20 @@ class Waits(Scenario):
             REDIS.fcall("mlc_get", 1, self.free, "other", next_length)
         self.assertEqual([self.cache.answer(), REDIS.get(self.free)], ["mine", None])
 
+    def test_16_reads_at_once_load_twice_with_one_write(self):
+        if self.client == "blocking":
+            self.skipTest("python_only.py has its threads")
+        self.open()
+        slow = self.query.replace("WHERE", ", pg_advisory_xact_lock(1) WHERE")
+        sql("SELECT pg_advisory_lock(1)")
+        self.cache.begin("at_once", [self.key] * 16, query=slow)
+        until(lambda: sql("SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"))
+        applied(self.change)
+        self.await_asks(20)
+        sql("SELECT pg_advisory_unlock(1)")
+        self.assertEqual(sum("new" in value for value in self.cache.answer()), 15)
+        self.assertEqual(self.cache.stats()["reasons"], {"not_stored": 1, "miss": 1, "redis": 14})
+
     @unittest.skipUnless(os.environ.get("MLC_LONG"), "takes 15 s")
     def test_the_default_patience_is_three_leases(self):
         self.open(lease=None, patience=None)
