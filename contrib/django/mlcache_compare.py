@@ -3,16 +3,19 @@
 Copy this file into an app's management/commands, and run
 
     python manage.py mlcache_compare shop_product ':1:product:{id}'
+
+With --decode instead, it is the decoder of "mlcache-sidecar compare", and needs no mlcache.
 """
 import json
 import re
+import sys
 import time
 from argparse import ArgumentParser
 from itertools import islice
 from typing import Any
 
 from django.core.cache import caches
-from django.core.management.base import BaseCommand
+from django.core.management.base import BaseCommand, CommandError
 from django.db import connections, models
 
 BATCH = 2000  # keys that vote together
@@ -35,8 +38,9 @@ class Command(BaseCommand):
     help = "Prints the cached keys of a template whose values differ from their rows."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("table")
-        parser.add_argument("template")
+        parser.add_argument("table", nargs="?")
+        parser.add_argument("template", nargs="?")
+        parser.add_argument("--decode", action="store_true")
         parser.add_argument("--cache", default="default")
         parser.add_argument("--database", default="default")
 
@@ -48,6 +52,22 @@ class Command(BaseCommand):
         else:
             self.redis = cache._cache.get_client(write=True)
             self.decode = cache._cache._serializer.loads
+        if options["decode"]:
+            self.answer()
+        elif template is None:
+            raise CommandError("Name a table and a template, or --decode.")
+        else:
+            self.compare(table, template)
+
+    def answer(self) -> None:
+        """Answers each line of its input, which names keys, with their values."""
+        for line in sys.stdin.buffer:
+            stored = self.stored(json.loads(line)["keys"])
+            copies = {key: self.read(value) for key, value in stored.items()}
+            self.stdout.write("\n" + json.dumps({"copies": copies}))
+            self.stdout.flush()
+
+    def compare(self, table: str, template: str) -> None:
         with self.database.cursor() as cursor:
             # A mistake must fail without values, since errors get logged with their statement.
             cursor.execute(COMPARE, [table, template, "{}"])
@@ -70,6 +90,10 @@ class Command(BaseCommand):
         if total == 0:
             self.stderr.write(NO_KEYS)
 
+    def stored(self, keys: list[str]) -> dict[str, bytes]:
+        return {key: value for key, value in zip(keys, self.redis.mget(keys))
+                if value is not None and "\0" not in key}
+
     def read(self, stored: bytes) -> Any:
         """None stands for a value that cannot be handed over, which counts as not comparable."""
         try:
@@ -84,8 +108,7 @@ class Command(BaseCommand):
 
         The JSON would not do, since an encrypted field is another each time.
         """
-        stored = {key: value for key, value in zip(keys, self.redis.mget(keys))
-                  if value is not None and "\0" not in key}
+        stored = self.stored(keys)
         copies = {key: self.read(value) for key, value in stored.items()}
         with self.database.cursor() as cursor:
             self.notices.clear()

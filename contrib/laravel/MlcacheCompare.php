@@ -4,6 +4,8 @@
 // Copy this file into app/Console/Commands, and run
 //
 //   php artisan mlcache:compare products 'laravel-database-laravel-cache-product.{id}'
+//
+// With --decode instead, it is the decoder of "mlcache-sidecar compare", and needs no mlcache.
 
 namespace App\Console\Commands;
 
@@ -14,6 +16,7 @@ use Illuminate\Database\Connection;
 use Illuminate\Database\Eloquent\Model;
 use Illuminate\Support\Collection;
 use Illuminate\Support\LazyCollection;
+use InvalidArgumentException;
 use Throwable;
 
 class MlcacheCompare extends Command
@@ -23,7 +26,7 @@ class MlcacheCompare extends Command
     private const MOST_LEVELS = 16;
     private const COMPARE = 'SELECT key, class, field, equal, compared FROM mlcache.compare(?, ?, ?)';
 
-    protected $signature = 'mlcache:compare {table} {template} {--store=redis}';
+    protected $signature = 'mlcache:compare {table?} {template?} {--decode} {--store=redis}';
     protected $description = 'Print the cached keys of a template whose values differ from their rows';
 
     private RedisStore $store;
@@ -32,6 +35,26 @@ class MlcacheCompare extends Command
     public function handle(): void
     {
         $this->store = $this->laravel['cache']->store($this->option('store'))->getStore();
+        if ($this->option('decode')) {
+            $this->answer();
+        } elseif ($this->argument('template') === null) {
+            throw new InvalidArgumentException('Name a table and a template, or --decode.');
+        } else {
+            $this->compareAll();
+        }
+    }
+
+    // Answers each line of the input, which names keys, with their values.
+    private function answer(): void
+    {
+        while (($line = fgets(STDIN)) !== false) {
+            $copies = $this->read(json_decode($line, flags: JSON_THROW_ON_ERROR)->keys);
+            fwrite(STDOUT, "\n" . json_encode(['copies' => (object) $copies]) . "\n");
+        }
+    }
+
+    private function compareAll(): void
+    {
         $this->look([]); // A mistake must fail without values, since errors get logged with their statement.
         $total = 0;
         foreach (LazyCollection::make(fn () => yield from $this->keys())->chunk(self::BATCH) as $batch) {

@@ -3,6 +3,8 @@
 # Compares the values in Rails' Redis cache with their rows.  See docs/audit.md.
 #
 #   bin/rails runner mlcache_compare.rb products 'shop:product/{id}'
+#
+# With `decode` instead, it is the decoder of "mlcache-sidecar compare", and needs no mlcache.
 class MlcacheCompare
   BATCH = 2000 # keys that vote together
   MOST_BYTES = 65_536 # of one value, so that a batch fits into a jsonb
@@ -10,18 +12,39 @@ class MlcacheCompare
   PLACEHOLDER = /\{([^{}]+)\}/
   VERSION = /(?:(\d+)-)?(\d{20}|\d{14})\b/ # a count, and a time
 
+  # Answers each line of the input, which names keys, with their values.
+  def self.decode
+    programs = Hash.new { |all, arguments| all[arguments] = new(*arguments) }
+    $stdin.each_line do |line|
+      question = JSON.parse(line.force_encoding('UTF-8'))
+      program = programs[question.values_at('table', 'template')]
+      $stdout.puts '', JSON.generate(copies: program.copies_of(program.stored_under(question['keys'])))
+      $stdout.flush
+    end
+  end
+
   # @param table [String]
   # @param template [String]
   def initialize(table, template)
     @table = table
     @template = template
     @model = Class.new(ActiveRecord::Base) { self.table_name = table }
-    @database = ActiveRecord::Base.connection.raw_connection
-    @database.exec('SET client_min_messages = notice')
-    @database.set_notice_processor { |notice| @notices << notice }
+  end
+
+  # @return [Hash] the bytes of those keys that are there
+  def stored_under(keys)
+    keys = keys.select { |key| key.valid_encoding? && !key.include?("\0") }
+    keys.empty? ? {} : keys.zip(Rails.cache.redis.with { |redis| redis.mget(*keys) }).to_h.compact
+  end
+
+  # @return [Hash] the JSON of those entries that Rails would serve
+  def copies_of(stored)
+    @superseded = 0
+    stored.filter_map { |key, bytes| read(key, bytes.b) }.to_h
   end
 
   def run
+    connect
     total = 0
     Rails.cache.redis.with do |redis|
       redis.scan_each(match: @template.gsub(/\{.*\}|[\\\[]/, '*'), count: 1000).each_slice(BATCH) do |keys|
@@ -37,6 +60,12 @@ class MlcacheCompare
   end
 
   private
+
+  def connect
+    @database = ActiveRecord::Base.connection.raw_connection
+    @database.exec('SET client_min_messages = notice')
+    @database.set_notice_processor { |notice| @notices << notice }
+  end
 
   def plain(value)
     case value
@@ -101,10 +130,8 @@ class MlcacheCompare
   # The JSON would not tell whether a value is the same as before, since an encrypted field is another each time.
   # @return [Hash] a line for each finding, by its key, field and stored bytes
   def look(keys)
-    keys = keys.select { |key| key.valid_encoding? && !key.include?("\0") }
-    stored = keys.empty? ? {} : keys.zip(Rails.cache.redis.with { |redis| redis.mget(*keys) }).to_h.compact
-    @superseded = 0
-    copies = stored.filter_map { |key, bytes| read(key, bytes.b) }.to_h
+    stored = stored_under(keys)
+    copies = copies_of(stored)
     @notices = []
     @notices << "#{@superseded} entries were left out, since their rows have another version\n" if @superseded.positive?
     rows = @database.exec_params(COMPARE, [@table, @template, copies.to_json]).values
@@ -112,4 +139,4 @@ class MlcacheCompare
   end
 end
 
-MlcacheCompare.new(*ARGV).run
+ARGV == ['decode'] ? MlcacheCompare.decode : MlcacheCompare.new(*ARGV).run

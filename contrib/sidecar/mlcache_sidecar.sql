@@ -73,7 +73,8 @@ BEGIN
     INTO address FROM string_to_table(main.hosts, ',') host;
     CALL sidecar.create_server('main', 'postgres_fdw',
         address || jsonb_build_object('dbname', sidecar.unescape(substr(main.path, 2)), 'connect_timeout', 30,
-                                      'target_session_attrs', 'primary', 'keepalives_idle', 15, 'keepalives_interval', 5) ||
+                                      'target_session_attrs', coalesce(current_setting('sidecar.target_session_attrs', true), 'primary'),
+                                      'keepalives_idle', 15, 'keepalives_interval', 5) ||
         main.options || '{"updatable": false, "truncatable": false}');
 
     -- Redis knows a sidecar by the form of its namespace, and forgets those that have gone.

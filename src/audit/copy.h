@@ -83,6 +83,7 @@ typedef struct MlcCopy
 	const char *guard;			/* likewise */
 	size_t		guardlen;
 	const char *type;			/* of an entry that is no string, or NULL */
+	JsonbValue *decoded;		/* the entry as its application reads it */
 	bool		kept;			/* the rule keeps its row cached */
 
 	/* what the guard says */

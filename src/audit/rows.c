@@ -5,7 +5,7 @@
  *
  * A rule that caches the row is read by one join of the keys, as an array of
  * each column, with the table; a rule with a loader of its own key by key.
- * The primary of a foreign table is only asked which keys have rows.
+ * The primary of a foreign table is asked over a connection of our own.
  *
  * A key is told apart by the text that its types write: one that they would
  * write otherwise, or cannot read at all, is of no row.  Where equal values
@@ -27,6 +27,7 @@
 #include "catalog/pg_type.h"
 #include "ddl/unique.h"
 #include "delivery/remote/probe.h"
+#include "delivery/remote/tables.h"
 #include "executor/spi.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
@@ -85,6 +86,8 @@ struct MlcRows
 	bool		hidden;			/* row security applies even to the owner */
 	SPIPlanPtr	plan;			/* of the join; NULL: key by key */
 	MlcRemoteProbe *remote;		/* takes the place of the join */
+	MlcRemoteTable *primary;	/* of a foreign table that is compared */
+	MlcRemoteLookup *lookup;	/* there, it takes the place of the join */
 	SPITupleTable *table;		/* of the last join: payloads lie in it */
 	Portal		portal;			/* of the walk */
 };
@@ -138,15 +141,18 @@ put_on(MlcDisguise *disguise, MlcRows *rows)
 static bool
 may_read(const MlcRows *rows, AttrNumber attnum)
 {
+	if (rows->primary && !bms_is_member(attnum, rows->primary->readable))
+		return false;
 	return pg_class_aclcheck(rows->rule->relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK ||
 		pg_attribute_aclcheck(rows->rule->relid, attnum, GetUserId(), ACL_SELECT) == ACLCHECK_OK;
 }
 
 /* Of a type such as bytea or geometry, whose large values no comparison can use, only small ones are read. */
 static void
-append_text(Form_pg_attribute attribute, StringInfo query)
+append_text(const MlcRows *rows, Form_pg_attribute attribute, StringInfo query)
 {
-	const char *name = quote_identifier(NameStr(attribute->attname));
+	const char *local = NameStr(attribute->attname);
+	const char *name = quote_identifier(rows->primary ? mlc_followed_column(rows->rule->relid, local) : local);
 	Oid			type = getBaseType(attribute->atttypid);
 
 	appendStringInfoString(query, "CASE ");
@@ -154,12 +160,32 @@ append_text(Form_pg_attribute attribute, StringInfo query)
 		appendStringInfo(query, "WHEN pg_catalog.pg_column_size(r.%s) OPERATOR(pg_catalog.>) %d THEN '(large)' ", name, LARGEST_OPAQUE);
 
 	/* IS NOT NULL would look at the fields of a composite value. */
-	appendStringInfo(query, "WHEN r.%s IS DISTINCT FROM NULL THEN pg_catalog.concat(r.%s) END AS %s", name, name, name);
+	appendStringInfo(query, "WHEN r.%s IS DISTINCT FROM NULL THEN pg_catalog.concat(r.%s) END AS %s", name, name, quote_identifier(local));
+}
+
+/* An expression that gives the row r as JSON.  Columns come as text, so that no cast to json is run. */
+static char *
+texts_of_row(const MlcRows *rows)
+{
+	StringInfo	query = makeStringInfo();
+
+	appendStringInfoString(query, "(SELECT pg_catalog.row_to_json(t.*)::pg_catalog.text FROM (SELECT ");
+	for (int i = 0, n = 0; i < RelationGetNumberOfAttributes(rows->relation); i++)
+	{
+		Form_pg_attribute attribute = TupleDescAttr(RelationGetDescr(rows->relation), i);
+
+		if (attribute->attisdropped || !may_read(rows, attribute->attnum))
+			continue;
+		appendStringInfoString(query, n++ > 0 ? ", " : "");
+		append_text(rows, attribute, query);
+	}
+	appendStringInfoString(query, ") t)");
+	return query->data;
 }
 
 /*
  * The select list for a join that gives texts, which groups by key since no index need be unique.
- * A key with several rows gets a null.  Columns come as text, so that no cast to json is run.
+ * A key with several rows gets a null.
  */
 static void
 append_text_targets(MlcRows *rows, StringInfo query)
@@ -170,18 +196,8 @@ append_text_targets(MlcRows *rows, StringInfo query)
 
 	appendStringInfo(query, "SELECT %s::pg_catalog.xid, '(0,1)'::pg_catalog.tid, 0::pg_catalog.oid,"
 					 " CASE WHEN pg_catalog.count(*) OPERATOR(pg_catalog.=) 1"
-					 " THEN pg_catalog.min((SELECT pg_catalog.row_to_json(t.*)::pg_catalog.text FROM (SELECT ",
-					 has_xmin ? "pg_catalog.min(r.xmin::pg_catalog.text)" : "'0'");
-	for (int i = 0, n = 0; i < RelationGetNumberOfAttributes(rows->relation); i++)
-	{
-		Form_pg_attribute attribute = TupleDescAttr(RelationGetDescr(rows->relation), i);
-
-		if (attribute->attisdropped || !may_read(rows, attribute->attnum))
-			continue;
-		appendStringInfoString(query, n++ > 0 ? ", " : "");
-		append_text(attribute, query);
-	}
-	appendStringInfoString(query, ") t)) END, k.n");
+					 " THEN pg_catalog.min(%s) END, k.n",
+					 has_xmin ? "pg_catalog.min(r.xmin::pg_catalog.text)" : "'0'", texts_of_row(rows));
 	for (int i = 0; i < rows->ncolumns && !rows->exact; i++)
 		appendStringInfo(query, ", pg_catalog.min(pg_catalog.concat(r.%s))", quote_identifier(rule->template->columns[i]));
 }
@@ -356,6 +372,13 @@ mlc_rows_open_as_caller(MlcRule *rule)
 	return open_rows(rule, false, true);
 }
 
+static void
+open_lookup(MlcRows *rows)
+{
+	if (rows->primary && rows->plan)
+		rows->lookup = mlc_remote_lookup_open(rows->primary, rows->rule, texts_of_row(rows), rows->exact);
+}
+
 MlcRows *
 mlc_rows_open_by_id(MlcRows *parent, List *names)
 {
@@ -387,8 +410,31 @@ mlc_rows_open_by_id(MlcRows *parent, List *names)
 	if (is_readable)
 		prepare_join(rows);
 	mlc_disguise_take_off(&disguise);
+	rows->primary = parent->primary;
+	open_lookup(rows);
 	MemoryContextSwitchTo(old);
 	return rows->plan ? rows : NULL;
+}
+
+MlcRemoteTable *
+mlc_rows_use_primary(MlcRows *rows, bool is_restrained)
+{
+	MemoryContext old = MemoryContextSwitchTo(rows->context);
+
+	Assert(rows->as_caller);
+	if (rows->relation->rd_rel->relkind == RELKIND_FOREIGN_TABLE)
+		rows->primary = mlc_remote_table_open(rows->rule, is_restrained);
+	if (rows->primary)
+		rows->unique = rows->primary->is_key_unique;
+	open_lookup(rows);
+	MemoryContextSwitchTo(old);
+	return rows->primary;
+}
+
+Bitmapset *
+mlc_rows_primary_key(MlcRows *rows)
+{
+	return rows->primary ? rows->primary->key : RelationGetIndexAttrBitmap(rows->relation, INDEX_ATTR_BITMAP_PRIMARY_KEY);
 }
 
 void
@@ -615,6 +661,27 @@ ask_primary(MlcRows *rows, const KeyBatch *keys)
 }
 
 static void
+read_from_primary(MlcRows *rows, const KeyBatch *keys)
+{
+	MlcRemoteRow *found = mlc_remote_lookup_rows(rows->lookup, keys->texts);
+
+	for (int i = 0; i < keys->nkeys; i++)
+	{
+		MlcRow	   *row = &keys->wanted[i]->row;
+
+		if (found[i].count == 1 && row->state == MLC_ROW_NONE)
+		{
+			row->state = MLC_ROW_FOUND;
+			row->xmin = found[i].xmin;
+			row->payload = found[i].payload;
+			row->len = strlen(found[i].payload);
+		}
+		else if (found[i].count != 0)
+			row->state = found[i].count > 0 ? MLC_ROW_MANY : MLC_ROW_UNKNOWN;
+	}
+}
+
+static void
 load_one(MlcRows *rows, MlcCopy *copy)
 {
 	char	   *payload;
@@ -703,6 +770,8 @@ look_up(KeyBatch *keys)
 	}
 	if (rows->remote && keys->nkeys > 0)
 		ask_primary(rows, keys);
+	else if (rows->lookup && keys->nkeys > 0)
+		read_from_primary(rows, keys);
 	else if (rows->plan && keys->nkeys > 0)
 		join(rows, keys->wanted, keys->nkeys, keys->values);
 	mlc_disguise_take_off(&disguise);

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "audit/copy.h"
+#include "delivery/remote/lookup.h"
 #include "rule/rule.h"
 
 typedef struct MlcRows MlcRows;
@@ -29,6 +30,12 @@ extern MlcRows *mlc_rows_open_probe(MlcRule *rule);
  * A payload has the texts of the columns that she may read.
  */
 extern MlcRows *mlc_rows_open_as_caller(MlcRule *rule);
+
+/*
+ * After that, has each load of a foreign table read its primary's latest commits.  Returns NULL where
+ * loads go on as before: for other tables, and as mlc_remote_table_open() says.
+ */
+extern MlcRemoteTable *mlc_rows_use_primary(MlcRows *rows, bool is_restrained);
 extern void mlc_rows_close(MlcRows *rows);
 
 /*
@@ -52,6 +59,9 @@ extern void mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n);
 
 /* Can anybody say what the keys of the rule should hold? */
 extern bool mlc_rows_are_comparable(MlcRows *rows);
+
+/* As RelationGetIndexAttrBitmap() gives it. */
+extern Bitmapset *mlc_rows_primary_key(MlcRows *rows);
 
 /* Does a unique index give each key one row at most? */
 extern bool mlc_rows_are_unique(MlcRows *rows);

@@ -138,6 +138,24 @@ mlc_ready_connect(MlcServer *server, const MlcRedisOptions *options)
 	return conn;
 }
 
+static void
+refuse_cluster_node(const MlcServer *server)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("Redis server \"%s\" runs in cluster mode", server->name),
+			 errhint("ALTER SERVER %s OPTIONS (%s cluster 'true');",
+					 quote_identifier(server->name),
+					 mlc_server_option(server->settings, "cluster") ? "SET" : "ADD")));
+}
+
+void
+mlc_ready_check_whole(const MlcServer *server, MlcConn *conn)
+{
+	if (server->options.nseeds == 0 && mlc_cluster_has_others(conn))
+		refuse_cluster_node(server);
+}
+
 /* A server, or one master of a cluster.  False: it has warned of another database. */
 static bool
 check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
@@ -155,12 +173,7 @@ check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 				 errhint("ALTER SERVER %s OPTIONS (SET url '...');",
 						 quote_identifier(server->name)) : 0));
 	if (server->options.nseeds == 0 && mlc_cluster_is_one(conn))
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("Redis server \"%s\" runs in cluster mode", server->name),
-				 errhint("ALTER SERVER %s OPTIONS (%s cluster 'true');",
-						 quote_identifier(server->name),
-						 mlc_server_option(server->settings, "cluster") ? "SET" : "ADD")));
+		refuse_cluster_node(server);
 	claim = mlc_claim_glance(conn, server, templates);
 	mlc_conn_close(conn);
 	if (claim.outcome != MLC_CLAIM_TAKEN)

@@ -40,4 +40,7 @@ extern List *mlc_ready_nodes(MlcServer *server);
 /* An open connection to one of those, in the current context.  Raises class 08. */
 extern MlcConn *mlc_ready_connect(MlcServer *server, const MlcRedisOptions *options);
 
+/* Raises 0A000 if the connection leads to one of several masters, and the server lacks the option "cluster". */
+extern void mlc_ready_check_whole(const MlcServer *server, MlcConn *conn);
+
 #endif							/* MLC_DDL_READY_H */

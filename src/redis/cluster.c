@@ -215,6 +215,20 @@ mlc_cluster_is_one(MlcConn *conn)
 		strstr(reply->str, "cluster_enabled:1") != NULL;
 }
 
+/* HELLO tells the mode whatever the ACL. */
+bool
+mlc_cluster_has_others(MlcConn *conn)
+{
+	MlcReply   *hello = mlc_command_simple(conn, "HELLO", NULL);
+	const char *mode = hello ? mlc_reply_field(hello, "mode") : NULL;
+	MlcReply   *info;
+
+	if (mode == NULL || strcmp(mode, "cluster") != 0)
+		return false;
+	info = mlc_command_simple(conn, "CLUSTER", "INFO", NULL);
+	return info == NULL || info->type != MLC_REPLY_STRING || strstr(info->str, "cluster_size:1\r") == NULL;
+}
+
 void
 mlc_cluster_options(const MlcRedisOptions *options, const MlcNode *node,
 					MlcRedisOptions *result)

@@ -57,6 +57,9 @@ extern void mlc_cluster_adopt(const MlcRedisOptions *options, const MlcClusterMa
 /* Does the server run in cluster mode?  False where it does not say. */
 extern bool mlc_cluster_is_one(MlcConn *conn);
 
+/* Is it a node of a cluster that has, or may have, several masters with hash slots? */
+extern bool mlc_cluster_has_others(MlcConn *conn);
+
 /*
  * The same, from the first that answers of these: a connection (NULL: none),
  * or else new ones to nodes of an older map (NULL: none) or to the seeds.  If one of them

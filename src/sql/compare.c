@@ -6,6 +6,8 @@
  * Rows are read with the caller's own privileges.  Whoever can fill a table could still test
  * guesses about any value in Redis, so a walk over Redis is for those who may see all its keys.
  *
+ * mlcache-sidecar declares the function with two more arguments, the pipes of a decoder or NULLs.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -22,6 +24,7 @@
 #include "catalog/pg_inherits.h"
 #include "common/pg_prng.h"
 #include "ddl/ready.h"
+#include "delivery/remote/tables.h"
 #include "foreign/foreign.h"
 #include "funcapi.h"
 #include "miscadmin.h"
@@ -35,6 +38,7 @@
 #include "utils/memutils.h"
 
 #define COMPARE_COLUMNS 6
+#define COMPARE_ARGUMENTS 5
 #define PAUSE 1000				/* ms for the application's own deletions */
 
 PG_FUNCTION_INFO_V1(mlc_sql_compare);
@@ -46,6 +50,8 @@ typedef struct CompareCall
 	MlcComparison comparison;
 	MlcWalk		walk;
 	const char *server;			/* NULL: the values are given */
+	MlcRemoteTable *primary;	/* of a foreign table */
+	bool		is_sidecar;
 	int64		counts[MLC_VALUE_CLASSES];
 } CompareCall;
 
@@ -159,6 +165,55 @@ mlc_sql_last_comparison(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(cstring_to_text(last_totals));
 }
 
+/* ---- foreign tables ---- */
+
+static bool
+has_foreign_part(Oid relid)
+{
+	ListCell   *lc;
+
+	foreach(lc, find_all_inheritors(relid, AccessShareLock, NULL))
+	{
+		if (get_rel_relkind(lfirst_oid(lc)) == RELKIND_FOREIGN_TABLE)
+			return true;
+	}
+	return false;
+}
+
+static void
+use_primary(CompareCall *call)
+{
+	call->primary = mlc_rows_use_primary(call->comparison.rows, call->is_sidecar);
+	if (call->primary == NULL && has_foreign_part(call->walk.rule->relid))
+		ereport(WARNING,
+				(errmsg("foreign rows may be older than the cached values"),
+				 errdetail("Their wrapper may keep one snapshot for the whole call."),
+				 errhint("Name a foreign table of postgres_fdw itself, whose user mapping has a password.")));
+}
+
+/* A value that is newer than a standby's row would count as stale, and an old one as fresh. */
+static void
+await_replay(const CompareCall *call)
+{
+	if (call->primary && !mlc_remote_table_await_replay(call->primary))
+		ereport(call->is_sidecar ? ERROR : WARNING,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the standby is far behind, or has lost its primary"),
+				 errhint("Try again later, or connect to the primary.")));
+}
+
+static MlcDecoder *
+decoder_of(FunctionCallInfo fcinfo, const MlcRule *rule)
+{
+	MlcDecoder *decoder = palloc(sizeof(MlcDecoder));
+
+	decoder->input = PG_GETARG_INT32(COMPARE_ARGUMENTS);
+	decoder->output = PG_GETARG_INT32(COMPARE_ARGUMENTS + 1);
+	decoder->table = mlc_followed_table(mlc_followed_make(rule));
+	decoder->template = rule->key;
+	return decoder;
+}
+
 /* ---- the call ---- */
 
 /* Each server has its own vote.  NULL stands for the given values. */
@@ -171,9 +226,12 @@ compare_on(CompareCall *call, MlcLink *server)
 	if (server)
 	{
 		call->server = GetForeignServer(server->serverid)->servername;
+		await_replay(call);
 		mlc_sources_scan(&call->comparison, &call->walk, server, "compare");
 		for (int64 now = mlc_clock_ms(), end = now + PAUSE; call->comparison.nsuspects > 0 && now < end; now = mlc_clock_ms())
 			mlc_process_nap(end - now);
+		if (call->comparison.nsuspects > 0)
+			await_replay(call);
 	}
 	else
 		unmatched = mlc_sources_given(&call->comparison, &call->walk);
@@ -228,8 +286,13 @@ mlc_sql_compare(PG_FUNCTION_ARGS)
 	check_readable(attach.relid);
 	rule = call.walk.rule = mlc_check_key(&attach);
 	links = given ? lappend(NIL, NULL) : links_to(&attach, rule);
-	call.comparison.columns = mlc_columns_of(rule);
 	call.comparison.rows = mlc_rows_open_as_caller(rule);
+	call.is_sidecar = PG_NARGS() > COMPARE_ARGUMENTS;
+	if (given == NULL)
+		use_primary(&call);
+	if (call.is_sidecar && !PG_ARGISNULL(COMPARE_ARGUMENTS))
+		call.comparison.decoder = decoder_of(fcinfo, rule);
+	call.comparison.columns = mlc_columns_of(rule, call.comparison.rows);
 	call.comparison.members = mlc_members_open(rule, call.comparison.rows, call.comparison.columns);
 	call.comparison.given = given;
 	call.comparison.by_vote = true;

@@ -59,7 +59,7 @@ mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; s/^/plain:/'
-	echo sidecar:{scenes,start} tap:080 history shop plain:installcheck tap:{044,410,276,010}
+	echo sidecar:{scenes,start,compare} tap:080 history shop plain:installcheck tap:{044,410,276,010}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,spans,events,mirrors,idle}
 	echo django:{commands,sharing,tasks,many_to_many,gateways}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
@@ -160,7 +160,7 @@ mlc_matrix_jobs()				# VERSION|SUITE
 {
 	# clang builds for the two ends of the range.
 	[[ $1 =~ ^(16|trixie|forky)$ ]] || echo long:build-clang
-	echo regress isolation sidecar:{scenes,start}
+	echo regress isolation sidecar:{scenes,start,compare}
 	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,425,426,440,450,451,452}
 	echo tap:{013,473,600,601,602,604,650}
 

@@ -86,6 +86,18 @@ for my $prefix (sort keys %programs)
 	is(join(', ', grep { !/differs guest/ } @{ findings($prefix, 'summary') }), '2 differs fare, 9 orphan', '...and a formatted value is never stale');
 	like($remarks, qr/39 keys: .*1 orphan.*never compared: code/s, '...the totals are printed') if $prefix !~ /keyv/;
 }
+for my $prefix (grep { !/keyv/ } sort keys %programs)
+{
+	my ($interpreter, $file) = @{ $programs{$prefix} };
+	my $dir = PostgreSQL::Test::Utils::tempdir_short();
+	local @ENV{qw(MLCACHE_SIDECAR_DIR MLCACHE_REDIS_URL MLCACHE_PRIMARY_URL)} =
+	  ($dir, "$url?timeout=$ENV{MLC_PATIENCE}000", "postgres://$ENV{PGUSER}@/postgres?host=$ENV{PGHOST}&port=$ENV{PGPORT}");
+
+	PostgreSQL::Test::Utils::append_to_file("$dir/rules", "bookings ${prefix}booking:{id}");
+	IPC::Run::run([ 'mlcache-sidecar', 'compare', "$dir/rules", $interpreter, "$FindBin::RealBin/libraries/$file", $file =~ /rails/ ? 'decode' : '--decode' ],
+		'>', \my $report);
+	like($report, qr/39 keys: 28 fresh, 8 stale .*1 differing, 1 without a row, 1 not comparable/, "$file decodes for the sidecar");
+}
 like(start($_, 'bookings', "${_}sealed:{id}")->(), qr/sealed:2 stale fare/, "$programs{$_}[1]: a value may give other JSON each time")
   for ':1:', 'laravel_database_laravel_cache:';
 like(start('shop:', 'members', 'shop:sealed/{id}')->(), qr{sealed/2 stale plan}, 'so may a record of Rails');

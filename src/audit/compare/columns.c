@@ -18,7 +18,6 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
-#include "utils/relcache.h"
 
 /* Ruby's instance variables begin with @. */
 static char *
@@ -41,10 +40,10 @@ by_folded_name(const void *a, const void *b)
 }
 
 MlcRowColumns *
-mlc_columns_of(const MlcRule *rule)
+mlc_columns_of(const MlcRule *rule, MlcRows *rows)
 {
 	Relation	relation = relation_open(rule->relid, NoLock);
-	Bitmapset  *primary = RelationGetIndexAttrBitmap(relation, INDEX_ATTR_BITMAP_PRIMARY_KEY);
+	Bitmapset  *primary = mlc_rows_primary_key(rows);
 	MlcRowColumns *columns = palloc0(sizeof(MlcRowColumns));
 
 	columns->sorted = palloc0(sizeof(MlcRowColumn) * RelationGetNumberOfAttributes(relation));

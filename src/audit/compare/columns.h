@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "audit/compare/scalar.h"
+#include "audit/rows.h"
 #include "model/rule.h"
 #include "nodes/pg_list.h"
 
@@ -51,8 +52,8 @@ typedef struct MlcNamedField
 	JsonbValue	value;
 } MlcNamedField;
 
-/* Of the rule's table, which is locked. */
-extern MlcRowColumns *mlc_columns_of(const MlcRule *rule);
+/* Of the rule's table, whose rows are open. */
+extern MlcRowColumns *mlc_columns_of(const MlcRule *rule, MlcRows *rows);
 
 /* Returns an MlcNamedField for each column that an object names, and NIL for an array. */
 extern List *mlc_columns_fields(const MlcRowColumns *columns, JsonbContainer *object);

@@ -78,6 +78,8 @@ read_page(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copies, int n)
 	if (remote)
 	{
 		mlc_values_read(remote, comparison->columns, copies, n);
+		if (comparison->decoder)
+			mlc_decoder_run(comparison->decoder, copies, n);
 		mlc_copy_push_snapshot();
 	}
 	mlc_rows_load(comparison->rows, copies, n);
@@ -93,9 +95,12 @@ value_of(const MlcComparison *comparison, const MlcCopy *copy)
 {
 	JsonbValue	value;
 
-	if (comparison->given == NULL)
+	if (copy->decoded)
+		value = *copy->decoded;
+	else if (comparison->given)
+		(void) getKeyJsonValueFromContainer(&comparison->given->root, copy->key, (int) copy->keylen, &value);
+	else
 		return copy->entry && copy->entrylen <= MLC_VALUE_MAX_BYTES ? mlc_nested_parse(copy->entry, copy->entrylen) : NULL;
-	(void) getKeyJsonValueFromContainer(&comparison->given->root, copy->key, (int) copy->keylen, &value);
 	if (value.type == jbvString && value.val.string.len <= MLC_VALUE_MAX_BYTES)
 		return mlc_nested_parse(value.val.string.val, value.val.string.len);
 	return value.type == jbvBinary && value.val.binary.len <= MLC_VALUE_MAX_BYTES ? JsonbValueToJsonb(&value) : NULL;

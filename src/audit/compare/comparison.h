@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "audit/compare/decoder.h"
 #include "audit/compare/members.h"
 #include "audit/compare/remote.h"
 #include "utils/tuplestore.h"
@@ -44,6 +45,7 @@ typedef struct MlcComparison
 	MlcMembers *members;		/* NULL: a value stands for one row */
 	Jsonb	   *given;			/* an object of keys and values; NULL: they
 								 * are in Redis */
+	MlcDecoder *decoder;		/* of the values in Redis, or NULL */
 	bool		by_vote;		/* use object.c and vote.c */
 	List	   *plain_fields;	/* for fields.c, which needs no vote; or NIL */
 

@@ -11,6 +11,7 @@
 
 #include "audit/compare/sources.h"
 #include "base/list.h"
+#include "ddl/ready.h"
 #include "miscadmin.h"
 #include "shm/progress.h"
 #include "utils/memutils.h"
@@ -56,6 +57,7 @@ mlc_sources_scan(MlcComparison *comparison, MlcWalk *walk, MlcLink *server, cons
 		MlcRemote  *remote = palloc(sizeof(MlcRemote));
 
 		mlc_remote_open(remote, node, walk->audit->timeout);
+		mlc_ready_check_whole(mlc_server_load(server->serverid), node->conn);
 		total += mlc_remote_size(remote);
 		remotes = lappend(remotes, remote);
 	}

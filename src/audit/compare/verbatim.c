@@ -144,7 +144,7 @@ begin(MlcWalk *walk, Oid serverid)
 	self->walk = walk;
 	self->server = GetForeignServer(serverid);
 	self->comparison.rows = walk->rows;
-	self->comparison.columns = mlc_columns_of(walk->rule);
+	self->comparison.columns = mlc_columns_of(walk->rule, walk->rows);
 	self->differs = palloc0(sizeof(bool) * self->comparison.columns->count);
 	self->comparison.plain_fields = mlc_fields_of(walk->rule);
 	self->comparison.review_rows = leave_to_newer_rules;

@@ -40,6 +40,7 @@ mlc_keyspace_open(Oid serverid, int patience)
 
 		keyspace->server = server;
 		keyspace->conn = mlc_ready_connect(server, options);
+		mlc_ready_check_whole(server, keyspace->conn);
 		keyspaces = lappend(keyspaces, keyspace);
 	}
 	return keyspaces;

@@ -60,37 +60,31 @@ mlc_login_option(List *options, const char *name, const char *otherwise)
 	return value != NULL ? value : otherwise;
 }
 
-/* Before PostgreSQL 16 we cannot see whether the password was used, as postgres_fdw demands. */
-static void
-check_mapping(const ForeignServer *server, const UserMapping *mapping, Oid owner)
+static bool
+is_of_postgres_fdw(const ForeignServer *server)
+{
+	const char *handler = get_func_name(GetForeignDataWrapper(server->fdwid)->fdwhandler);
+
+	return handler != NULL && strcmp(handler, "postgres_fdw_handler") == 0;
+}
+
+/* Otherwise a role could log in as the server's own user, by trust or a file. */
+static bool
+needs_password(const UserMapping *mapping, Oid role)
 {
 	bool		required = true;
 
 	(void) parse_bool(mlc_login_option(mapping->options, "password_required", "true"), &required);
-	if (required && !superuser_arg(owner))
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("role \"%s\" may not follow server \"%s\"", GetUserNameFromId(owner, false), server->servername),
-				 errhint("Let a superuser own the foreign table, or add password_required 'false' to the user mapping.")));
+	return required && !superuser_arg(role);
 }
 
-char *
-mlc_login_conninfo(Oid serverid, Oid owner)
+static char *
+make_conninfo(const ForeignServer *server, const UserMapping *mapping)
 {
-	ForeignServer *server = GetForeignServer(serverid);
-	const char *handler = get_func_name(GetForeignDataWrapper(server->fdwid)->fdwhandler);
 	StringInfo	conninfo = makeStringInfo();
-	UserMapping *mapping;
 
-	if (handler == NULL || strcmp(handler, "postgres_fdw_handler") != 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
-				 errmsg("server \"%s\" cannot be followed", server->servername),
-				 errhint("Use a server of postgres_fdw.")));
-	mapping = GetUserMapping(owner, serverid);
-	check_mapping(server, mapping, owner);
 	appendStringInfoString(conninfo, KEEPALIVES);
-	foreach_ptr(DefElem, option, list_concat(server->options, mapping->options))
+	foreach_ptr(DefElem, option, list_concat_copy(server->options, mapping->options))
 	{
 		if (strstr(WRAPPER_OPTIONS, psprintf(" %s ", option->defname)))
 			continue;
@@ -104,6 +98,26 @@ mlc_login_conninfo(Oid serverid, Oid owner)
 		appendStringInfoChar(conninfo, '\'');
 	}
 	return conninfo->data;
+}
+
+char *
+mlc_login_conninfo(Oid serverid, Oid owner)
+{
+	ForeignServer *server = GetForeignServer(serverid);
+	UserMapping *mapping;
+
+	if (!is_of_postgres_fdw(server))
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("server \"%s\" cannot be followed", server->servername),
+				 errhint("Use a server of postgres_fdw.")));
+	mapping = GetUserMapping(owner, serverid);
+	if (needs_password(mapping, owner))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("role \"%s\" may not follow server \"%s\"", GetUserNameFromId(owner, false), server->servername),
+				 errhint("Let a superuser own the foreign table, or add password_required 'false' to the user mapping.")));
+	return make_conninfo(server, mapping);
 }
 
 void
@@ -294,7 +308,7 @@ MlcLogin *
 mlc_login_connect(const char *conninfo, bool replication, char **refusal)
 {
 	const char *const names[] = {"dbname", "replication", "fallback_application_name", "client_encoding", NULL};
-	const char *const values[] = {conninfo, replication ? "database" : "false", "mlcache reader", GetDatabaseEncodingName(), NULL};
+	const char *const values[] = {conninfo, replication ? "database" : NULL, "mlcache reader", GetDatabaseEncodingName(), NULL};
 	MlcLogin   *conn = MemoryContextAllocZero(TopMemoryContext, sizeof(MlcLogin));
 	char	   *volatile reason = NULL;
 
@@ -326,8 +340,39 @@ mlc_login_connect(const char *conninfo, bool replication, char **refusal)
 void
 mlc_login_close(MlcLogin *conn)
 {
-	if (conn == NULL)
-		return;
 	PQfinish(conn->pg);
 	pfree(conn);
+}
+
+static void
+close_callback(void *conn)
+{
+	mlc_login_close(conn);
+}
+
+void
+mlc_login_close_with_context(MlcLogin *conn)
+{
+	conn->closer.func = close_callback;
+	conn->closer.arg = conn;
+	MemoryContextRegisterResetCallback(CurrentMemoryContext, &conn->closer);
+}
+
+MlcLogin *
+mlc_login_connect_as_caller(Oid serverid)
+{
+	ForeignServer *server = GetForeignServer(serverid);
+	UserMapping *mapping;
+	MlcLogin   *conn;
+	bool		is_checked;
+
+	if (!is_of_postgres_fdw(server))
+		return NULL;
+	mapping = GetUserMapping(GetUserId(), serverid);
+	is_checked = needs_password(mapping, GetUserId());
+	if (is_checked && mlc_login_option(mapping->options, "password", "")[0] == '\0')
+		return NULL;
+	conn = mlc_login_connect(make_conninfo(server, mapping), false, NULL);
+	mlc_login_close_with_context(conn);
+	return is_checked && !PQconnectionUsedPassword(conn->pg) ? NULL : conn;
 }

@@ -17,6 +17,7 @@ typedef struct MlcLogin
 	struct pg_conn *pg;			/* libpq's PGconn */
 	bool		is_pooled;		/* others may get the session after each
 								 * transaction */
+	MemoryContextCallback closer;
 } MlcLogin;
 
 /*
@@ -40,6 +41,15 @@ extern char *mlc_login_conninfo(Oid serverid, Oid owner);
  */
 extern MlcLogin *mlc_login_connect(const char *conninfo, bool replication, char **refusal);
 extern void mlc_login_close(MlcLogin *conn);
+
+/* Closes it when the current memory context ends. */
+extern void mlc_login_close_with_context(MlcLogin *conn);
+
+/*
+ * Connects for queries with the current role's user mapping, until the current memory context ends.
+ * Returns NULL for another wrapper, or if the role must log in by a password and has not.
+ */
+extern MlcLogin *mlc_login_connect_as_caller(Oid serverid);
 
 /* Returns the rows of the last statement, each a list of strings with "" for NULL.  Raises an error after 30 s. */
 extern List *mlc_login_ask(MlcLogin *conn, const char *query);

@@ -58,6 +58,14 @@ enum
 	"  FROM l JOIN (VALUES %s) leaf(n, relation) USING (relation) WHERE mode = 'RowExclusiveLock') writer" \
 	" USING (virtualtransaction) WHERE locktype = 'transactionid'"
 
+const char *
+mlc_followed_column(Oid relid, const char *name)
+{
+	AttrNumber	attnum = get_attnum(relid, name);
+
+	return mlc_login_option(attnum > 0 ? GetForeignColumnOptions(relid, attnum) : NIL, "column_name", name);
+}
+
 MlcFollowed *
 mlc_followed_make(const MlcRule *rule)
 {
@@ -69,13 +77,7 @@ mlc_followed_make(const MlcRule *rule)
 			   mlc_login_option(options, "schema_name", get_namespace_name(get_rel_namespace(rule->relid))));
 	namestrcpy(&followed->name.table, mlc_login_option(options, "table_name", get_rel_name(rule->relid)));
 	for (int i = 0; i < rule->template->ncolumns; i++)
-	{
-		const char *local = rule->template->columns[i];
-		AttrNumber	attnum = get_attnum(rule->relid, local);
-
-		options = attnum > 0 ? GetForeignColumnOptions(rule->relid, attnum) : NIL;
-		followed->columns[i] = mlc_login_option(options, "column_name", local);
-	}
+		followed->columns[i] = mlc_followed_column(rule->relid, rule->template->columns[i]);
 	return followed;
 }
 

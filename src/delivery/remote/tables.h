@@ -51,6 +51,9 @@ typedef struct MlcFollowed
 /* The name of its table on the primary, quoted for SQL. */
 extern char *mlc_followed_table(const MlcFollowed *followed);
 
+/* What the primary calls a column of a foreign table. */
+extern const char *mlc_followed_column(Oid relid, const char *name);
+
 /* Takes the names from the rule's foreign table, which must be locked, or from an earlier look. */
 extern MlcFollowed *mlc_followed_make(const MlcRule *rule);
 extern MlcFollowed *mlc_followed_renew(const MlcRule *rule, const MlcFollowed *before);

@@ -1,0 +1,243 @@
+/*-------------------------------------------------------------------------
+ *
+ * delivery/remote/lookup.c
+ *	  Reads the rows of keys from the primary behind a foreign table, for compare().
+ *
+ * postgres_fdw keeps one snapshot for the whole call, so a second look would see the old rows again.
+ * Here each page of keys is a read-only transaction of its own.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/relation.h"
+#include "access/sysattr.h"
+#include "base/clock.h"
+#include "base/deadline.h"
+#include "base/list.h"
+#include "base/process.h"
+#include "base/subxact.h"
+#include "delivery/remote/condition.h"
+#include "delivery/remote/lookup.h"
+#include "foreign/foreign.h"
+#include "utils/builtins.h"
+#include "utils/rel.h"
+
+/* A standby may have received half a record, whose rest an idle primary flushes within 15 s. */
+#define REPLAY_PATIENCE 20000	/* ms */
+#define REPLAY_PAUSE 50			/* ms */
+
+#define TABLE_FACTS \
+	"SELECT relkind IN ('r', 'p', 'm') AND has_table_privilege(c.oid, 'SELECT'), row_security_active(c.oid), EXISTS (" \
+	"  SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique AND indisvalid AND indpred IS NULL AND (indkey::int2[])[:indnkeyatts - 1]" \
+	"  <@ ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = c.oid AND attname = ANY (ARRAY[%s]::name[])))" \
+	" FROM pg_class c WHERE oid = %s::regclass"
+#define COLUMN_FACTS \
+	"SELECT attname, has_column_privilege(attrelid, attnum, 'SELECT'), EXISTS (" \
+	"  SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY ((indkey::int2[])[:indnkeyatts - 1]))" \
+	" FROM pg_attribute WHERE attrelid = %s::regclass AND attnum > 0 AND NOT attisdropped"
+#define RECEIVED \
+	"SELECT pg_last_wal_receive_lsn(), EXISTS (SELECT FROM pg_stat_wal_receiver) WHERE pg_is_in_recovery()"
+
+struct MlcRemoteLookup
+{
+	MlcRemoteTable *table;
+	MlcFollowed *followed;
+	char	   *select;			/* of the rows of a key k */
+	bool		is_indexed;
+};
+
+/* The keys from..to-1 of a page. */
+typedef struct LookupPage
+{
+	MlcRemoteLookup *lookup;
+	const List *keys;
+	MlcRemoteRow *rows;
+	int			from;
+	int			to;
+} LookupPage;
+
+static bool
+is_true(const char *value)
+{
+	return strcmp(value, "t") == 0;
+}
+
+/* ---- the table ---- */
+
+/* The foreign table's column that has this name on the primary, or InvalidAttrNumber. */
+static AttrNumber
+local_column(Relation relation, const char *name)
+{
+	for (int i = 0; i < RelationGetNumberOfAttributes(relation); i++)
+	{
+		Form_pg_attribute attribute = TupleDescAttr(RelationGetDescr(relation), i);
+
+		if (!attribute->attisdropped && strcmp(mlc_followed_column(RelationGetRelid(relation), NameStr(attribute->attname)), name) == 0)
+			return attribute->attnum;
+	}
+	return InvalidAttrNumber;
+}
+
+static void
+read_columns(MlcRemoteTable *table, Oid relid, const char *name)
+{
+	Relation	relation = relation_open(relid, NoLock);
+	bool		lacks_key = false;
+
+	foreach_ptr(List, column, mlc_login_ask(table->conn, psprintf(COLUMN_FACTS, name)))
+	{
+		AttrNumber	attnum = local_column(relation, linitial(column));
+
+		if (attnum == InvalidAttrNumber)
+		{
+			lacks_key |= is_true(lthird(column));
+			continue;
+		}
+		if (is_true(lsecond(column)))
+			table->readable = bms_add_member(table->readable, attnum);
+		if (is_true(lthird(column)))
+			table->key = bms_add_member(table->key, attnum - FirstLowInvalidHeapAttributeNumber);
+	}
+	if (lacks_key)
+		table->key = NULL;
+	relation_close(relation, NoLock);
+}
+
+MlcRemoteTable *
+mlc_remote_table_open(const MlcRule *rule, bool is_restrained)
+{
+	MlcRemoteTable *table = palloc0(sizeof(MlcRemoteTable));
+	MlcFollowed *followed = mlc_followed_make(rule);
+	char	   *name = quote_literal_cstr(mlc_followed_table(followed));
+	StringInfo	columns = makeStringInfo();
+	List	   *facts;
+
+	table->conn = mlc_login_connect_as_caller(GetForeignTable(rule->relid)->serverid);
+	if (table->conn == NULL)
+		return NULL;
+	for (int i = 0; i < rule->template->ncolumns; i++)
+		appendStringInfo(columns, "%s%s", i > 0 ? ", " : "", quote_literal_cstr(followed->columns[i]));
+	facts = linitial(mlc_login_ask(table->conn, psprintf(TABLE_FACTS, columns->data, name)));
+	table->is_restrained = is_restrained;
+	table->has_xmin = is_true(linitial(facts));
+	table->hides_rows = is_true(lsecond(facts));
+	table->is_key_unique = is_true(lthird(facts));
+	read_columns(table, rule->relid, name);
+	return table;
+}
+
+bool
+mlc_remote_table_await_replay(MlcRemoteTable *table)
+{
+	int64		deadline = mlc_clock_ms() + REPLAY_PATIENCE;
+
+	foreach_ptr(List, standby, mlc_login_ask(table->conn, RECEIVED))
+	{
+		const char *received = linitial(standby);
+		char	   *is_behind = psprintf("SELECT WHERE pg_last_wal_replay_lsn() < %s", quote_literal_cstr(received));
+
+		if (received[0] == '\0' || !is_true(lsecond(standby)))
+			return false;
+		while (mlc_login_ask(table->conn, is_behind) != NIL)
+		{
+			if (mlc_deadline_passed("standby-replay", deadline))
+				return false;
+			mlc_process_nap(REPLAY_PAUSE);
+		}
+	}
+	return true;
+}
+
+/* ---- its rows ---- */
+
+/* The planner must not see the key's values, or it would plan for those alone. */
+static bool
+is_indexed(const MlcRemoteLookup *lookup)
+{
+	StringInfo	query = makeStringInfo();
+
+	appendStringInfoString(query, "SELECT FROM (SELECT 0");
+	for (int i = 0; i < lookup->followed->rule->template->ncolumns; i++)
+		appendStringInfo(query, ", NULL::text AS column%d", i + 2);
+	appendStringInfo(query, " OFFSET 0) k, LATERAL (%s OFFSET 0) found", lookup->select);
+	return mlc_remote_is_indexed(lookup->table->conn, query->data);
+}
+
+MlcRemoteLookup *
+mlc_remote_lookup_open(MlcRemoteTable *table, const MlcRule *rule, const char *payload, bool is_exact)
+{
+	MlcRemoteLookup *lookup = palloc(sizeof(MlcRemoteLookup));
+
+	lookup->table = table;
+	lookup->followed = mlc_followed_make(rule);
+	lookup->select = psprintf("SELECT %s, %s FROM %s r WHERE %s", table->has_xmin ? "r.xmin" : "0", payload,
+							  mlc_followed_table(lookup->followed), mlc_remote_condition(table->conn, lookup->followed, is_exact));
+	lookup->is_indexed = is_indexed(lookup);
+	if (table->is_restrained && !lookup->is_indexed)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("no index of %s finds the rows of a key", mlc_followed_table(lookup->followed)),
+				 errdetail("The whole table would be read."),
+				 table->hides_rows ? errhint("Row security may be the cause. Use a role with BYPASSRLS.") :
+				 errhint("Create an index that begins with a column of the template.")));
+	return lookup;
+}
+
+/* With an index the primary stops at a key's second row.  Without, one scan must serve all keys. */
+static void
+read_rows(void *arg)
+{
+	LookupPage *page = arg;
+	MlcRemoteLookup *lookup = page->lookup;
+	char	   *keys = mlc_remote_keys(lookup->followed, page->keys, page->from, page->to);
+
+	mlc_login_send(lookup->table->conn,
+				   psprintf("SET TRANSACTION READ ONLY; SET LOCAL enable_seqscan = %s; SELECT column1, found.* FROM %s, LATERAL (%s%s) found",
+							lookup->is_indexed ? "off" : "on", keys, lookup->select, lookup->is_indexed ? " LIMIT 2" : ""));
+	if (!lookup->table->is_restrained)
+		(void) mlc_login_await(lookup->table->conn, -1);
+	foreach_ptr(List, found, mlc_login_rows(lookup->table->conn))
+	{
+		MlcRemoteRow *row = &page->rows[mlc_remote_key_number(linitial(found), page->from, page->to)];
+
+		row->count = row->count > 0 ? 2 : 1;
+		row->xmin = (TransactionId) strtoul(lsecond(found), NULL, 10);
+		row->payload = lthird(found);
+	}
+}
+
+/* A key or a row that does not fit the other side's encoding costs only itself. */
+static ErrorData *
+try_rows(void *arg, int from, int to)
+{
+	LookupPage *page = arg;
+	ErrorData  *error;
+
+	page->from = from;
+	page->to = to;
+	error = mlc_subxact_try_pure(read_rows, page);
+	if (error == NULL)
+		return NULL;
+	if (error->sqlerrcode != ERRCODE_UNTRANSLATABLE_CHARACTER && error->sqlerrcode != ERRCODE_CHARACTER_NOT_IN_REPERTOIRE)
+		ReThrowError(error);
+	(void) mlc_login_rows(page->lookup->table->conn);	/* the end of that
+														 * answer */
+	if (to - from == 1)
+		page->rows[from].count = -1;
+	return error;
+}
+
+MlcRemoteRow *
+mlc_remote_lookup_rows(MlcRemoteLookup *lookup, const List *keys)
+{
+	LookupPage	page = {.lookup = lookup,.keys = keys,.rows = palloc0(sizeof(MlcRemoteRow) * list_length(keys))};
+
+	mlc_subxact_bisect(try_rows, &page, 0, list_length(keys));
+	for (int i = 0; i < list_length(keys); i++)
+	{
+		if (lookup->table->hides_rows && page.rows[i].count == 0)
+			page.rows[i].count = -1;
+	}
+	return page.rows;
+}

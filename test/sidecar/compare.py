@@ -1,0 +1,217 @@
+"""mlcache-sidecar compare, beside a primary without mlcache and with logins that can only read."""
+import concurrent.futures
+import contextlib
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import unittest
+import urllib.parse
+
+from mlctest import PATIENCE, main, until
+from world import PASSWORD, SCRIPT, WORK, Pooler, Primary, cache, execute, numbers
+
+GUIDE = pathlib.Path("audit.md").read_text("utf-8")
+EXAMPLE = re.search(r"```text\n(line 1: .*?)```", GUIDE, re.S)[1]
+ACL = re.search(r"ACL SETUSER reader .*", pathlib.Path("reference.md").read_text("utf-8"))[0]
+
+# It decodes values that are JSON backwards.  Before its second answer it runs its argument.
+DECODER = """
+import json, sys
+from world import cache
+print("Booting, with a secret")
+for number, line in enumerate(sys.stdin):
+    keys = json.loads(line)["keys"]
+    if number == 1:
+        exec(sys.argv[1])
+    print(json.dumps({"copies": {key: cache.get(key)[::-1] for key in keys}}), flush=True)
+"""
+
+
+def setUpModule():
+    global primary
+    primary = Primary()
+    primary.sql(
+        "CREATE ROLE reader LOGIN; ALTER ROLE reader SET default_transaction_read_only = on;"
+        "CREATE SCHEMA types; GRANT USAGE ON SCHEMA types TO PUBLIC;"
+        "CREATE EXTENSION citext SCHEMA types",
+        user="postgres",
+    )
+    primary.sql(
+        """CREATE TABLE product (id int PRIMARY KEY, name text, price int);
+        INSERT INTO product SELECT g, 'Secret ' || g, g FROM generate_series(1, 20000) g;
+        ANALYZE product; GRANT SELECT ON product TO reader"""
+    )
+    cache.execute_command(*ACL.split())
+
+
+def store(template, query):
+    for row in primary.sql(f"SELECT json_agg(r) FROM ({query}) r", user="postgres"):
+        cache.set(template.format(**row), json.dumps(row))
+
+
+def compare(rules, *decoder, server=None, url=None):
+    """Returns the exit status and the report."""
+    server, file = server or primary, WORK / f"rules{next(numbers)}"
+    url = url or f"postgres://reader@/shop?host={server.dir}&port={server.port}"
+    file.write_text(rules)
+    done = subprocess.run(
+        [SCRIPT, "compare", file, *decoder],
+        env={
+            **os.environ,
+            "MLCACHE_SIDECAR_DIR": str(WORK / "compare"),
+            "MLCACHE_REDIS_URL": os.environ["MLC_REDIS_URL"].replace("://", "://reader:secret@")
+            + f"?timeout={PATIENCE}000&connect_timeout={PATIENCE}000",
+            "MLCACHE_PRIMARY_URL": url,
+        },
+        capture_output=True,
+        text=True,
+        timeout=3 * PATIENCE,
+    )
+    assert not re.search("secret|hush", done.stdout + done.stderr, re.I), done
+    return done.returncode, done.stdout or done.stderr
+
+
+def whole_scans():
+    """A session hands in its statistics when it ends."""
+    until(lambda: primary.sql("SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop'") == 1)
+    return primary.sql("SELECT sum(seq_scan) FROM pg_stat_user_tables")
+
+
+class Compare(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self):
+        cache.flushall()
+
+    def plant(self, template="shop:product/{id}", count=200):
+        store(template, f"SELECT * FROM product WHERE id <= {count}")
+        store(template, "SELECT id, name, 0 AS price FROM product WHERE id IN (7, 8)")
+
+    def test_guide(self):
+        self.plant(count=199)
+        cache.set("shop:product/20009", '{"id": 20009}')
+        changes = cache.info()["rdb_changes_since_last_save"]
+        password = urllib.parse.quote(PASSWORD, safe="")
+        url = f"postgres://cache:{password}@{primary.host}:{primary.port}/shop?sslmode=require"
+        self.assertEqual(compare("product shop:product/{id}", url=url), (1, EXAMPLE))
+        self.assertEqual(cache.info()["rdb_changes_since_last_save"], changes)
+        self.assertEqual(list((WORK / "compare/compare").iterdir()), [])
+
+    @unittest.skipUnless(shutil.which("pgbouncer"), "there is no pgbouncer")
+    def test_true_cache_through_a_pooler(self):
+        pooler = Pooler(primary)
+        self.addCleanup(pooler.stop)
+        before = pooler.session()
+        store("p:{id}", "SELECT * FROM product WHERE id <= 300")
+        self.assertEqual(
+            compare("product p:{id}", url=pooler.url),
+            (0, "line 1: public.product p:{id}\n  300 keys: 300 fresh, 0 stale\n"),
+        )
+        self.assertEqual(pooler.session(), before)
+
+    def test_each_line_stands_alone_and_reads_no_table_whole(self):
+        primary.sql(
+            """CREATE TYPE tier AS ENUM ('gold', 'tin'); CREATE DOMAIN cents AS numeric(8, 2);
+            CREATE TABLE "Plan" (name tier PRIMARY KEY, fee cents, seats int[], since timestamptz);
+            INSERT INTO "Plan" VALUES ('gold', 1.5, '{1,2}', '2024-01-01 00:00+00');
+            CREATE TABLE member (mail types.citext PRIMARY KEY, visits int, pin int);
+            INSERT INTO member VALUES ('A@x', 1, 1), ('b@x', 1, 1);
+            CREATE TABLE stock (shop int, item int, n int, PRIMARY KEY (shop, item));
+            INSERT INTO stock SELECT g, g, 1 FROM generate_series(1, 200000) g; ANALYZE stock;
+            CREATE TABLE hidden (id int PRIMARY KEY, n int); INSERT INTO hidden VALUES (1, 1);
+            ALTER TABLE hidden ENABLE ROW LEVEL SECURITY; CREATE POLICY other ON hidden USING (n = 2);
+            CREATE VIEW offer AS SELECT * FROM product;
+            GRANT SELECT ON "Plan", stock, hidden, offer TO reader;
+            GRANT SELECT (mail, visits) ON member TO reader"""
+        )
+        store("plan:{name}", 'SELECT * FROM "Plan"')
+        store("member:{mail}", "SELECT * FROM member")
+        store("hidden:{id}", "SELECT * FROM hidden")
+        self.plant("offer:{id}", 20)
+        cache.mset({"plan:session9f": "{}", "item:1": "{}", "name:x": "{}", "pickle:1": b"\x80"})
+        primary.sql("UPDATE member SET visits = 2 WHERE mail = 'A@x'")
+        expected = {
+            '"Plan" plan:{name}': r"1 fresh, 0 stale, 1 without a row\n  no row: 1\n",
+            "member member:{mail}": r"differs in visits: 1 .*member:A@x\n.*never compared: pin",
+            "offer offer:{id}": r"18 fresh, 2 stale",
+            "hidden hidden:{id}": r"1 not comparable",
+            "product name:{name}": r"not compared: no index of public.product",
+            "stock item:{item}": r"not compared: no index of public.stock",
+            "product pickle:{id}": r"name a decoder",
+            "product typo:{id}": r"no key matches",
+            "product offer:{pk}": r'not compared: column "pk"',
+            "absent a:{id}": r"not compared: the database has no table public.absent",
+            "product": r"not compared: a rule is a table",
+        }
+        scans = whole_scans()
+        status, report = compare("\n".join(expected))
+        self.assertEqual(status, 2)
+        parts = re.split(r"(?m)^line \d+:", report)[1:]
+        for part, words in zip(parts, expected.values(), strict=True):
+            self.assertRegex(part, words)
+        self.assertEqual(whole_scans(), scans)
+        self.assertNotIn("session9f", report + primary.log.read_text())
+
+    def test_lists(self):
+        primary.sql(
+            """CREATE TABLE seat (id int PRIMARY KEY, hall int, name text, price int);
+            INSERT INTO seat SELECT g, g % 10, 'Seat ' || g, g FROM generate_series(1, 100) g;
+            CREATE INDEX ON seat (hall); GRANT SELECT ON seat TO reader"""
+        )
+        store("hall:{hall}", "SELECT hall, json_agg(seat) AS seats FROM seat GROUP BY hall")
+        store("seats", "SELECT json_agg(seat) AS data FROM seat")
+        primary.sql("UPDATE seat SET price = 0 WHERE id = 13")
+        status, report = compare("seat hall:{hall}\nseat seats")
+        self.assertEqual(status, 1)
+        self.assertRegex(report, r"(?s)9 fresh, 1 stale.*as hall:3\n.*0 fresh, 1 stale.*as seats\n")
+
+    def decode(self, before_second_look, **options):
+        self.plant(count=20)
+        cache.mset({key: cache.get(key)[::-1] for key in cache.keys()})
+        decoder = [sys.executable, "-c", DECODER, before_second_look]
+        return compare("product shop:product/{id}", *decoder, **options)
+
+    def test_write_between_the_looks_is_seen(self):
+        self.addCleanup(primary.sql, "UPDATE product SET price = id WHERE id = 7")
+        write = (
+            f"import psycopg2; c = psycopg2.connect('host={primary.dir} port={primary.port}"
+            " dbname=shop user=app'); c.cursor().execute("
+            "'UPDATE product SET price = 0 WHERE id = 7'); c.commit()"
+        )
+        status, report = self.decode(write)
+        self.assertEqual(status, 1)
+        self.assertRegex(report, r"19 fresh, 1 stale.*\n.*such as shop:product/8\n")
+
+    def test_decoder_that_fails(self):
+        self.assertEqual(self.decode("sys.exit(1)")[0], 2)
+        status, report = compare("product shop:product/{id}", "false")
+        self.assertEqual((status, "the decoder has ended" in report), (2, True))
+
+    def test_standby(self):
+        standby = Primary(copy_of=primary)
+        self.addCleanup(standby.stop)
+        self.addCleanup(primary.sql, "UPDATE product SET price = id WHERE id = 3")
+        standby.sql("SELECT pg_wal_replay_pause()", user="postgres")
+        position = primary.sql(
+            "BEGIN; UPDATE product SET price = -3 WHERE id = 3; COMMIT; SELECT pg_current_wal_lsn()"
+        )
+        until(lambda: standby.sql("SELECT pg_last_wal_receive_lsn() >= %s", position))
+        self.plant(count=20)
+        waits = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT WHERE pg_last_wal%'"
+        with contextlib.closing(standby.connect(user="postgres")) as admin:
+            with concurrent.futures.ThreadPoolExecutor() as pool:
+                run = pool.submit(compare, "product shop:product/{id}", server=standby)
+                until(lambda: execute(admin, waits), "the wait for replay")
+                execute(admin, "SELECT pg_wal_replay_resume()")
+                self.assertRegex(run.result()[1], "18 fresh, 2 stale")
+            standby.set("primary_conninfo", "")
+            until(lambda: not execute(admin, "SELECT count(*) FROM pg_stat_wal_receiver"))
+        status, report = compare("product shop:product/{id}", server=standby)
+        self.assertEqual((status, "has lost its primary" in report), (2, True))
+
+
+main()

@@ -1,0 +1,67 @@
+# compare() on a foreign table, and on one node of a Redis Cluster.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcCluster;
+use MlcKeys;
+use Test::More;
+
+my $t = MlcKeys->new('compare_remote');
+my $node = $t->node;
+my $found = "SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlcache.compare('car', 'car:{id}')";
+
+$t->sql("CREATE DATABASE far ENCODING LATIN1 TEMPLATE template0; CREATE ROLE app LOGIN IN ROLE mlcache_admin PASSWORD 'pass'");
+$node->safe_psql('far', <<'SQL');
+CREATE TABLE vehicle (id int PRIMARY KEY, label text, seats int);
+INSERT INTO vehicle SELECT g, 'Model ' || g, 4 FROM generate_series(1, 20) g;
+GRANT SELECT ON vehicle TO app
+SQL
+$t->sql(<<"SQL");
+CREATE EXTENSION postgres_fdw;
+CREATE SERVER far FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '${\ $node->host }', port '${\ $node->port }', dbname 'far');
+CREATE USER MAPPING FOR CURRENT_USER SERVER far;
+CREATE USER MAPPING FOR app SERVER far OPTIONS (user 'app', password 'pass');
+CREATE FOREIGN TABLE car (id int, model text OPTIONS (column_name 'label'), seats int) SERVER far OPTIONS (table_name 'vehicle');
+ALTER TABLE car OWNER TO app;
+GRANT USAGE ON FOREIGN SERVER redis TO app
+SQL
+$t->redis->command('SET', split /\|/) for split /\n/, $t->sql("SELECT 'car:' || id, to_json(c) FROM car c");
+
+# postgres_fdw takes its snapshot before the row and its key change.
+my $session = $node->background_psql('postgres');
+
+$session->query_safe('SET client_min_messages = error; BEGIN; SELECT FROM car');
+$node->safe_psql('far', 'UPDATE vehicle SET seats = 2 WHERE id IN (1, 2)');
+$t->redis->command('SET', 'car:1', '{"id": 1, "model": "Model 1", "seats": 2}');
+is($session->query_safe($found), 'car:2 stale', "a foreign table's latest rows are compared");
+$session->quit;
+
+$t->redis->command('SET', $_, '{"id": 3, "seats": 4}') for 'model:Model 3', "model:\xe2\x82\xac";
+like($t->messages("SELECT mlcache.compare('car', 'model:{model}')"), qr/2 keys: 1 fresh, 1 not comparable/,
+	"a key outside the primary's encoding costs only itself");
+like($t->messages("SET ROLE app; $found"), qr/may be older.*password is required/s, 'a role gets no login by trust');
+
+$t->sql("CREATE TABLE fleet (id int, label text, seats int) PARTITION BY RANGE (id);
+	CREATE FOREIGN TABLE vehicle PARTITION OF fleet DEFAULT SERVER far");
+like($t->messages("SELECT mlcache.compare('fleet', 'car:{id}')"), qr/WARNING: .*may be older/, 'a foreign partition gets a warning');
+
+# The ACL is that of a login which can only read.
+for my $masters (1, 2)
+{
+	my $cluster = MlcCluster->new("compare_$masters", masters => $masters, replicas => 0);
+
+	$cluster->start;
+	$_->command(qw(ACL SETUSER default -info)) for $cluster->running;
+	$cluster->command('SET', 'car:77', '{}');
+	$t->sql("ALTER SERVER redis OPTIONS (SET url 'redis://127.0.0.1:$cluster->{nodes}[0]{port}')");
+	for my $call ("compare('car', 'car:{id}')", "preview('car', 'car:{id}')", 'coverage()')
+	{
+		is(scalar($t->messages("SELECT mlcache.$call") =~ /cluster mode.*cluster 'true'/s), $masters > 1,
+			"$call on one of $masters masters, without the option");
+	}
+	$cluster->stop;
+}
+$t->stop;
+
+done_testing();
