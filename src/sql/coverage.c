@@ -82,6 +82,10 @@ put_server(ReturnSetInfo *rsinfo, Oid serverid, int timeout)
 		error->elevel = WARNING;
 		ThrowErrorData(error);
 	}
+	if (covered.rows != NIL && !mlc_keyspace_shows_names(serverid))
+		ereport(NOTICE,
+				(errmsg("the names of the keys on server \"%s\" are not shown", GetForeignServer(serverid)->servername),
+				 errdetail("To see them you must own the server or have the role mlcache_admin.")));
 	foreach_ptr(MlcCoveredRow, row, covered.rows)
 		put_row(rsinfo, &covered, row);
 }

@@ -59,6 +59,7 @@ like($t->messages('SET ROLE app; SELECT mlcache.coverage()'), qr/permission deni
 $t->sql('GRANT USAGE ON FOREIGN SERVER redis TO app');
 is(coverage('count(family) + count(example), string_agg(DISTINCT template, NULL)', 'true', 'app'), '0|shop:user:{name}',
 	'the owner of a table sees no names, and only her rules');
+like($t->messages('SET ROLE app; SELECT mlcache.coverage()'), qr/names of the keys .* are not shown.*mlcache_admin/s, '...and is told why');
 is(coverage('count(family) + count(example), count(DISTINCT template)', 'true', 'watcher'), '0|4', 'pg_monitor sees all rules');
 $t->apply('ALTER TABLE users ENABLE ROW LEVEL SECURITY');
 $t->put('shop:user:ann');
