@@ -142,6 +142,11 @@ for my $call ("audit('part')", "compare('part', 'part:{id}')")
 	like($said, qr/: 2000 fresh/, "$call of partitions");
 	cmp_ok(scalar(() = $said =~ /PLANNER STATISTICS/g), '<=', 4, '...plans once, not for each page');
 }
+$t->enlarge;
+$t->sql('CREATE TABLE unindexed AS SELECT * FROM part WHERE id <= 100');
+$t->redis->command('MSET', map { ("few:$_", '') } 1 .. 100);
+is($t->sql("BEGIN; SELECT FROM mlcache.compare('unindexed', 'few:{id}'); SELECT pg_stat_get_xact_numscans('unindexed'::regclass)"),
+	1, 'a few keys among many others take one query');
 $t->stop;
 
 done_testing();

@@ -44,6 +44,49 @@ mlc_sources_names(MlcComparison *comparison, MlcWalk *walk, MlcRemote *remote, M
 	remote->compared += picked;
 }
 
+/*
+ * A step of the scan may find few keys, and a query costs as much as its table has partitions.
+ * So the names wait for a full page.  Returns the progress that it has made, at most what is left.
+ */
+static int64
+scan_node(MlcComparison *comparison, MlcWalk *walk, MlcRemote *remote, const char *glob, int64 left)
+{
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache names", ALLOCSET_DEFAULT_SIZES);
+	MlcReply   *names[MLC_COMPARISON_PAGE];
+	MlcScan		scan = {0};
+	int64		done = 0;
+	size_t		n = 0;
+
+	while (mlc_cursor_loop(&scan, true))
+	{
+		int64		step = Min(MLC_COMPARISON_PAGE, left - done);
+		MlcRemotePage page;
+		MemoryContext old;
+
+		mlc_remote_ask_page(remote, &scan.cursor, glob, MLC_COMPARISON_PAGE);
+		mlc_remote_page(remote, &scan.cursor, &page);
+		old = MemoryContextSwitchTo(context);
+		for (size_t i = 0; i < page.n; i++)
+		{
+			names[n] = palloc0(sizeof(MlcReply));
+			names[n]->len = page.names[i]->len;
+			names[n]->str = memcpy(palloc0(names[n]->len + 1), page.names[i]->str, names[n]->len);
+			if (++n < MLC_COMPARISON_PAGE)
+				continue;
+			mlc_sources_names(comparison, walk, remote, names, n);
+			MemoryContextReset(context);
+			n = 0;
+		}
+		if (scan.cursor.done)
+			mlc_sources_names(comparison, walk, remote, names, n);
+		MemoryContextSwitchTo(old);
+		mlc_progress_add(step);
+		done += step;
+	}
+	MemoryContextDelete(context);
+	return done;
+}
+
 void
 mlc_sources_scan(MlcComparison *comparison, MlcWalk *walk, MlcLink *server, const char *activity)
 {
@@ -65,21 +108,7 @@ mlc_sources_scan(MlcComparison *comparison, MlcWalk *walk, MlcLink *server, cons
 	mlc_seen_begin(&walk->seen);
 	mlc_progress_begin(activity, walk->rule->relid, total);
 	foreach_ptr(MlcRemote, remote, remotes)
-	{
-		MlcScan		scan = {0};
-
-		while (mlc_cursor_loop(&scan, true))
-		{
-			int64		step = Min(MLC_COMPARISON_PAGE, total - done);
-			MlcRemotePage page;
-
-			mlc_remote_ask_page(remote, &scan.cursor, glob->data, MLC_COMPARISON_PAGE);
-			mlc_remote_page(remote, &scan.cursor, &page);
-			mlc_sources_names(comparison, walk, remote, page.names, page.n);
-			mlc_progress_add(step);
-			done += step;
-		}
-	}
+		done += scan_node(comparison, walk, remote, glob->data, total - done);
 	mlc_comparison_end_look(comparison);
 	mlc_progress_total(done + comparison->nsuspects);
 }
