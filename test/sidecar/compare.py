@@ -123,7 +123,8 @@ class Compare(unittest.TestCase):
             CREATE TABLE stock (shop int, item int, n int, PRIMARY KEY (shop, item));
             INSERT INTO stock SELECT g, g, 1 FROM generate_series(1, 200000) g; ANALYZE stock;
             CREATE TABLE hidden (id int PRIMARY KEY, n int); INSERT INTO hidden VALUES (1, 1);
-            ALTER TABLE hidden ENABLE ROW LEVEL SECURITY; CREATE POLICY other ON hidden USING (n = 2);
+            ALTER TABLE hidden ENABLE ROW LEVEL SECURITY;
+            CREATE POLICY other ON hidden USING (n = 2);
             CREATE VIEW offer AS SELECT * FROM product;
             GRANT SELECT ON "Plan", stock, hidden, offer TO reader;
             GRANT SELECT (mail, visits) ON member TO reader"""
