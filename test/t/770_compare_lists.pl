@@ -120,8 +120,8 @@ for my $case (
 	[ 'p:{id}', 'p:1', "jsonb_agg('[1]'::text)", 80_000 ])
 {
 	my ($template, $key, $value, $count) = @$case;
-	my ($before, $after) = split /\n/, $t->sql("CREATE TEMP TABLE given AS SELECT jsonb_build_object('$key', $value) AS v FROM generate_series(1, $count) g;"
-		  . " $peak; SELECT FROM given, mlcache.compare('post', '$template', v) HAVING false; $peak");
+	my ($before, undef, $after) = split /\n/, $t->sql("CREATE TEMP TABLE given AS SELECT jsonb_build_object('$key', $value) AS v FROM generate_series(1, $count) g;"
+		  . " $peak; SELECT count(*) FROM given, mlcache.compare('post', '$template', v); $peak");
 
 	cmp_ok($after - $before, '<', 60, "megabytes for $value under $template");
 }
