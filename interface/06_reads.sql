@@ -75,9 +75,10 @@ LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.fill_version()
 IS 'returns a version that is at least as new as every commit that this transaction has seen, and makes sure that WAL is flushed up to it. A client calls it in or after the query that loads a value, and passes the result to the Redis function mlc_fill as its argument hi';
 
-CREATE FUNCTION mlcache.wait_applied(version text, timeout interval DEFAULT '10 s')
+CREATE FUNCTION mlcache.wait_applied(version text DEFAULT mlcache.last_commit_version(),
+	timeout interval DEFAULT '10 s')
 RETURNS boolean
 AS 'MODULE_PATHNAME', 'mlc_wait_applied'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.wait_applied(text, interval)
-IS 'waits until every commit up to the version has reached all servers. Returns false on a timeout. A NULL timeout means no limit';
+IS 'waits until every commit up to the version, by default this session''s last, has reached all servers. Returns false on a timeout. A NULL timeout means no limit';

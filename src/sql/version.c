@@ -235,7 +235,7 @@ mlc_wait_applied(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
 				 errmsg("invalid version \"%s\"", input),
 				 errdetail("A version has 24 lower-case hex digits."),
-				 errhint("Take it from mlcache.last_commit_version().")));
+				 errhint("Take it from mlcache.last_commit_version(), or leave it out and name the other argument: timeout => '1 min'.")));
 	mlc_segment_require();
 	mlc_scout_here();
 	if (!PG_ARGISNULL(1))
