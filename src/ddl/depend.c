@@ -327,18 +327,14 @@ by_id(const ListCell *a, const ListCell *b)
 static void
 purge_dependents(void)
 {
-	List	   *rules = mlc_rule_every();
 	HASHCTL		ctl = {.keysize = 2 * sizeof(Oid),.entrysize = 2 * sizeof(Oid),.hcxt = CurrentMemoryContext};
 	DependWalk	walk = {0};
 	List	   *renamed = NIL;	/* Oids of catalogs */
-	bool		any_text = false;
 	ListCell   *lc;
 
-	if (rules == NIL)
+	if (!mlc_rule_any())
 		return;
-	foreach(lc, rules)
-		any_text |= ((MlcRule *) lfirst(lc))->loader || ((MlcRule *) lfirst(lc))->filter;
-	walk.bodies = any_text ? read_bodies() : NIL;
+	walk.bodies = mlc_rule_any_with_code() ? read_bodies() : NIL;
 	walk.seen = hash_create("mlcache dependents", 64, &ctl,
 							HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	foreach(lc, changes)
@@ -352,7 +348,7 @@ purge_dependents(void)
 		renamed = list_append_unique_oid(renamed, walk.origin->classid);
 		visit_bodies(&walk, walk.origin->by_name ? walk.origin->old_name : NULL);
 	}
-	foreach(lc, renamed ? rules : NIL)
+	foreach(lc, renamed ? mlc_rule_every() : NIL)
 	{
 		if (rule_shows_names(lfirst(lc), renamed))
 			values_changed(&walk, lfirst(lc));

@@ -165,7 +165,7 @@ mlc_holder_bind_missing(int elevel, bool patient)
 	int			bound = 0;
 	ListCell   *lc;
 
-	foreach(lc, mlc_rule_every())
+	foreach(lc, mlc_rule_with_code())
 	{
 		MlcRule    *rule = lfirst(lc);
 

@@ -28,7 +28,7 @@
 #include "ddl/obstacles.h"
 #include "miscadmin.h"
 #include "rule/ended.h"
-#include "rule/match.h"
+#include "rule/rule.h"
 #include "storage/lmgr.h"
 #include "utils/lsyscache.h"
 
@@ -182,11 +182,11 @@ mlc_lock_ahead(const MlcStatement *statement)
 	bool		required;
 	ErrorData  *deadlock;
 
-	if (IsA(node, ViewStmt) && ((ViewStmt *) node)->replace && mlc_match_any_rule())
+	if (IsA(node, ViewStmt) && ((ViewStmt *) node)->replace && mlc_rule_any())
 		await_documents_of_view(((ViewStmt *) node)->view);
 	if (statement->alter == NULL && !IsA(node, RenameStmt) && !IsA(node, AlterObjectSchemaStmt) && !IsA(node, DropStmt))
 		return;
-	if (!mlc_match_any_rule())
+	if (!mlc_rule_any())
 		return;
 	obstacles = mlc_obstacles_find(statement, false);
 	if (IsA(node, DropStmt) && ((DropStmt *) node)->removeType == OBJECT_VIEW && named_documents(&obstacles) != NIL)

@@ -28,7 +28,7 @@
 #include "ddl/obstacles.h"
 #include "miscadmin.h"
 #include "rule/bound.h"
-#include "rule/match.h"
+#include "rule/rule.h"
 #include "storage/lmgr.h"
 #include "utils/acl.h"
 #include "utils/lsyscache.h"
@@ -214,7 +214,7 @@ mlc_obstacles_find(const MlcStatement *statement, bool locks)
 	walk.seen = new_object_addresses();
 	if (statement->alter)
 		visit_altered(&walk, statement->alter);
-	else if (mlc_match_any_rule())
+	else if (mlc_rule_any())
 		visit_dropped(&walk, (DropStmt *) statement->node);
 	free_object_addresses(walk.seen);
 	list_sort(walk.found.documents, by_id);

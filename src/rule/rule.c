@@ -19,6 +19,7 @@
 #include "access/table.h"
 #include "base/catalog.h"
 #include "base/interval.h"
+#include "base/list.h"
 #include "catalog/catalog.h"
 #include "catalog/namespace.h"
 #include "catalog/partition.h"
@@ -46,6 +47,18 @@ typedef struct RuleById
 	MemoryContext context;
 	MlcRule    *rule;			/* NULL: there is none */
 } RuleById;
+
+/* Which rows a scan makes rules of.  That takes far longer than to pass over a row. */
+typedef struct RuleChoice
+{
+	bool		orphans;		/* those without a table, or else the others */
+	bool		has_code;		/* a loader or a filter */
+	bool		no_documents;	/* nor their sources */
+	const char *key_prefix;		/* these three may be NULL */
+	const char *loader_prefix;
+	const char *near_key;		/* see may_share_keys() */
+	bool		first_only;
+} RuleChoice;
 
 static HTAB *by_relation = NULL;
 static HTAB *by_id = NULL;
@@ -376,6 +389,80 @@ has_same_file(Oid relid)
 		form->relfilenode == GetSysCacheOid1(RELOID, Anum_pg_class_relfilenode, ObjectIdGetDatum(relid));
 }
 
+/* The bytes of a text column, which have no terminator.  False for NULL. */
+static bool
+raw_column(HeapTuple tuple, TupleDesc desc, int attnum, const char **bytes, size_t *len)
+{
+	bool		isnull;
+	Datum		value = heap_getattr(tuple, attnum, desc, &isnull);
+	text	   *content;
+
+	if (isnull)
+		return false;
+	content = DatumGetTextPP(value);
+	*bytes = VARDATA_ANY(content);
+	*len = VARSIZE_ANY_EXHDR(content);
+	return true;
+}
+
+static bool
+column_begins_with(HeapTuple tuple, TupleDesc desc, int attnum, const char *prefix)
+{
+	const char *bytes;
+	size_t		len;
+
+	return raw_column(tuple, desc, attnum, &bytes, &len) && len >= strlen(prefix) && memcmp(bytes, prefix, strlen(prefix)) == 0;
+}
+
+/* Templates that differ before the first brace of either have no key in common. */
+static bool
+may_share_keys(HeapTuple tuple, TupleDesc desc, const char *key)
+{
+	const char *bytes;
+	size_t		len;
+
+	if (!raw_column(tuple, desc, MLC_RULE_KEY, &bytes, &len))
+		return false;
+	for (size_t i = 0; i < len && key[i] != '\0' && key[i] != '{' && bytes[i] != '{'; i++)
+	{
+		if (key[i] != bytes[i])
+			return false;
+	}
+	return true;
+}
+
+/* A user's loader that began like a document's mark would need a second line. */
+static bool
+is_of_document(HeapTuple tuple, TupleDesc desc)
+{
+	const char *bytes;
+	size_t		len;
+
+	if (!column_begins_with(tuple, desc, MLC_RULE_LOADER, MLC_RULE_DOCUMENT) || !raw_column(tuple, desc, MLC_RULE_LOADER, &bytes, &len))
+		return false;
+	return memchr(bytes, '\n', len) == NULL && memchr(bytes, '\r', len) == NULL;
+}
+
+static bool
+is_chosen(HeapTuple tuple, TupleDesc desc, const RuleChoice *choice)
+{
+	bool		isnull;
+
+	if (choice->has_code && heap_attisnull(tuple, MLC_RULE_LOADER, desc) && heap_attisnull(tuple, MLC_RULE_FILTER, desc))
+		return false;
+	if (choice->no_documents && is_of_document(tuple, desc))
+		return false;
+	if (choice->key_prefix && !column_begins_with(tuple, desc, MLC_RULE_KEY, choice->key_prefix))
+		return false;
+	if (choice->near_key && !may_share_keys(tuple, desc, choice->near_key))
+		return false;
+	if (choice->loader_prefix && !column_begins_with(tuple, desc, MLC_RULE_LOADER, choice->loader_prefix))
+		return false;
+	if (DatumGetInt32(heap_getattr(tuple, MLC_RULE_ID, desc, &isnull)) == MLC_RULE_FREE)
+		return false;
+	return choice->orphans != SearchSysCacheExists1(RELOID, heap_getattr(tuple, MLC_RULE_RELATION, desc, &isnull));
+}
+
 /*
  * pg_repack gives all rows of mlcache.rule a new xmin, which hides them from the
  * historic snapshots of earlier changes.  So where the table has got another file
@@ -383,7 +470,7 @@ has_same_file(Oid relid)
  * its time does a rule no harm, since its keys are purged where it begins.
  */
 static List *
-add_present(List *rules, Relation relation, ScanKey key, int64 mask)
+add_present(List *rules, Relation relation, ScanKey key, int64 mask, const RuleChoice *choice)
 {
 	Snapshot	present = RegisterSnapshot(GetNonHistoricCatalogSnapshot(RelationGetRelid(relation)));
 	SysScanDesc scan = systable_beginscan(relation, InvalidOid, false, present, key ? 1 : 0, key);
@@ -395,8 +482,11 @@ add_present(List *rules, Relation relation, ScanKey key, int64 mask)
 		historic = lappend_int(historic, ((MlcRule *) lfirst(lc))->id);
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
-		MlcRule    *rule = mlc_rule_from_tuple(tuple, RelationGetDescr(relation));
+		MlcRule    *rule;
 
+		if (choice && !is_chosen(tuple, RelationGetDescr(relation), choice))
+			continue;
+		rule = mlc_rule_from_tuple(tuple, RelationGetDescr(relation));
 		rule->secret ^= mask;
 		if (!list_member_int(historic, rule->id))
 			rules = lappend(rules, rule);
@@ -408,10 +498,10 @@ add_present(List *rules, Relation relation, ScanKey key, int64 mask)
 
 /*
  * Rules whose column attnum equals value, or all when attnum is 0, in the
- * current context.  The index is used where the column has one.
+ * current context.  The index is used where the column has one.  choice may be NULL.
  */
 static List *
-scan(Oid catalog, int attnum, Datum value)
+scan_some(Oid catalog, int attnum, Datum value, const RuleChoice *choice)
 {
 	List	   *rules = NIL;
 	int64		mask = secret_mask();
@@ -444,21 +534,32 @@ scan(Oid catalog, int attnum, Datum value)
 							  attnum == 0 ? 0 : 1, &key);
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
-		MlcRule    *rule = mlc_rule_from_tuple(tuple, RelationGetDescr(relation));
+		MlcRule    *rule;
 
+		if (choice && !is_chosen(tuple, RelationGetDescr(relation), choice))
+			continue;
+		rule = mlc_rule_from_tuple(tuple, RelationGetDescr(relation));
 		rule->secret ^= mask;
 		rules = lappend(rules, rule);
+		if (choice && choice->first_only)
+			break;
 	}
 	systable_endscan(scan);
 	if (!has_same_file(catalog))
 	{
 		key.sk_attno = attnum;	/* an index scan has changed it */
-		rules = add_present(rules, relation, attnum == 0 ? NULL : &key, mask);
+		rules = add_present(rules, relation, attnum == 0 ? NULL : &key, mask, choice);
 	}
 	if (OidIsValid(index))
 		UnlockRelationOid(index, AccessShareLock);
 	table_close(relation, AccessShareLock);
 	return rules;
+}
+
+static List *
+scan(Oid catalog, int attnum, Datum value)
+{
+	return scan_some(catalog, attnum, value, NULL);
 }
 
 bool
@@ -533,59 +634,120 @@ mlc_rule_owner(void)
 	return mlc_catalog_owner(mlc_rule_relid());
 }
 
-/* The rules whose tables exist, or the others. */
 static List *
-rules_by_table(bool exists)
+choose(const RuleChoice *choice)
 {
 	Oid			catalog = mlc_rule_relid();
-	List	   *rules = OidIsValid(catalog) ? scan(catalog, 0, (Datum) 0) : NIL;
-	ListCell   *lc;
 
-	foreach(lc, rules)
+	return OidIsValid(catalog) ? scan_some(catalog, 0, (Datum) 0, choice) : NIL;
+}
+
+static List *
+giving_keys(List *rules)
+{
+	List	   *giving = NIL;
+
+	foreach_ptr(MlcRule, rule, rules)
 	{
-		MlcRule    *rule = lfirst(lc);
-
-		if (rule->id == MLC_RULE_FREE ||
-			SearchSysCacheExists1(RELOID, ObjectIdGetDatum(rule->relid)) != exists)
-			rules = foreach_delete_current(rules, lc);
+		if (rule->tag == NULL && !mlc_rule_is_source(rule))
+			giving = lappend(giving, rule);
 	}
-	return rules;
+	return giving;
+}
+
+static List *
+only_documents(List *rules)
+{
+	List	   *documents = NIL;
+
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		if (rule->document == rule->id)
+			documents = lappend(documents, rule);
+	}
+	return documents;
 }
 
 List *
 mlc_rule_every(void)
 {
-	return rules_by_table(true);
+	RuleChoice	choice = {.orphans = false};
+
+	return choose(&choice);
 }
 
 List *
 mlc_rule_orphans(void)
 {
-	return rules_by_table(false);
+	RuleChoice	choice = {.orphans = true};
+
+	return choose(&choice);
+}
+
+bool
+mlc_rule_any(void)
+{
+	RuleChoice	choice = {.first_only = true};
+
+	return choose(&choice) != NIL;
+}
+
+bool
+mlc_rule_any_with_code(void)
+{
+	RuleChoice	choice = {.has_code = true,.first_only = true};
+
+	return choose(&choice) != NIL;
+}
+
+List *
+mlc_rule_with_code(void)
+{
+	RuleChoice	choice = {.has_code = true,.no_documents = true};
+
+	return choose(&choice);
 }
 
 List *
 mlc_rule_all(void)
 {
-	List	   *rules = mlc_rule_every();
-	ListCell   *lc;
+	return giving_keys(mlc_rule_every());
+}
 
-	foreach(lc, rules)
-		if (((MlcRule *) lfirst(lc))->tag || mlc_rule_is_source(lfirst(lc)))
-		rules = foreach_delete_current(rules, lc);
-	return rules;
+List *
+mlc_rule_near(const char *key)
+{
+	RuleChoice	choice = {.near_key = key};
+
+	return giving_keys(choose(&choice));
+}
+
+List *
+mlc_rule_documents(void)
+{
+	RuleChoice	choice = {.loader_prefix = MLC_RULE_DOCUMENT};
+
+	return only_documents(choose(&choice));
+}
+
+List *
+mlc_rule_orphaned_documents(void)
+{
+	RuleChoice	choice = {.loader_prefix = MLC_RULE_DOCUMENT,.orphans = true};
+
+	return only_documents(choose(&choice));
 }
 
 List *
 mlc_rule_recorded(void)
 {
+	RuleChoice	choice = {.key_prefix = MLC_RULE_RECORDED};
 	List	   *sources = NIL;
-	ListCell   *lc;
 
-	foreach(lc, mlc_rule_every())
+	foreach_ptr(MlcRule, rule, choose(&choice))
 	{
-		if (mlc_rule_is_recorded(lfirst(lc)))
-			sources = lappend(sources, lfirst(lc));
+		if (mlc_rule_is_recorded(rule))
+			sources = lappend(sources, rule);
 	}
 	return sources;
 }
@@ -593,13 +755,11 @@ mlc_rule_recorded(void)
 List *
 mlc_rule_sources(int32 document)
 {
+	RuleChoice	choice = {.loader_prefix = psprintf(MLC_RULE_DOCUMENT "%d", document)};
 	List	   *sources = NIL;
-	ListCell   *lc;
 
-	foreach(lc, mlc_rule_every())
+	foreach_ptr(MlcRule, rule, choose(&choice))
 	{
-		MlcRule    *rule = lfirst(lc);
-
 		if (rule->document == document && mlc_rule_is_source(rule))
 			sources = lappend(sources, rule);
 	}

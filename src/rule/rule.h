@@ -124,6 +124,25 @@ extern List *mlc_rule_every(void);
 /* What both leave out: rules whose table was dropped without the library. */
 extern List *mlc_rule_orphans(void);
 
+/*
+ * Parts of those lists.  They build no rule that they leave out, so DDL and attach() can
+ * afford them beside thousands of rules.
+ */
+
+/* Is mlc_rule_every() not empty?  Has one of them a loader or a filter, or is it a document? */
+extern bool mlc_rule_any(void);
+extern bool mlc_rule_any_with_code(void);
+
+/* The rules of tables that have a loader or a filter. */
+extern List *mlc_rule_with_code(void);
+
+/* Of mlc_rule_all(), at least those that may share a key with this template. */
+extern List *mlc_rule_near(const char *key);
+
+/* The rules of all documents, without their sources.  The second returns those whose views are gone. */
+extern List *mlc_rule_documents(void);
+extern List *mlc_rule_orphaned_documents(void);
+
 /* The sources with the reach "read set", of all documents. */
 extern List *mlc_rule_recorded(void);
 

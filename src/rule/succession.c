@@ -53,7 +53,6 @@ mlc_succession_rule_stored(const MlcRule *rule)
 void
 mlc_succession_before_commit(void)
 {
-	List	   *rules = departed ? mlc_rule_all() : NIL;
 	ListCell   *gone;
 	ListCell   *lc;
 
@@ -62,7 +61,9 @@ mlc_succession_before_commit(void)
 		MlcKeyError error;
 		MlcTemplate *template = mlc_key_parse_any(lfirst(gone), &error);
 
-		foreach(lc, template ? rules : NIL)
+		if (template == NULL)
+			continue;
+		foreach(lc, mlc_rule_near(lfirst(gone)))
 		{
 			if (mlc_key_overlap(template, ((MlcRule *) lfirst(lc))->template))
 				mlc_succession_rule_stored(lfirst(lc));
