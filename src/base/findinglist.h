@@ -84,6 +84,9 @@ MLC_FINDING(NO_TABLE, "rule without table", RULES, WARNING, NO_ALERT, 0,
 MLC_FINDING(NOT_BOUND, "rule not bound", RULES, WARNING, NO_ALERT, 0,
 			"The loader or filter cannot run. First recreate any object that it needs. Run "
 			"`mlcache.repair_rules()`.")
+MLC_FINDING(RULE_DRIFT, "rule drifted", RULES, WARNING, NO_ALERT, 0,
+			"[A migration](migrations.md#rules-after-a-migration) has renamed something that the rule uses, and "
+			"its text now means something else. Deploy the rule again.")
 MLC_FINDING(DOCUMENT, "document not cached", DOCUMENTS, WARNING, NO_ALERT, 0,
 			"mlcache can no longer analyze a document's query, as when a function's body has become invalid, "
 			"or a migration has [left it to the monitor](migrations.md#what-is-left-to-the-monitor). Each "

@@ -22,6 +22,7 @@
 #include "base/deadline.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
@@ -58,6 +59,7 @@
 #include "utils/builtins.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #define SLOT_TIMEOUT 3000		/* ms that attach() waits for the slot */
@@ -253,49 +255,95 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 	return rule;
 }
 
-/* No transaction may write across the commit of a rule that this one has stored, but for a stopgap. */
-static void
-exclude_writers_of_new_rules(void)
+/* Has this transaction written the row, in this command or a later one? */
+static bool
+is_written_since(HeapTupleHeader row, CommandId command)
 {
-	SysScanDesc scan = mlc_catalog_begin(mlc_rule_relid(), InvalidOid, NULL, 0, InvalidOid);
+	return TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(row)) && HeapTupleHeaderGetCmin(row) >= command;
+}
+
+static bool
+is_removed_since(HeapTupleHeader row, CommandId command)
+{
+	if ((row->t_infomask & HEAP_XMAX_INVALID) || HEAP_XMAX_IS_LOCKED_ONLY(row->t_infomask))
+		return false;
+	return TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetUpdateXid(row)) && HeapTupleHeaderGetCmax(row) >= command;
+}
+
+/* The old and new versions of the rules that the running statement has changed.  Those that it has inserted are marked as new. */
+static List *
+rules_of_statement(void)
+{
+	CommandId	command = ActiveSnapshotSet() ? GetActiveSnapshot()->curcid : FirstCommandId;
+	SysScanDesc scan = mlc_catalog_begin(mlc_rule_relid(), InvalidOid, SnapshotAny, 0, InvalidOid);
+	List	   *rules = NIL;
 	HeapTuple	tuple;
 
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
-		MlcRule    *rule = mlc_rule_from_tuple(tuple, RelationGetDescr(scan->heap_rel));
-		char		kind = get_rel_relkind(rule->relid);
+		bool		is_removed = is_removed_since(tuple->t_data, command);
+		MlcRule    *rule;
 
-		if ((kind == RELKIND_RELATION || kind == RELKIND_PARTITIONED_TABLE) &&
-			!(tuple->t_data->t_infomask & HEAP_UPDATED) &&
-			TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data)) &&
-			!(mlc_rule_is_source(rule) && strcmp(rule->key, "#") == 0 && mlc_spi_is_unfollowed(rule->document)))
-			mlc_open_writers_exclude(rule);
+		if (!is_removed && !is_written_since(tuple->t_data, command))
+			continue;
+		rule = mlc_rule_from_tuple(tuple, RelationGetDescr(scan->heap_rel));
+		rule->is_gone = is_removed;
+		rule->is_new = !is_removed && !(tuple->t_data->t_infomask & HEAP_UPDATED);
+		if (rule->id != MLC_RULE_FREE && get_rel_name(rule->relid))
+			rules = lappend(rules, rule);
 	}
 	mlc_catalog_end(scan);
+	return rules;
+}
+
+/* No transaction may write across the commit of a new rule, but for a stopgap. */
+static void
+exclude_writers(const MlcRule *rule)
+{
+	char		kind = get_rel_relkind(rule->relid);
+
+	if (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE)
+		return;
+	if (mlc_rule_is_source(rule) && strcmp(rule->key, "#") == 0 && mlc_spi_is_unfollowed(rule->document))
+		return;
+	mlc_open_writers_exclude(rule);
+}
+
+static void
+follow_written_rule(const MlcRule *rule)
+{
+	if (rule->is_new)
+		exclude_writers(rule);
+	if (rule->is_new && rule->template->verbatim && !rule->document)
+		mlc_ended_record(rule);
+	mlc_ddl_invalidate(rule->relid);
+	if (rule->document == rule->id)
+	{
+		foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
+			mlc_ddl_invalidate(source->relid);
+	}
+	if (mlc_shared == NULL && !rule->is_gone)
+		mlc_holder_adopt_all(rule);
+	mlc_carrier_note(rule->document ? rule->document : rule->id);
 }
 
 void
 mlc_attach_restored(bool inserted)
 {
-	ListCell   *lc;
+	List	   *rules;
 
+	if (!OidIsValid(mlc_rule_relid()))
+		return;
+	rules = rules_of_statement();
 	CommandCounterIncrement();
-	if (inserted && OidIsValid(mlc_rule_relid()))
-	{
-		exclude_writers_of_new_rules();
-		mlc_ended_record_all();
+	foreach_ptr(MlcRule, rule, rules)
+		follow_written_rule(rule);
+	CacheInvalidateRelcacheByRelid(mlc_rule_relid());
+	if (inserted)
 		mlc_lineage_restored(false);
-	}
-	foreach(lc, mlc_rule_every())
-	{
-		mlc_ddl_invalidate(((MlcRule *) lfirst(lc))->relid);
-		if (mlc_shared == NULL)
-			mlc_holder_adopt_all(lfirst(lc));
-	}
 	(void) mlc_holder_bind_missing(DEBUG1, false);
 	if (mlc_shared == NULL)
 		mlc_carrier_adopt(InvalidOid);
-	mlc_carrier_note(MLC_CARRIER_ALL);
 
 	/* without the library the launcher will look at its start */
 	if (mlc_shared == NULL)
@@ -426,7 +474,7 @@ attach_rule(void *arg)
 	 * A filter has spared events by what the former loader of its keys read
 	 * (commit/filter.c).
 	 */
-	foreach_ptr(MlcRule, other, rule->loader ? mlc_rule_all() : NIL)
+	foreach_ptr(MlcRule, other, rule->loader ? mlc_rule_near(rule->key) : NIL)
 	{
 		if (other->filter && mlc_keytype_overlap(other->template, rule->template))
 			mlc_open_writers_note(other);
@@ -548,6 +596,7 @@ delete_rules(Oid relid, const char *key, const char *tag)
 		if (is_named(rule, key, tag))
 		{
 			mlc_listing_detach(rule);
+			mlc_ended_removed(rule);
 			mlc_detached_add(rule);
 			mlc_consumers_announce(catalog);
 			CatalogTupleDelete(catalog, &tuple->t_self);
@@ -651,6 +700,7 @@ mlc_attach_table_gone(Oid relid)
 		MlcRule    *rule = mlc_rule_from_tuple(tuple, RelationGetDescr(catalog));
 
 		mlc_ended_table(rule);
+		mlc_ended_removed(rule);
 		mlc_detached_add(rule);
 		mlc_consumers_announce(catalog);
 		CatalogTupleDelete(catalog, &tuple->t_self);

@@ -13,10 +13,12 @@
 #include "access/table.h"
 #include "base/catalog.h"
 #include "base/compat.h"
+#include "base/list.h"
 #include "catalog/catalog.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
 #include "ddl/check.h"
+#include "ddl/detach_hint.h"
 #include "ddl/foreign.h"
 #include "ddl/identity.h"
 #include "ddl/ready.h"
@@ -106,8 +108,8 @@ check_words(const MlcAttach *attach)
  * regard to decoding.  The same limits stand as constraints in the script,
  * which hold for a restored dump.
  */
-static void
-check_sizes(const MlcAttach *attach)
+void
+mlc_check_sizes(const MlcAttach *attach)
 {
 	if (attach->loader && strlen(attach->loader) > LOADER_MAX)
 		ereport(ERROR,
@@ -182,23 +184,30 @@ mlc_check_delete(const MlcAttach *attach)
 /* ---- the table ---- */
 
 /* Where DDL has made the table unfit, its rules are what stands in the way. */
-static int
-hint_detach(Oid relid)
+static char *
+hint_detach(Oid relid, bool only_stored_rows)
 {
-	List	   *rules = mlc_rule_with_ancestors(relid);
+	List	   *rules = NIL;
 
-	return rules == NIL ? 0 : errhint("%s Then change the table.", mlc_hint_detach(linitial(rules)));
+	foreach_ptr(MlcRule, rule, mlc_rule_with_ancestors(relid))
+	{
+		if (!only_stored_rows || (rule->tag == NULL && !mlc_rule_only_deletes(rule)))
+			rules = lappend(rules, rule);
+	}
+	return mlc_detach_hint(rules);
 }
 
 static void
 refuse_table(Oid relid, const char *why)
 {
+	const char *hint = hint_detach(relid, false);
+
 	ereport(ERROR,
 			(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 			 errmsg("\"%s\" cannot have cache rules",
 					get_rel_name(relid)),
 			 errdetail("%s", why),
-			 hint_detach(relid)));
+			 hint ? errhint("%s", hint) : 0));
 }
 
 static void
@@ -248,12 +257,16 @@ mlc_check_table(Oid relid, bool stores_rows)
 		find_inheritance_children(relid, NoLock) != NIL)
 		refuse_table(relid, "Other tables inherit from it, and their rows would be missed; partitioned tables are fine.");
 	if (class->relrowsecurity && stores_rows)
+	{
+		const char *hint = hint_detach(relid, true);
+
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("\"%s\" cannot have cache rules",
 						get_rel_name(relid)),
 				 errdetail("The table has row security, which a shared copy in a cache cannot keep."),
-				 hint_detach(relid)));
+				 hint ? errhint("%s", hint) : 0));
+	}
 }
 
 static void
@@ -362,40 +375,42 @@ refuse_overlap(const MlcRule *rule, const MlcRule *other, const char *why, const
 				 errhint("Use %s for both, or another prefix.", remedy)));
 }
 
-static void
-check_others(const MlcAttach *attach, MlcRule *rule, Relation relation)
+static bool
+has_values(const MlcRule *rule)
 {
-	bool		has_values = rule->action == MLC_OP_UPDATE ||
-	rule->action == MLC_OP_REPLICATE;
-	bool		degrade = strcmp(attach->on_unreachable, "degrade") == 0;
-	ListCell   *lc;
+	return rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE;
+}
 
-	foreach(lc, mlc_rule_all())
+void
+mlc_check_beside(const MlcRule *rule, const MlcRule *other)
+{
+	if (rule->template->verbatim != other->template->verbatim)
+		refuse_overlap(rule, other, "A key is filled by the application or by mlcache, not by both.",
+					   "one action");
+	if ((rule->consistency == MLC_STRONG) != (other->consistency == MLC_STRONG))
+		refuse_overlap(rule, other, "A key is strong for all the rules that feed it, or for none.",
+					   "one consistency");
+	if (rule->consistency == MLC_STRONG && rule->degrade != other->degrade)
+		refuse_overlap(rule, other, "What happens to a key when its Redis is out of reach is the same for all the rules that feed it.",
+					   "one on_unreachable");
+	if (has_values(rule) || has_values(other))
+		refuse_overlap(rule, other, "Actions update and replicate need keys that a single rule feeds.",
+					   "action => 'invalidate'");
+}
+
+static void
+check_others(const MlcRule *rule)
+{
+	foreach_ptr(MlcRule, other, mlc_rule_near(rule->key))
 	{
-		MlcRule    *other = lfirst(lc);
-		bool		other_has_values = other->action == MLC_OP_UPDATE ||
-		other->action == MLC_OP_REPLICATE;
-
 		if (other->id == rule->id)
 			continue;
 		if (other->relid == rule->relid && strcmp(other->key, rule->key) == 0)
 			ereport(ERROR,
 					(errcode(ERRCODE_DUPLICATE_OBJECT),
-					 errmsg("table \"%s\" already has the cache rule '%s'",
-							RelationGetRelationName(relation), rule->key),
+					 errmsg("table \"%s\" already has the cache rule '%s'", get_rel_name(rule->relid), rule->key),
 					 errhint("%s", mlc_hint_detach(other))));
-		if (rule->template->verbatim != other->template->verbatim)
-			refuse_overlap(rule, other, "A key is filled by the application or by mlcache, not by both.",
-						   "one action");
-		if ((rule->consistency == MLC_STRONG) != (other->consistency == MLC_STRONG))
-			refuse_overlap(rule, other, "A key is strong for all the rules that feed it, or for none.",
-						   "one consistency");
-		if (rule->consistency == MLC_STRONG && degrade != other->degrade)
-			refuse_overlap(rule, other, "What happens to a key when its Redis is out of reach is the same for all the rules that feed it.",
-						   "one on_unreachable");
-		if (has_values || other_has_values)
-			refuse_overlap(rule, other, "Actions update and replicate need keys that a single rule feeds.",
-						   "action => 'invalidate'");
+		mlc_check_beside(rule, other);
 	}
 }
 
@@ -429,7 +444,7 @@ check_one_loader(MlcRule *rule)
 	MlcRule    *oldest = NULL;
 	ListCell   *lc;
 
-	foreach(lc, rule->loader || rule->action == MLC_OP_REFRESH ? mlc_rule_all() : NIL)
+	foreach(lc, rule->loader || rule->action == MLC_OP_REFRESH ? mlc_rule_near(rule->key) : NIL)
 	{
 		MlcRule    *other = lfirst(lc);
 		bool		both_reload = rule->action == MLC_OP_REFRESH && other->action == MLC_OP_REFRESH;
@@ -572,7 +587,6 @@ check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
 {
 	const char *unfit = rule->action != MLC_OP_INVALIDATE ? "action" : option_about_copies(attach);
 	int			len;
-	ListCell   *lc;
 
 	if (!mlc_rule_tags_rows(rule) && mlc_tag_next_column(rule->tag, &len))
 		ereport(ERROR,
@@ -591,20 +605,21 @@ check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
 				 errmsg("a rule by tag cannot be strong"),
 				 errdetail("Which keys have the tag is not known before the commit."),
 				 errhint("Leave consistency out.")));
-	foreach(lc, mlc_rule_every())
-	{
-		MlcRule    *other = lfirst(lc);
-
-		if (other->tag && other->id != rule->id && other->relid == rule->relid &&
-			strcmp(other->tag, rule->tag) == 0)
-			ereport(ERROR,
-					(errcode(ERRCODE_DUPLICATE_OBJECT),
-					 errmsg("table \"%s\" already has the cache rule by tag '%s'",
-							RelationGetRelationName(relation), rule->tag),
-					 errhint("%s", mlc_hint_detach(other))));
-	}
 	if (rule->filter && !mlc_check_keeps_text(attach, MLC_BOUND_FILTER))
 		(void) mlc_bound_parse(mlc_bound_source(rule, MLC_BOUND_FILTER));
+}
+
+static void
+check_tag_is_new(const MlcRule *rule)
+{
+	foreach_ptr(MlcRule, other, mlc_rule_of_table(rule->relid))
+	{
+		if (other->tag && other->id != rule->id && strcmp(other->tag, rule->tag) == 0)
+			ereport(ERROR,
+					(errcode(ERRCODE_DUPLICATE_OBJECT),
+					 errmsg("table \"%s\" already has the cache rule by tag '%s'", get_rel_name(rule->relid), rule->tag),
+					 errhint("%s", mlc_hint_detach(other))));
+	}
 }
 
 /* ---- capture ---- */
@@ -677,51 +692,75 @@ pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 	return capture;
 }
 
-MlcCapture
-mlc_check_attach(const MlcAttach *attach, Relation relation)
+/* The checks that need no other rule->  Returns the rule as it would be stored. */
+static MlcRule *
+check_alone(const MlcAttach *attach, Relation relation)
 {
-	MlcRule		rule;
+	MlcRule    *rule = palloc0(sizeof(MlcRule));
 	MlcBinding	binding;
 	const char *missing;
 
-	mlc_ready_prerequisites();
 	check_table(attach->relid, attach->tag == NULL && !mlc_template_is_verbatim(attach->action));
 	check_words(attach);
-	check_sizes(attach);
+	mlc_check_sizes(attach);
 	mlc_check_delete(attach);
 
-	memset(&rule, 0, sizeof(rule));
-	rule.id = attach->former ? attach->former->id : 0;
-	rule.relid = attach->relid;
+	rule->id = attach->former ? attach->former->id : 0;
+	rule->relid = attach->relid;
 	check_key_or_tag(attach);
-	rule.key = pstrdup(attach->key ? attach->key : attach->tag);
-	rule.tag = attach->tag ? rule.key : NULL;
-	rule.action = mlc_check_parse_action(attach->action);
-	rule.consistency = parse_consistency(attach->consistency);
-	rule.template = attach->key ? check_template(attach, relation) :
+	rule->key = pstrdup(attach->key ? attach->key : attach->tag);
+	rule->tag = attach->tag ? rule->key : NULL;
+	rule->action = mlc_check_parse_action(attach->action);
+	rule->consistency = parse_consistency(attach->consistency);
+	rule->degrade = strcmp(attach->on_unreachable, "degrade") == 0;
+	rule->template = attach->key ? check_template(attach, relation) :
 		mlc_tag_parse(attach->tag);
-	rule.ncolumns = attach->ncolumns;
-	rule.columns = attach->columns;
-	rule.loader = attach->loader ? pstrdup(attach->loader) : NULL;
-	rule.filter = attach->filter ? pstrdup(attach->filter) : NULL;
-	if (!mlc_bind_rule(&rule, relation, &binding, &missing))
+	rule->ncolumns = attach->ncolumns;
+	rule->columns = attach->columns;
+	rule->loader = attach->loader ? pstrdup(attach->loader) : NULL;
+	rule->filter = attach->filter ? pstrdup(attach->filter) : NULL;
+	if (!mlc_bind_rule(rule, relation, &binding, &missing))
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_COLUMN),
 				 errmsg("column \"%s\" does not exist in \"%s\"", missing,
 						RelationGetRelationName(relation))));
 
 	if (relation->rd_rel->relkind == RELKIND_FOREIGN_TABLE)
-		mlc_foreign_check(&rule, attach->capture);
-	if (rule.tag)
-		check_tag(attach, &rule, relation);
+		mlc_foreign_check(rule, attach->capture);
+	if (rule->tag)
+		check_tag(attach, rule, relation);
+	else
+		check_action(attach, rule, &binding, relation);
+	return rule;
+}
+
+MlcCapture
+mlc_check_attach(const MlcAttach *attach, Relation relation)
+{
+	MlcRule    *rule;
+
+	mlc_ready_prerequisites();
+	rule = check_alone(attach, relation);
+	if (rule->tag)
+		check_tag_is_new(rule);
 	else
 	{
-		check_action(attach, &rule, &binding, relation);
-		check_others(attach, &rule, relation);
-		if (!mlc_check_keeps_text(attach, MLC_BOUND_LOADER) || rule.action != attach->former->action)
-			check_one_loader(&rule);
+		check_others(rule);
+		if (!mlc_check_keeps_text(attach, MLC_BOUND_LOADER) || rule->action != attach->former->action)
+			check_one_loader(rule);
 	}
-	return pick_capture(attach, &rule, relation);
+	return pick_capture(attach, rule, relation);
+}
+
+MlcRule *
+mlc_check_alone(const MlcAttach *attach)
+{
+	Relation	relation = table_open(attach->relid, AccessShareLock);
+	MlcRule    *rule = check_alone(attach, relation);
+
+	rule->capture = pick_capture(attach, rule, relation);
+	table_close(relation, NoLock);
+	return rule;
 }
 
 MlcRule *
@@ -757,7 +796,7 @@ mlc_check_servers(const MlcAttach *attach)
 	const char *claim = NULL;
 
 	check_words(attach);
-	check_sizes(attach);
+	mlc_check_sizes(attach);
 	check_key_or_tag(attach);
 	if (attach->key)
 		claim = mlc_claim_template(attach->key, mlc_check_draft(attach)->template, MLC_CLAIM_NEW_ORIGIN);

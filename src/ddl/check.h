@@ -42,6 +42,15 @@ typedef struct MlcAttach
  */
 extern MlcCapture mlc_check_attach(const MlcAttach *attach, Relation relation);
 
+/* Only the checks that need no other rule, without locking writers out.  Returns the rule as it would be stored. */
+extern MlcRule *mlc_check_alone(const MlcAttach *attach);
+
+/* Raises 22023 if a table's rule may give keys of the other rule, and their options do not go together. */
+extern void mlc_check_beside(const MlcRule *rule, const MlcRule *other);
+
+/* Raises 54000 for a loader or filter that is too long.  It must come before they are parsed. */
+extern void mlc_check_sizes(const MlcAttach *attach);
+
 /* Connects to each server of a new rule once.  It keeps no lock, and the caller should have none. */
 extern void mlc_check_servers(const MlcAttach *attach);
 

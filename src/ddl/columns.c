@@ -6,8 +6,9 @@
  * A renamed column gets its new name in the rule, which leaves the keys as they are, and
  * a dropped one leaves the list of columns.  Either is often half of an exchange, so
  * mlcache.rule_column keeps the name that the rule was written with.  A column that gets
- * this name takes the place of the old one; in a key, only by being renamed.  A column
- * of the key may be dropped only if its name is back before the transaction commits.
+ * this name takes the place of the old one.  A column that is added may still be empty, so
+ * a key takes it only once the old one is dropped, and health() reports the rule until then.
+ * A column of the key may be dropped only if another has its place when the transaction commits.
  *
  *-------------------------------------------------------------------------
  */
@@ -17,12 +18,13 @@
 #include "base/commit.h"
 #include "base/list.h"
 #include "ddl/columns.h"
+#include "ddl/detach_hint.h"
 #include "ddl/holder.h"
 #include "ddl/identity.h"
+#include "ddl/renamed.h"
 #include "ddl/unique.h"
 #include "writeback/merge/table.h"
 #include "model/tag.h"
-#include "rule/hint.h"
 #include "rule/mention.h"
 #include "rule/spi.h"
 #include "rule/template.h"
@@ -43,25 +45,37 @@ typedef struct Rewrite
 static List *keyless = NIL;
 
 static bool
-can_remember(void)
-{
-	return OidIsValid(get_relname_relid("rule_column", get_rel_namespace(mlc_rule_relid())));
-}
-
-static bool
 exists(const MlcRule *rule, const char *name)
 {
 	return get_attnum(rule->relid, name) != InvalidAttrNumber;
 }
 
-static void
-refuse_drop(const MlcRule *rule, const char *name)
+/* The rules of the table that need the column under this name. */
+static List *
+users_of(Oid relid, const char *name)
 {
+	List	   *users = NIL;
+
+	foreach_ptr(MlcRule, rule, mlc_rule_of_table(relid))
+	{
+		if (!rule->document && (mlc_renamed_is_stored() ? mlc_rule_key_has_column(rule, name) : mlc_rule_names_column(rule, name)))
+			users = lappend(users, rule);
+	}
+	return users;
+}
+
+/* The message names the first of the rules, and the hint all. */
+static void
+refuse_drop(List *rules, const char *name)
+{
+	const MlcRule *rule = linitial(rules);
+	const char *hint = mlc_detach_hint(rules);
+
 	ereport(ERROR,
 			(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
 			 errmsg("cannot drop column \"%s\" of table \"%s\" because cache rule '%s' uses it",
 					name, get_rel_name(rule->relid), rule->key),
-			 errhint("%s", mlc_hint_detach(rule))));
+			 errhint("%s", hint)));
 }
 
 void
@@ -69,10 +83,10 @@ mlc_columns_dropping(const MlcRule *rule, const char *name)
 {
 	MemoryContext old;
 
-	if (!mlc_rule_names_column(rule, name) || (!mlc_rule_key_has_column(rule, name) && can_remember()))
+	if (!mlc_rule_names_column(rule, name) || (!mlc_rule_key_has_column(rule, name) && mlc_renamed_is_stored()))
 		return;
-	if (!can_remember() || mlc_merge_table_of_rule(rule->id) != NULL)
-		refuse_drop(rule, name);
+	if (!mlc_renamed_is_stored() || mlc_merge_table_of_rule(rule->id) != NULL)
+		refuse_drop(users_of(rule->relid, name), name);
 	old = MemoryContextSwitchTo(mlc_commit_context());
 	keyless = list_append_unique_int(keyless, rule->id);
 	MemoryContextSwitchTo(old);
@@ -88,6 +102,7 @@ void
 mlc_columns_xact_event(bool committing)
 {
 	List	   *ids = committing && keyless != NIL && OidIsValid(mlc_rule_relid()) ? keyless : NIL;
+	List	   *lacking = NIL;
 
 	keyless = NIL;
 	for (int i = 0; i < list_length(ids); i++)
@@ -95,32 +110,10 @@ mlc_columns_xact_event(bool committing)
 		MlcRule    *rule = mlc_rule_read(list_nth_int(ids, i));
 
 		if (rule && mlc_holder_missing_column(rule))
-			refuse_drop(rule, mlc_holder_missing_column(rule));
+			lacking = lappend(lacking, rule);
 	}
-}
-
-/* The key or tag with another name for a column. */
-static char *
-renamed_in(const Rewrite *rewrite, const char *from, const char *to)
-{
-	char	   *old = psprintf("{%s}", from);
-	StringInfoData out;
-
-	initStringInfo(&out);
-	for (const char *at = rewrite->key; *at;)
-	{
-		int			literal = rewrite->rule->tag == NULL && strncmp(at, "{{", 2) == 0 ? 2 : 1;
-
-		if (strncmp(at, old, strlen(old)) == 0)
-		{
-			appendStringInfo(&out, "{%s}", to);
-			at += strlen(old);
-			continue;
-		}
-		appendBinaryStringInfo(&out, at, literal);
-		at += literal;
-	}
-	return out.data;
+	if (lacking != NIL)
+		refuse_drop(lacking, mlc_holder_missing_column(linitial(lacking)));
 }
 
 /* Queued changes and other sites know the key of merge rules by its text. */
@@ -144,7 +137,7 @@ may_be_key(const Rewrite *rewrite, const char *key, const char *name)
 static bool
 replace(Rewrite *rewrite, const char *from, char *to)
 {
-	char	   *key = from && to ? renamed_in(rewrite, from, to) : rewrite->key;
+	char	   *key = from && to ? mlc_renamed_in(rewrite->rule, rewrite->key, from, to) : rewrite->key;
 	bool		listed = false;
 	List	   *columns = NIL;
 
@@ -165,15 +158,36 @@ replace(Rewrite *rewrite, const char *from, char *to)
 	return true;
 }
 
-static void
-remember(const MlcRule *rule, const char *was, const char *present)
+/* Has another rule of the table the key that this one would get? */
+static bool
+has_twin(const Rewrite *rewrite, const char *from, const char *to)
 {
-	(void) mlc_spi_run(psprintf("WITH c (id, was, now) AS (VALUES (%d, %s::name, %s::name)),"
-								" u AS (UPDATE mlcache.rule_column SET present = now FROM c"
-								"  WHERE rule = id AND present = was RETURNING 1)"
-								" INSERT INTO mlcache.rule_column SELECT * FROM c WHERE NOT EXISTS (TABLE u)"
-								" ON CONFLICT (rule, written) DO UPDATE SET present = excluded.present",
-								rule->id, mlc_spi_text(was), mlc_spi_text(present)));
+	char	   *key = mlc_renamed_in(rewrite->rule, rewrite->key, from, to);
+
+	foreach_ptr(MlcRule, other, mlc_rule_of_table(rewrite->rule->relid))
+	{
+		if (!other->document && (other->tag == NULL) == (rewrite->rule->tag == NULL) && strcmp(other->key, key) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* Is the rule to use the column that has the written name, after this statement? */
+static bool
+gets_name(const Rewrite *rewrite, const MlcAltered *table, const char *written, const char *present)
+{
+	const MlcRule *rule = rewrite->rule;
+
+	foreach_ptr(MlcOldName, old, table->old_names)
+	{
+		if (get_attnum(rule->relid, written) == old->attnum)
+			return true;
+	}
+	if (table->old_names != NIL || !exists(rule, written))
+		return false;
+	if (present == NULL || !mlc_rule_key_has_column(rule, present))
+		return true;
+	return !exists(rule, present) && !has_twin(rewrite, present, written);
 }
 
 static void
@@ -186,12 +200,15 @@ let_go(Rewrite *rewrite, const MlcAltered *table)
 		char	   *name = get_attname(rule->relid, old->attnum, false);
 
 		if (mlc_rule_names_column(rule, NameStr(old->name)) && replace(rewrite, NameStr(old->name), name))
-			remember(rule, NameStr(old->name), name);
+			mlc_renamed_remember(rule, NameStr(old->name), name);
 	}
 	foreach_ptr(char, name, table->old_names == NIL ? rewrite->columns : NIL)
 	{
+		/* A column of the key is replaced, or the transaction fails. */
+		if (mlc_rule_key_has_column(rule, name))
+			continue;
 		if (!exists(rule, name) && replace(rewrite, name, NULL))
-			remember(rule, name, NULL);
+			mlc_renamed_remember(rule, name, NULL);
 	}
 }
 
@@ -199,22 +216,18 @@ static void
 take_back(Rewrite *rewrite, const MlcAltered *table)
 {
 	const MlcRule *rule = rewrite->rule;
-	ListCell   *lc;
 
-	foreach(lc, mlc_spi_run(psprintf("SELECT written, present FROM mlcache.rule_column WHERE rule = %d ORDER BY 1", rule->id)))
+	foreach_ptr(MlcRenamed, row, mlc_renamed_columns(rule))
 	{
-		char	   *written = ((char **) lfirst(lc))[0];
-		char	   *present = ((char **) lfirst(lc))[1];
-		bool		in_key = present && mlc_rule_key_has_column(rule, present);
-		bool		gets_name = table->old_names == NIL && !in_key && exists(rule, written);
+		char	   *written = row->written;
+		char	   *present = row->present;
 
-		foreach_ptr(MlcOldName, old, table->old_names)
-			gets_name |= get_attnum(rule->relid, written) == old->attnum;
-		if (!gets_name || ((present == NULL || strcmp(present, written) != 0) && !replace(rewrite, present, written)))
+		if (!gets_name(rewrite, table, written, present))
 			continue;
-		rewrite->other_key |= in_key;
-		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.rule_column WHERE rule = %d AND written = %s",
-									rule->id, mlc_spi_text(written)));
+		if ((present == NULL || strcmp(present, written) != 0) && !replace(rewrite, present, written))
+			continue;
+		rewrite->other_key |= present && mlc_rule_key_has_column(rule, present);
+		mlc_renamed_forget(rule, written);
 	}
 }
 
@@ -291,7 +304,7 @@ mlc_columns_follow(const MlcAltered *table)
 {
 	if (!table->rows)
 		return;
-	foreach_ptr(MlcRule, rule, can_remember() ? mlc_rule_of_table(table->relid) : NIL)
+	foreach_ptr(MlcRule, rule, mlc_renamed_is_stored() ? mlc_rule_of_table(table->relid) : NIL)
 	{
 		Rewrite		rewrite = {.rule = rule,.key = rule->key};
 

@@ -15,20 +15,26 @@
 #include "writeback/merge/trigger.h"
 #include "writeback/merge/value.h"
 #include "writeback/merge/write.h"
+#include "ddl/unique.h"
 #include "rule/spi.h"
 #include "writeback/site/state.h"
 #include "utils/lsyscache.h"
 
 static void
-check_rule(const MlcRule *rule)
+check_kind(const MlcRule *rule)
 {
-	ListCell   *lc;
-
 	if (rule->tag || rule->loader)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a rule with a tag or a loader cannot have merge rules"),
 				 errhint("Attach the table once more, with a key for its plain rows.")));
+}
+
+static void
+check_others(const MlcRule *rule)
+{
+	ListCell   *lc;
+
 	foreach(lc, mlc_merge_tables())
 	{
 		MlcMergeTable *other = lfirst(lc);
@@ -43,7 +49,7 @@ check_rule(const MlcRule *rule)
 	}
 
 	/* A key is read through the oldest rule that gives it. */
-	foreach(lc, mlc_rule_all())
+	foreach(lc, mlc_rule_near(rule->key))
 	{
 		MlcRule    *other = lfirst(lc);
 
@@ -57,7 +63,7 @@ check_rule(const MlcRule *rule)
 }
 
 static void
-declare_column(const MlcRule *rule, const char *name, const char *how)
+check_column(const MlcRule *rule, const char *name, const char *how)
 {
 	MlcMergeColumn column;
 	bool		in_key = false;
@@ -80,6 +86,12 @@ declare_column(const MlcRule *rule, const char *name, const char *how)
 						name, in_key ? "part of the key" : "generated")));
 	column.how = mlc_merge_how_parse(how);
 	mlc_value_require_fit(&column);
+}
+
+static void
+declare_column(const MlcRule *rule, const char *name, const char *how)
+{
+	check_column(rule, name, how);
 	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.merge_column VALUES (%d, %s, %s)",
 								rule->id, mlc_spi_text(name), mlc_spi_text(how)));
 }
@@ -113,17 +125,17 @@ refuse_form(void)
 			 errhint("merge => '{\"views\": \"sum\"}'")));
 }
 
-void
-mlc_declare_merge(MlcRule *rule, Jsonb *merge)
+/* Calls visit for each column of merge, with its merge rule.  False if merge has "insert": false. */
+static bool
+visit_columns(const MlcRule *rule, Jsonb *merge, void (*visit) (const MlcRule *, const char *, const char *))
 {
 	JsonbIterator *iterator = JsonbIteratorInit(&merge->root);
 	JsonbValue	name;
 	JsonbValue	how;
-	MlcMergeTable *table;
+	bool		inserts = true;
 
 	if (JsonbIteratorNext(&iterator, &name, true) != WJB_BEGIN_OBJECT)
 		refuse_form();
-	check_rule(rule);
 	while (JsonbIteratorNext(&iterator, &name, true) == WJB_KEY)
 	{
 		char	   *member = mlc_value_from_json(TEXTOID, &name);
@@ -131,10 +143,31 @@ mlc_declare_merge(MlcRule *rule, Jsonb *merge)
 		/* A merge rule is a string, so a column may be called "insert", too. */
 		(void) JsonbIteratorNext(&iterator, &how, true);
 		if (how.type != jbvBool || strcmp(member, "insert") != 0)
-			declare_column(rule, member, mlc_value_from_json(TEXTOID, &how));
-		else if (!how.val.boolean)
-			declare_update_only(rule);
+			visit(rule, member, mlc_value_from_json(TEXTOID, &how));
+		else
+			inserts = how.val.boolean;
 	}
+	return inserts;
+}
+
+void
+mlc_declare_check(MlcRule *rule, Jsonb *merge)
+{
+	check_kind(rule);
+	(void) visit_columns(rule, merge, check_column);
+	if (!mlc_unique_has_index(rule))
+		mlc_declare_refuse_key(rule);
+}
+
+void
+mlc_declare_merge(MlcRule *rule, Jsonb *merge)
+{
+	MlcMergeTable *table;
+
+	check_kind(rule);
+	check_others(rule);
+	if (!visit_columns(rule, merge, declare_column))
+		declare_update_only(rule);
 	declare_no_column(rule->id, NULL);
 	CommandCounterIncrement();
 	if ((table = mlc_merge_table_of_rule(rule->id)) == NULL)

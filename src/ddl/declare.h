@@ -19,6 +19,9 @@
  */
 extern void mlc_declare_merge(MlcRule *rule, Jsonb *merge);
 
+/* Only the checks that need no other rule, for one that is not stored yet. */
+extern void mlc_declare_check(MlcRule *rule, Jsonb *merge);
+
 /* Raises the error for a key without a unique index, naming those that do not count. */
 extern void mlc_declare_refuse_key(const MlcRule *rule);
 

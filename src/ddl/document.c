@@ -28,6 +28,7 @@
 #include "catalog/pg_type.h"
 #include "commit/xact.h"
 #include "ddl/capacity.h"
+#include "ddl/carrier.h"
 #include "ddl/check.h"
 #include "ddl/depend.h"
 #include "ddl/document.h"
@@ -100,27 +101,29 @@ check_options(const MlcAttach *rule)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a strong document takes no stale")));
-	mlc_ready_prerequisites();
+}
+
+void
+mlc_document_check_beside(const char *key, const MlcTemplate *template, const MlcRule *other)
+{
+	/* Where nothing is loaded, it does no harm if two rules give a key. */
+	if (template->verbatim && other->template->verbatim &&
+		(other->document == 0 || strcmp(key, other->key) != 0))
+		return;
+	if (mlc_keytype_overlap(template, other->template))
+		ereport(ERROR,
+				(errcode(ERRCODE_DUPLICATE_OBJECT),
+				 errmsg("key template '%s' may give the same keys as '%s'", key, other->key),
+				 errhint("Detach that one first, or use another prefix.")));
 }
 
 static void
 check_key_is_free(const char *key, const MlcTemplate *template, int32 id)
 {
-	ListCell   *lc;
-
-	foreach(lc, mlc_rule_all())
+	foreach_ptr(MlcRule, other, mlc_rule_near(key))
 	{
-		MlcRule    *other = lfirst(lc);
-
-		/* Where nothing is loaded, it does no harm if two rules give a key. */
-		if (template->verbatim && other->template->verbatim &&
-			(other->document == 0 || strcmp(key, other->key) != 0))
-			continue;
-		if (other->id != id && mlc_keytype_overlap(template, other->template))
-			ereport(ERROR,
-					(errcode(ERRCODE_DUPLICATE_OBJECT),
-					 errmsg("key template '%s' may give the same keys as '%s'", key, other->key),
-					 errhint("Detach that one first, or use another prefix.")));
+		if (other->id != id)
+			mlc_document_check_beside(key, template, other);
 	}
 }
 
@@ -247,17 +250,23 @@ is_selective(const MlcSource *source)
 	return source->filter != NULL || (unread && column_names(source) != NIL);
 }
 
-static char *
-pick_capture(const MlcRule *rule, const MlcSource *source, const char *wish)
+static void
+check_reach(const MlcRule *rule, const MlcSource *source)
 {
-	bool		wanted = wish ? strcmp(wish, "trigger") == 0 : is_selective(source);
-
 	if (rule->consistency == MLC_STRONG && strcmp(source->reach, "column") != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("document '%s' cannot be strong", rule->key),
 				 errdetail("Table \"%s\" has the reach \"%s\", and only \"column\" names a key before the commit.",
 						   get_rel_name(source->relid), source->reach)));
+}
+
+static char *
+pick_capture(const MlcRule *rule, const MlcSource *source, const char *wish)
+{
+	bool		wanted = wish ? strcmp(wish, "trigger") == 0 : is_selective(source);
+
+	check_reach(rule, source);
 	if (strcmp(source->key, MLC_RULE_RECORDED) == 0)
 		return "wal";
 	return wanted || rule->consistency == MLC_STRONG || !is_in_wal(source, rule->template->verbatim) ? "trigger" : "wal";
@@ -448,6 +457,7 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result)
 										" RETURNING sources = %s, capture, c.relowner",
 										mlc_spi_relations(lappend_oid(tree->relations, rule->relid)),
 										tree->functions.late_bound, rule->id, rule->relid, array)));
+	mlc_carrier_note(rule->id);
 	if (result)
 		*result = sources;
 	if (strcmp(row[0], "t") == 0 && !unfollowed && !(how & MLC_FOLLOW_ANEW) && !rule->template->verbatim &&
@@ -519,6 +529,7 @@ mlc_document_unfollow(const MlcRule *rule)
 	List	   *unfit = NIL;
 
 	(void) mlc_spi_run(psprintf("UPDATE mlcache.document SET relations = '{}' WHERE rule = %d", rule->id));
+	mlc_carrier_note(rule->id);
 	foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
 	{
 		bool		fits = true;
@@ -549,6 +560,15 @@ mlc_document_unfollow(const MlcRule *rule)
 }
 
 void
+mlc_document_mark_unchecked(const MlcRule *rule, bool unchecked)
+{
+	if (mlc_written_is_stored() &&
+		mlc_spi_run(psprintf("UPDATE mlcache.document SET unchecked = '%d' WHERE rule = %d AND unchecked <> '%d' RETURNING 1",
+							 unchecked, rule->id, unchecked)) != NIL)
+		mlc_carrier_note(rule->id);
+}
+
+void
 mlc_document_empty(const MlcRule *rule)
 {
 	mlc_depend_close_gate(rule);
@@ -573,29 +593,13 @@ mlc_document_lock_definitions(LOCKMODE mode)
 		mlc_locks_need_one(relid, mode);
 }
 
-List *
-mlc_document_rules(void)
-{
-	List	   *rules = NIL;
-	ListCell   *lc;
-
-	foreach(lc, mlc_rule_all())
-	{
-		if (((MlcRule *) lfirst(lc))->document)
-			rules = lappend(rules, lfirst(lc));
-	}
-	return rules;
-}
-
 MlcRule *
 mlc_document_rule(const char *key)
 {
-	ListCell   *lc;
-
-	foreach(lc, mlc_document_rules())
+	foreach_ptr(MlcRule, rule, mlc_rule_near(key))
 	{
-		if (strcmp(((MlcRule *) lfirst(lc))->key, key) == 0)
-			return lfirst(lc);
+		if (rule->document && strcmp(rule->key, key) == 0)
+			return rule;
 	}
 	ereport(ERROR,
 			(errcode(ERRCODE_UNDEFINED_OBJECT),
@@ -804,16 +808,25 @@ complete(const MlcRule *rule, List *tables, int how)
 {
 	List	   *sources;
 	MlcObstacle obstacle;
+	bool		followed;
 
 	mlc_access_hand_over(rule, tables);
-	(void) mlc_document_follow(rule, mlc_document_read(rule), how | MLC_FOLLOW_BY_USER, &sources);
+	followed = mlc_document_follow(rule, mlc_document_read(rule), how | MLC_FOLLOW_BY_USER, &sources);
 	CommandCounterIncrement();
-	if ((obstacle = mlc_access_obstacle(rule)).detail != NULL)
+	if ((obstacle = mlc_access_missing_right(rule)).detail != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied for document '%s'", rule->key),
 				 errdetail("%s", obstacle.detail), errhint("%s", obstacle.advice)));
 	mlc_server_check_rule(rule);
+	if (!followed)
+	{
+		mlc_document_mark_unchecked(rule, true);
+		ereport(NOTICE,
+				(errmsg("a background worker will finish the query '%s', since its tables are never free together", rule->key),
+				 rule->template->verbatim ? errdetail("Until then it deletes more keys than it must.") :
+				 errdetail("Until then it is not cached.")));
+	}
 	if (rule->template->verbatim)
 		warn_of_scans(rule, sources);
 	foreach_ptr(MlcSource, source, rule->consistency == MLC_STRONG ? sources : NIL)
@@ -827,6 +840,7 @@ complete(const MlcRule *rule, List *tables, int how)
 typedef struct DraftCall
 {
 	const MlcDeclaration *declaration;
+	MlcDraft   *draft;
 	MlcRule    *rule;			/* the result, on one of the query's tables */
 } DraftCall;
 
@@ -836,6 +850,7 @@ draft_rule(void *arg)
 	DraftCall  *call = arg;
 	MlcDraft   *draft = draft_of(call->declaration);
 
+	call->draft = draft;
 	call->rule = palloc0(sizeof(MlcRule));
 	call->rule->key = pstrdup(draft->key);
 	call->rule->template = draft->template;
@@ -860,6 +875,24 @@ mlc_document_draft_rule(const MlcDeclaration *declaration)
 	return call.rule;
 }
 
+MlcRule *
+mlc_document_check_alone(const MlcDeclaration *declaration)
+{
+	int			nestlevel = NewGUCNestLevel();
+	DraftCall	call = {.declaration = declaration};
+
+	check_options(&declaration->rule);
+	draft_rule(&call);
+	(void) mlc_view_select(call.draft, declaration->shape);
+	call.rule->consistency = mlc_rule_consistency_parse(declaration->rule.consistency);
+	call.rule->degrade = strcmp(declaration->rule.on_unreachable, "degrade") == 0;
+	call.rule->action = mlc_rule_action_parse(declaration->rule.action);
+	foreach_ptr(MlcSource, source, sources_of_draft(declaration, call.draft))
+		check_reach(call.rule, source);
+	AtEOXact_GUC(true, nestlevel);
+	return call.rule;
+}
+
 void
 mlc_document_prepare(const MlcDeclaration *declaration)
 {
@@ -869,6 +902,7 @@ mlc_document_prepare(const MlcDeclaration *declaration)
 	mlc_segment_require();
 	PreventCommandIfReadOnly("attach_query()");
 	check_options(&attach);
+	mlc_ready_prerequisites();
 	rule = mlc_document_draft_rule(declaration);
 	attach.relid = rule->relid;
 	mlc_ready_servers(attach.servers, attach.nservers, mlc_claim_template(attach.key, rule->template, MLC_CLAIM_NEW_ORIGIN));
@@ -899,7 +933,7 @@ mlc_document_rehearse(const MlcDeclaration *declaration)
 }
 
 List *
-mlc_document_attach(const MlcDeclaration *declaration)
+mlc_document_attach(const MlcDeclaration *declaration, int how)
 {
 	int			nestlevel = NewGUCNestLevel();
 	MlcDraft   *draft = draft_of(declaration);
@@ -907,7 +941,8 @@ mlc_document_attach(const MlcDeclaration *declaration)
 	List	   *sources;
 	MlcRule    *rule;
 
-	lock_writers(tables);
+	if (!(how & MLC_FOLLOW_ONE_TABLE))
+		lock_writers(tables);
 	mlc_document_lock_definitions(ShareRowExclusiveLock);
 	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	check_key_is_free(draft->key, draft->template, 0);
@@ -917,7 +952,7 @@ mlc_document_attach(const MlcDeclaration *declaration)
 	if (mlc_written_is_stored())
 		bind_text(rule);
 	AtEOXact_GUC(true, nestlevel);
-	sources = complete(rule, tables, 0);
+	sources = complete(rule, tables, how);
 	mlc_capacity_warn();
 	mlc_formats_warn(rule, draft->query);
 	return sources;
@@ -974,7 +1009,7 @@ store_changes(const MlcDeclaration *declaration)
 }
 
 List *
-mlc_document_alter(const MlcDeclaration *declaration)
+mlc_document_alter(const MlcDeclaration *declaration, int how)
 {
 	MlcWritten *written = mlc_written_read(declaration->rule.former->id);
 	bool		follows = written->parser != NIL && written->drift == NULL;
@@ -986,6 +1021,7 @@ mlc_document_alter(const MlcDeclaration *declaration)
 	bool		anew;
 
 	check_options(&declaration->rule);
+	mlc_ready_prerequisites();
 	if (declaration->query)
 	{
 		draft = draft_of(declaration);
@@ -1014,7 +1050,7 @@ mlc_document_alter(const MlcDeclaration *declaration)
 	else if (follows)
 		mlc_rebind_text(rule, true);
 	AtEOXact_GUC(true, nestlevel);
-	sources = complete(rule, tables, anew ? MLC_FOLLOW_ANEW : 0);
+	sources = complete(rule, tables, anew ? MLC_FOLLOW_ANEW : how);
 	mlc_document_empty(rule);
 	if (draft)
 		mlc_formats_warn(rule, draft->query);

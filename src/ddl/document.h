@@ -30,6 +30,12 @@ typedef struct MlcDeclaration
 /* The MlcSources that the query would have.  Changes nothing. */
 extern List *mlc_document_explain(const MlcDeclaration *declaration);
 
+/* Only the checks that need no other rule.  Returns a rule with the key and the options, which is not stored. */
+extern MlcRule *mlc_document_check_alone(const MlcDeclaration *declaration);
+
+/* Raises 42710 if a new query with this key may not stand beside the other rule. */
+extern void mlc_document_check_beside(const char *key, const MlcTemplate *template, const MlcRule *other);
+
 /* Checks the query, connects to its servers and waits for the slot.  It keeps no lock. */
 extern void mlc_document_prepare(const MlcDeclaration *declaration);
 
@@ -42,8 +48,8 @@ extern MlcRule *mlc_document_draft_rule(const MlcDeclaration *declaration);
  */
 extern MlcRule *mlc_document_rehearse(const MlcDeclaration *declaration);
 
-/* Attaches a query that has been prepared, and returns its MlcSources. */
-extern List *mlc_document_attach(const MlcDeclaration *declaration);
+/* Attaches a query that has been prepared, and returns its MlcSources.  how is 0 or MLC_FOLLOW_ONE_TABLE. */
+extern List *mlc_document_attach(const MlcDeclaration *declaration, int how);
 
 /*
  * The first describes a document, which the current role must own, without its query.
@@ -51,7 +57,7 @@ extern List *mlc_document_attach(const MlcDeclaration *declaration);
  * returns the MlcSources.
  */
 extern MlcDeclaration mlc_document_describe(const char *key, bool locks);
-extern List *mlc_document_alter(const MlcDeclaration *declaration);
+extern List *mlc_document_alter(const MlcDeclaration *declaration, int how);
 
 /* Raises 42704 where there is none, 42501 where it is somebody else's. */
 extern void mlc_document_detach(const char *key);
@@ -86,6 +92,9 @@ extern void mlc_document_add_stopgap(const MlcRule *rule, Oid relid);
 /* Stops the caching of a document, and leaves its sources nothing that could fail a write. */
 extern void mlc_document_unfollow(const MlcRule *rule);
 
+/* Leaves the document to the monitor, or takes it back. */
+extern void mlc_document_mark_unchecked(const MlcRule *rule, bool unchecked);
+
 /* Has all its documents removed with the commit. */
 extern void mlc_document_empty(const MlcRule *rule);
 
@@ -94,9 +103,6 @@ extern void mlc_document_empty(const MlcRule *rule);
  * that such a call does not lock takes RowExclusiveLock.
  */
 extern void mlc_document_lock_definitions(LOCKMODE mode);
-
-/* The rules of all documents, without their sources. */
-extern List *mlc_document_rules(void);
 
 /* The rule of the document with this key.  Raises 42704 if there is none. */
 extern MlcRule *mlc_document_rule(const char *key);

@@ -39,6 +39,7 @@
 #include "catalog/pg_type.h"
 #include "commands/dbcommands.h"
 #include "ddl/carrier.h"
+#include "ddl/detach_hint.h"
 #include "ddl/document.h"
 #include "ddl/document_ddl.h"
 #include "ddl/locks.h"
@@ -480,15 +481,6 @@ add_stopgaps(const Renewal *renewal, const MlcWritten *written)
 }
 
 static void
-mark_unchecked(const MlcRule *rule, bool unchecked)
-{
-	if (mlc_written_is_stored() &&
-		mlc_spi_run(psprintf("UPDATE mlcache.document SET unchecked = '%d' WHERE rule = %d AND unchecked <> '%d' RETURNING 1",
-							 unchecked, rule->id, unchecked)) != NIL)
-		mlc_carrier_note(rule->id);
-}
-
-static void
 parse_text(Renewal *renewal)
 {
 	renewal->changed |= mlc_rebind(renewal->rule, NULL);
@@ -499,8 +491,10 @@ follow_view(Renewal *renewal)
 {
 	ErrorData  *error = mlc_subxact_try_ddl(analyze, renewal);
 
-	if (error && (mlc_subxact_is_transient(error) || (!renewal->was_unfollowed && is_refused(renewal, error))))
+	if (error && mlc_subxact_is_transient(error))
 		ReThrowError(error);
+	if (error && !renewal->was_unfollowed && is_refused(renewal, error))
+		mlc_detach_hint_rethrow(error, list_make1(renewal->rule));
 	if (error && (!renewal->was_unfollowed || mlc_written_is_put_off(renewal->rule->id)))
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
@@ -590,13 +584,13 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 		run_step(&renewal, parse_text);
 	if (!renewal.put_off && !renewal.changed && !unfollowed && !(change->repairs && change->owners))
 	{
-		mark_unchecked(rule, false);
+		mlc_document_mark_unchecked(rule, false);
 		return;
 	}
 	if (!renewal.put_off && (by_hand || !mlc_rebind_is_empty(rule->relid)))
 		run_step(&renewal, follow_view);
 	renewal.followed &= !renewal.put_off;
-	mark_unchecked(rule, renewal.put_off);
+	mlc_document_mark_unchecked(rule, renewal.put_off);
 	if (renewal.put_off && !unfollowed)
 		ereport(NOTICE,
 				(rule->template->verbatim ?
@@ -637,17 +631,48 @@ follow_document(MlcRule *rule, const DdlChange *change, const MlcViewAside *asid
 	error_context_stack = callback.previous;
 }
 
+/* Does it take more than the rows of mlcache.document to tell which documents the change concerns? */
+static bool
+may_concern_any(const DdlChange *change)
+{
+	if (change->anything || change->repairs || change->owners || change->retyped)
+		return true;
+	return change->functions != NIL || change->schemas != NIL || !mlc_written_is_stored();
+}
+
+/* The documents for which renew() may have work, and perhaps a few more. */
+static List *
+find_candidates(const DdlChange *change)
+{
+	List	   *names = NIL;
+	List	   *rules = NIL;
+
+	if (may_concern_any(change))
+		return mlc_rule_documents();
+	foreach_ptr(RangeVar, name, change->names)
+		names = lappend(names, asc_tolower(name->relname, strlen(name->relname)));
+	foreach_ptr(void, row, mlc_spi_run(psprintf("SELECT rule FROM mlcache.document"
+												" WHERE relations && %s OR relations = '{}' OR late_bound OR drift IS NOT NULL OR last_query IS NOT NULL"
+												"  OR EXISTS (SELECT FROM unnest(%s) name WHERE strpos(lower(query COLLATE \"C\"), name) > 0) ORDER BY 1",
+												mlc_spi_relations(change->relations), mlc_spi_texts(names))))
+	{
+		MlcRule    *rule = mlc_rule_read(pg_strtoint32(((char **) row)[0]));
+
+		if (rule && get_rel_name(rule->relid))
+			rules = lappend(rules, rule);
+	}
+	return rules;
+}
+
 static void
 follow_change(const DdlChange *change)
 {
-	foreach_ptr(MlcRule, rule, mlc_rule_orphans())
+	foreach_ptr(MlcRule, rule, mlc_rule_orphaned_documents())
 	{
-		if (rule->document != rule->id)
-			continue;
 		mlc_ended_query(rule);
 		mlc_document_forget(rule);
 	}
-	foreach_ptr(MlcRule, rule, mlc_document_rules())
+	foreach_ptr(MlcRule, rule, find_candidates(change))
 		follow_document(rule, change, NULL);
 }
 
@@ -718,7 +743,7 @@ mlc_document_after_setting(const AlterDatabaseSetStmt * stmt)
 		(stmt->setstmt->name && !mlc_settings_may_decide(stmt->setstmt->name)))
 		return;
 	mlc_document_lock_definitions(RowExclusiveLock);
-	foreach_ptr(MlcRule, rule, mlc_document_rules())
+	foreach_ptr(MlcRule, rule, mlc_rule_documents())
 	{
 		mlc_locks_need_one(rule->relid, ShareUpdateExclusiveLock);
 		mlc_document_empty(rule);
@@ -733,10 +758,10 @@ mlc_document_repair(bool one_table)
 
 	if (!OidIsValid(mlc_spi_document_relid()))
 		return 0;
-	foreach_ptr(MlcRule, rule, mlc_document_rules())
+	foreach_ptr(MlcRule, rule, mlc_rule_documents())
 		put_off += mlc_written_is_put_off(rule->id);
 	follow_change(&change);
-	foreach_ptr(MlcRule, rule, one_table ? mlc_document_rules() : NIL)
+	foreach_ptr(MlcRule, rule, one_table ? mlc_rule_documents() : NIL)
 	{
 		if (mlc_written_is_put_off(rule->id))
 			ereport(WARNING,

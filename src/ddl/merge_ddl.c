@@ -19,6 +19,7 @@
 #include "catalog/namespace.h"
 #include "ddl/carrier.h"
 #include "ddl/declare.h"
+#include "ddl/detach_hint.h"
 #include "ddl/merge_ddl.h"
 #include "writeback/merge/owner.h"
 #include "writeback/merge/removal.h"
@@ -91,6 +92,12 @@ rename_column(const NotedColumn *noted, const char *name)
 }
 
 static void
+require_fit(void *column)
+{
+	mlc_value_require_fit(column);
+}
+
+static void
 follow_column(const NotedColumn *noted)
 {
 	char	   *name = get_attname(noted->relid, noted->attnum, true);
@@ -106,7 +113,7 @@ follow_column(const NotedColumn *noted)
 	if (column == NULL)
 		mlc_declare_forget(noted->rule, noted->relid, noted->name);
 	else if (column->type != noted->type)
-		mlc_value_require_fit(column);
+		mlc_detach_hint_check(require_fit, column, list_make1(mlc_rule_read(noted->rule)));
 }
 
 static void

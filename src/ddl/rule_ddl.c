@@ -48,7 +48,7 @@
 #include "ddl/watch.h"
 #include "miscadmin.h"
 #include "rule/ended.h"
-#include "rule/match.h"
+#include "rule/rule.h"
 #include "rule/watched.h"
 #include "rule/written.h"
 #include "storage/lmgr.h"
@@ -101,6 +101,7 @@ before_rename(MlcStatement *statement, ObjectType type, RangeVar *relation)
 	if (type != OBJECT_TABLE && type != OBJECT_VIEW && type != OBJECT_MATVIEW)
 		return;
 	statement->renamed = RangeVarGetRelid(relation, NoLock, true);
+	statement->old_schema = get_namespace_name(get_rel_namespace(statement->renamed));
 	statement->old_name = relation->relname;
 }
 
@@ -386,7 +387,7 @@ mlc_rule_ddl_after(const MlcStatement *statement, bool toplevel, bool outermost)
 	mlc_document_put_back(statement->documents);
 
 	/* pg_upgrade brings the rules themselves only after all DDL. */
-	if (!IsBinaryUpgrade && statement->invalidated != NIL && mlc_match_any_rule() &&
+	if (!IsBinaryUpgrade && statement->invalidated != NIL && mlc_rule_any() &&
 		!MLC_FAULT_SKIP("ddl-tables"))
 		mlc_table_ddl_follow(mlc_altered_since(statement->start, statement->invalidated, statement->in_column),
 							 statement->dropped != NIL);
@@ -403,8 +404,12 @@ mlc_rule_ddl_after(const MlcStatement *statement, bool toplevel, bool outermost)
 		return;
 	follow_triggers(statement);
 	if (OidIsValid(statement->renamed))
+	{
 		warn_renamed(statement->renamed, statement->old_name);
-	if (IsA(node, RenameStmt) && ((RenameStmt *) node)->renameType == OBJECT_SCHEMA && mlc_match_any_rule())
+		foreach_ptr(MlcRule, rule, mlc_rule_of_table(statement->renamed))
+			mlc_ended_left_name(rule, statement->old_schema, statement->old_name);
+	}
+	if (IsA(node, RenameStmt) && ((RenameStmt *) node)->renameType == OBJECT_SCHEMA && mlc_rule_any())
 		mlc_ended_record_all();
 	if (IsA(node, AlterDatabaseSetStmt))
 		mlc_document_after_setting((AlterDatabaseSetStmt *) node);

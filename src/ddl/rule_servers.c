@@ -42,7 +42,7 @@ exclude_strong_writers(const MlcRule *rule)
 
 /* The rules with this key or tag, and behind them the sources of a document. */
 static List *
-owned_rules(const char *key, Oid relid)
+owned_rules(const char *key, Oid relid, int32 id)
 {
 	List	   *every = mlc_rule_every();
 	List	   *rules = NIL;
@@ -51,6 +51,8 @@ owned_rules(const char *key, Oid relid)
 	{
 		if (mlc_rule_is_source(rule) || strcmp(rule->key, key) != 0 ||
 			(OidIsValid(relid) && rule->relid != relid))
+			continue;
+		if (id != 0 && rule->id != id)
 			continue;
 		if (!mlc_is_table_owner(rule->relid, GetUserId()))
 			aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(rule->relid));
@@ -74,9 +76,9 @@ owned_rules(const char *key, Oid relid)
 }
 
 int
-mlc_rule_servers_set(const char *key, Oid relid, char **servers, int nservers)
+mlc_rule_servers_set(const char *key, Oid relid, int32 id, char **servers, int nservers)
 {
-	List	   *rules = owned_rules(key, relid);
+	List	   *rules = owned_rules(key, relid, id);
 	MlcRule    *first = linitial(rules);
 	List	   *names = NIL;
 	List	   *ids = NIL;
@@ -84,7 +86,7 @@ mlc_rule_servers_set(const char *key, Oid relid, char **servers, int nservers)
 
 	mlc_ready_servers(servers, nservers, first->tag ? NULL : mlc_claim_template(key, first->template, first->origin));
 	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
-	foreach_ptr(MlcRule, rule, owned_rules(key, relid))
+	foreach_ptr(MlcRule, rule, owned_rules(key, relid, id))
 	{
 		ids = lappend(ids, psprintf("%d", rule->id));
 		exclude_strong_writers(rule);

@@ -14,10 +14,10 @@
 
 /*
  * Gives the rules with this key or tag these servers, or with none all, and returns how many
- * they are.  A valid relid chooses the rule of that table.  Raises 42704 if there is no such
- * rule, 42501 if one is somebody else's, and 42P08 if their servers differ.
+ * they are.  A valid relid chooses the rule of that table, and an id other than 0 that rule.
+ * Raises 42704 if there is no such rule, 42501 if one is somebody else's, and 42P08 if their servers differ.
  */
-extern int	mlc_rule_servers_set(const char *key, Oid relid, char **servers, int nservers);
+extern int	mlc_rule_servers_set(const char *key, Oid relid, int32 id, char **servers, int nservers);
 
 /* Before any statement.  If it renames a server, rules and a pause follow. */
 extern void mlc_rule_servers_before_ddl(const Node *node);

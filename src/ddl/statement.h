@@ -26,6 +26,7 @@ typedef struct MlcStatement
 	List	   *invalidated;	/* Oids of relations, by anybody */
 	List	   *in_column;		/* Oids of tables with an altered column */
 	Oid			renamed;		/* a relation that leaves its name */
+	char	   *old_schema;
 	char	   *old_name;
 	Oid			function;		/* made by CREATE FUNCTION */
 	bool		made_relation;

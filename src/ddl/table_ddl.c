@@ -26,6 +26,7 @@
 #include "ddl/check.h"
 #include "ddl/columns.h"
 #include "ddl/depend.h"
+#include "ddl/detach_hint.h"
 #include "ddl/firing.h"
 #include "ddl/identity.h"
 #include "ddl/purge.h"
@@ -37,7 +38,6 @@
 #include "redis/server.h"
 #include "rule/bound.h"
 #include "rule/ended.h"
-#include "rule/hint.h"
 #include "rule/roster.h"
 #include "rule/rule.h"
 #include "rule/template.h"
@@ -121,13 +121,15 @@ has_rows(Oid relid)
 }
 
 static void
-refuse_column(const MlcRule *rule, const char *name)
+refuse_column(MlcRule *rule, const char *name)
 {
+	const char *hint = mlc_detach_hint(list_make1(rule));
+
 	ereport(ERROR,
 			(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
 			 errmsg("column \"%s\" of table \"%s\" is used by cache rule '%s'",
 					name, get_rel_name(rule->relid), rule->key),
-			 errhint("%s Then change the table, and attach it again.", mlc_hint_detach(rule))));
+			 errhint("%s", hint)));
 }
 
 static void
@@ -163,6 +165,12 @@ check_table(const MlcRule *rule)
 }
 
 static void
+check_template(void *rule)
+{
+	mlc_template_check(((MlcRule *) rule)->template, ((MlcRule *) rule)->key);
+}
+
+static void
 check_rule(MlcRule *rule, bool with_filter)
 {
 	Relation	relation = table_open(rule->relid, AccessShareLock);
@@ -173,7 +181,7 @@ check_rule(MlcRule *rule, bool with_filter)
 	if (!mlc_bind_rule(rule, relation, &binding, &missing) && rule->tag == NULL && !keyless)
 		refuse_column(rule, missing);
 	if (rule->template->unseparated)
-		mlc_template_check(rule->template, rule->key);
+		mlc_detach_hint_check(check_template, rule, list_make1(rule));
 
 	/* pg_depend does not protect a filter that is not bound yet. */
 	if (rule->filter && !rule->document && with_filter && !keyless)

@@ -22,9 +22,9 @@
 #include "catalog/dependency.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_index.h"
+#include "ddl/detach_hint.h"
 #include "ddl/unique.h"
 #include "writeback/merge/table.h"
-#include "rule/hint.h"
 #include "rule/rule.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -88,15 +88,13 @@ mlc_unique_is_needed(const MlcRule *rule)
 
 /* What cannot be looked at is no reason to refuse anything. */
 static bool
-is_kept_without(MlcRule *rule, Oid without)
+has_index_without(MlcRule *rule, Oid without)
 {
 	Relation	relation;
 	MlcBinding	binding;
 	const char *missing;
 	bool		kept = true;
 
-	if (!mlc_unique_is_needed(rule))
-		return true;
 	relation = try_table_open(rule->relid, AccessShareLock);
 	if (relation == NULL)
 		return true;
@@ -105,6 +103,18 @@ is_kept_without(MlcRule *rule, Oid without)
 							  rule->template->ncolumns);
 	table_close(relation, AccessShareLock);
 	return kept;
+}
+
+static bool
+is_kept_without(MlcRule *rule, Oid without)
+{
+	return !mlc_unique_is_needed(rule) || has_index_without(rule, without);
+}
+
+bool
+mlc_unique_has_index(MlcRule *rule)
+{
+	return has_index_without(rule, InvalidOid);
 }
 
 bool
@@ -117,26 +127,29 @@ mlc_unique_is_kept(MlcRule *rule)
 static void
 check_table(Loss *loss, Oid without)
 {
-	ListCell   *lc;
+	char	   *table = get_rel_name(loss->relid);
+	List	   *lacking = NIL;
+	const char *key;
+	const char *hint;
 
-	foreach(lc, mlc_rule_all())
+	foreach_ptr(MlcRule, rule, mlc_rule_of_table(loss->relid))
 	{
-		MlcRule    *rule = lfirst(lc);
-		char	   *table = get_rel_name(rule->relid);
-
-		if (rule->relid != loss->relid || is_kept_without(rule, without))
-			continue;
-		ereport(ERROR,
-				(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
-				 NameStr(loss->index)[0] == '\0' ?
-				 errmsg("cache rule '%s' of table \"%s\" needs a unique index on the new columns of its key",
-						rule->key, table) :
-				 errmsg("cannot drop index \"%s\" because cache rule '%s' of table \"%s\" needs it",
-						NameStr(loss->index), rule->key, table),
-				 errdetail("No other unique index consists of columns of the template only, so a key could be several rows'."),
-				 errhint("%s and attach it again with action => 'invalidate', if it is to stay.",
-						 mlc_hint_detach(rule))));
+		if (!rule->document && !is_kept_without(rule, without))
+			lacking = lappend(lacking, rule);
 	}
+	if (lacking == NIL)
+		return;
+	key = ((MlcRule *) linitial(lacking))->key;
+	hint = mlc_detach_hint(lacking);
+	ereport(ERROR,
+			(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
+			 NameStr(loss->index)[0] == '\0' ?
+			 errmsg("cache rule '%s' of table \"%s\" needs a unique index on the new columns of its key", key, table) :
+			 errmsg("cannot drop index \"%s\" because cache rule '%s' of table \"%s\" needs it",
+					NameStr(loss->index), key, table),
+			 errdetail("No other unique index consists of columns of the template only, so a key could be several rows'."
+					   " A rule with the action \"invalidate\" needs none."),
+			 errhint("%s", hint)));
 }
 
 void

@@ -19,7 +19,8 @@ extern bool mlc_unique_covers(Relation relation, const AttrNumber *attnums,
 /* Does the rule take one row as what its key is about? */
 extern bool mlc_unique_is_needed(const MlcRule *rule);
 
-/* The same asked of a rule that is stored; true if it needs none. */
+/* Does a unique index cover the rule's key?  The second is also true if the rule needs none. */
+extern bool mlc_unique_has_index(MlcRule *rule);
 extern bool mlc_unique_is_kept(MlcRule *rule);
 
 /*

@@ -469,7 +469,7 @@ missing_grant(const RuleAccess *access, Oid role)
 }
 
 MlcObstacle
-mlc_access_obstacle(const MlcRule *rule)
+mlc_access_missing_right(const MlcRule *rule)
 {
 	const RuleAccess *access = rule->document == rule->id ? look_up(rule) : NULL;
 	MlcObstacle obstacle = {NULL, NULL};
@@ -482,7 +482,15 @@ mlc_access_obstacle(const MlcRule *rule)
 	if (obstacle.advice)
 		obstacle.detail = psprintf("Its query runs as \"%s\", and a right is missing for that.",
 								   GetUserNameFromId(access->runner, false));
-	else if (mlc_spi_is_unfollowed(rule->id))
+	return obstacle;
+}
+
+MlcObstacle
+mlc_access_obstacle(const MlcRule *rule)
+{
+	MlcObstacle obstacle = mlc_access_missing_right(rule);
+
+	if (obstacle.detail == NULL && rule->document == rule->id && mlc_spi_is_unfollowed(rule->id))
 	{
 		obstacle.detail = pstrdup("After a change of the schema its query could not be analyzed, so reads in SQL do not cache it.");
 		obstacle.advice = psprintf("Mend what the query uses and SELECT mlcache.repair_rules(); or %s",

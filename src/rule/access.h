@@ -64,6 +64,9 @@ typedef struct MlcObstacle
 /* What keeps a document from being loaded or cached, in the current context. */
 extern MlcObstacle mlc_access_obstacle(const MlcRule *rule);
 
+/* The same, but only for the obstacles that are due to owners and privileges. */
+extern MlcObstacle mlc_access_missing_right(const MlcRule *rule);
+
 /*
  * Gives a document to the owner of its tables, if that is one role, no superuser,
  * and the current role has its rights.  tables: Oids, or NIL for its sources.

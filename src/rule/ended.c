@@ -11,6 +11,9 @@
  * detach(), pruning and a successor remove those rows.  So however DDL takes a rule away, they are
  * left without their rule, or with a name that another table has now.
  *
+ * A rule with another action gets a row only when its table leaves a name, and takes its rows
+ * along when it goes.  If another table gets that name, reads would show the old one in silence.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -50,6 +53,13 @@ add_names(const char *rules)
 }
 
 void
+mlc_ended_record(const MlcRule *rule)
+{
+	if (has_table("attached_table"))
+		add_names(psprintf("r.id = %d", rule->id));
+}
+
+void
 mlc_ended_record_all(void)
 {
 	if (has_table("attached_table"))
@@ -64,14 +74,9 @@ record_table(Oid relid)
 	if (!has_table("attached_table"))
 		return;
 
-	/*
-	 * A template follows its renamed columns, and a rule may get another
-	 * action.
-	 */
+	/* A template follows its renamed columns. */
 	(void) mlc_spi_run(psprintf("UPDATE mlcache.attached_table a SET key = r.key FROM mlcache.rule r"
 								" WHERE r.id = a.rule AND r.key <> a.key AND %s", rules));
-	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table a USING mlcache.rule r"
-								" WHERE r.id = a.rule AND r.action <> 'delete' AND %s", rules));
 	add_names(rules);
 }
 
@@ -128,6 +133,28 @@ mlc_ended_name(const MlcRule *rule)
 }
 
 void
+mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table)
+{
+	if (!rule->document && has_table("attached_table"))
+		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT %d, %s, %s::name, %s::name"
+									" EXCEPT SELECT rule, key, schema_name, table_name FROM mlcache.attached_table",
+									rule->id, mlc_spi_text(rule->key), mlc_spi_text(schema), mlc_spi_text(table)));
+}
+
+static void
+forget_rule(const MlcRule *rule)
+{
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %d", rule->id));
+}
+
+void
+mlc_ended_removed(const MlcRule *rule)
+{
+	if (!rule->template->verbatim && !rule->document && has_table("attached_table"))
+		forget_rule(rule);
+}
+
+void
 mlc_ended_query(const MlcRule *rule)
 {
 	if (!rule->template->verbatim)
@@ -175,7 +202,7 @@ mlc_ended_detached(List *rules)
 		if (!rule->template->verbatim || mlc_rule_exists(rule->id))
 			continue;
 		forget_succeeded(psprintf("b.rule = %d", rule->id));
-		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %d", rule->id));
+		forget_rule(rule);
 	}
 }
 
@@ -200,7 +227,7 @@ mlc_ended_rules(void)
 	const char *query = "SELECT DISTINCT ON (a.rule) a.rule, a.key, a.schema_name, a.table_name, c.oid, " IS_GONE
 	" FROM mlcache.attached_table a" WITH_NAMESAKE
 	" WHERE NOT EXISTS (SELECT FROM mlcache.rule r WHERE r.relation = c.oid "
-	"  AND r.key IN (a.key, (SELECT key FROM mlcache.rule WHERE id = a.rule)))"
+	"  AND coalesce(r.key, r.tag) IN (a.key, (SELECT coalesce(key, tag) FROM mlcache.rule WHERE id = a.rule)))"
 	" AND CASE WHEN " IS_GONE " THEN a.rule NOT IN (SELECT a.rule FROM " SUCCESSIONS ") ELSE c.oid IS NOT NULL END"
 	" ORDER BY a.rule, c.oid, a.table_name";
 	List	   *rules = NIL;
@@ -214,7 +241,7 @@ mlc_ended_rules(void)
 		rule->id = pg_strtoint32(row[0]);
 		rule->key = row[1];
 		rule->table = quote_qualified_identifier(row[2], row[3]);
-		rule->is_replaced = row[4] != NULL;
+		rule->namesake = row[4] ? atooid(row[4]) : InvalidOid;
 		rule->is_gone = row[5][0] == 't';
 		rules = lappend(rules, rule);
 	}

@@ -20,7 +20,14 @@ extern void mlc_ended_table(const MlcRule *rule);
 extern void mlc_ended_name(const MlcRule *rule);
 extern void mlc_ended_query(const MlcRule *rule);
 
-/* Records the current names of all tables with rules that delete, after a restore or a schema's renaming. */
+/* The table of a rule with any action has had this name until now. */
+extern void mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table);
+
+/* The row of a rule is deleted, for whatever reason. */
+extern void mlc_ended_removed(const MlcRule *rule);
+
+/* Record the current name of a restored rule's table, or those of all, if the rule deletes. */
+extern void mlc_ended_record(const MlcRule *rule);
 extern void mlc_ended_record_all(void);
 
 /* A user has attached this template or altered its rule, or has detached these rules. */
@@ -39,7 +46,7 @@ typedef struct MlcEndedRule
 	int32		id;
 	const char *key;
 	const char *table;			/* the name that it had, quoted */
-	bool		is_replaced;	/* a table has that name now */
+	Oid			namesake;		/* the table that has that name now, if any */
 	bool		is_gone;		/* or else it is still on the former table */
 } MlcEndedRule;
 

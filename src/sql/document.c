@@ -9,11 +9,13 @@
 
 #include "audit/health/eviction.h"
 #include "audit/health/takeover.h"
+#include "base/guc.h"
 #include "catalog/pg_type.h"
 #include "ddl/document.h"
 #include "ddl/locks.h"
 #include "funcapi.h"
 #include "rule/spi.h"
+#include "rule/written.h"
 #include "sql/attach.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -130,27 +132,49 @@ altered_document(FunctionCallInfo fcinfo, bool locks)
 	return declaration;
 }
 
+/* A call of attach_query() or alter_query().  Each attempt reads the arguments anew. */
+typedef struct StoreCall
+{
+	FunctionCallInfo fcinfo;
+	int			how;			/* 0 or MLC_FOLLOW_ONE_TABLE */
+	List	   *sources;		/* the result */
+} StoreCall;
+
+/* Writers may take two tables in both orders.  The monitor can then see to all but one of them. */
+static void
+store_with_locks(const MlcDeclaration *declaration, void (*store) (void *), StoreCall *call)
+{
+	/* A strong document needs its triggers from the start. */
+	if (mlc_monitor_enabled && mlc_written_is_stored() && strcmp(declaration->rule.consistency, "strong") != 0)
+	{
+		if (mlc_locks_try(store, call))
+			return;
+		call->how = MLC_FOLLOW_ONE_TABLE;
+	}
+	mlc_locks_run(store, call);
+}
+
 /* Redis is sampled before any table is locked, and judged once the query is known to be valid. */
 static Datum
-store_document(const MlcDeclaration *declaration, PGFunction store, FunctionCallInfo fcinfo)
+store_document(const MlcDeclaration *declaration, void (*store) (void *), FunctionCallInfo fcinfo)
 {
 	List	   *doubts = mlc_takeover_sample(&declaration->rule, declaration);
-	List	   *sources;
+	StoreCall	call = {.fcinfo = fcinfo};
 
-	mlc_eviction_survey();
-	sources = (List *) DatumGetPointer(mlc_locks_call(store, fcinfo));
+	store_with_locks(declaration, store, &call);
 	mlc_takeover_check(&declaration->rule, doubts);
 	mlc_eviction_warn(&declaration->rule);
 	tell_missing_indexes(declaration->rule.key);
-	return return_sources(fcinfo, sources);
+	return return_sources(fcinfo, call.sources);
 }
 
-static Datum
-attach_query(PG_FUNCTION_ARGS)
+static void
+attach_query(void *arg)
 {
-	MlcDeclaration declaration = new_document(fcinfo);
+	StoreCall  *call = arg;
+	MlcDeclaration declaration = new_document(call->fcinfo);
 
-	PG_RETURN_POINTER(mlc_document_attach(&declaration));
+	call->sources = mlc_document_attach(&declaration, call->how);
 }
 
 Datum
@@ -162,12 +186,13 @@ mlc_sql_attach_query(PG_FUNCTION_ARGS)
 	return store_document(&declaration, attach_query, fcinfo);
 }
 
-static Datum
-alter_query(PG_FUNCTION_ARGS)
+static void
+alter_query(void *arg)
 {
-	MlcDeclaration declaration = altered_document(fcinfo, true);
+	StoreCall  *call = arg;
+	MlcDeclaration declaration = altered_document(call->fcinfo, true);
 
-	PG_RETURN_POINTER(mlc_document_alter(&declaration));
+	call->sources = mlc_document_alter(&declaration, call->how);
 }
 
 Datum

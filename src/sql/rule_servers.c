@@ -34,7 +34,7 @@ mlc_sql_set_servers(PG_FUNCTION_ARGS)
 	PreventCommandIfReadOnly("set_servers()");
 	mlc_eviction_survey();
 	meetings = mlc_takeover_before();
-	count = mlc_rule_servers_set(key, relid, servers, nservers);
+	count = mlc_rule_servers_set(key, relid, 0, servers, nservers);
 	mlc_takeover_after(meetings);
 	foreach_ptr(MlcRule, rule, mlc_rule_all())
 	{

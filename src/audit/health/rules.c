@@ -22,9 +22,11 @@
 #include "catalog/pg_proc.h"
 #include "catalog/pg_trigger.h"
 #include "ddl/depend.h"
+#include "ddl/drift.h"
 #include "ddl/firing.h"
 #include "ddl/holder.h"
 #include "ddl/identity.h"
+#include "ddl/renamed.h"
 #include "redis/server.h"
 #include "rule/access.h"
 #include "rule/bound.h"
@@ -154,6 +156,41 @@ put_off_obstacle(const MlcRule *rule)
 }
 
 static void
+check_key(List **findings, const MlcRule *rule)
+{
+	char	   *key = mlc_renamed_replaced_key(rule);
+
+	if (key)
+		mlc_finding_add(findings, MLC_FINDING_RULE_DRIFT, rule->key,
+						psprintf("It was attached to %s as '%s'. It has followed a renamed column, and does not use the new column that has the old name.",
+								 table_name(rule->relid), key),
+						psprintf("Drop the renamed column, or deploy your rules again, or attach the rule anew after: %s", mlc_hint_detach(rule)));
+}
+
+static void
+check_text(List **findings, const MlcRule *rule, MlcBoundKind kind)
+{
+	const char *name = mlc_bound_kind_name(kind);
+	MlcDrift	drift;
+
+	if (mlc_holder_is_missing(rule, kind))
+	{
+		mlc_finding_add(findings, MLC_FINDING_NOT_BOUND, rule->key,
+						psprintf("Its %s does not fit the schema, or comes from version 1.0 and is parsed anew for each use.", name),
+						psprintf("%s -- once all that it uses is there; or %s", repair_advice(), mlc_hint_detach_if_unused(rule)));
+		return;
+	}
+	drift = mlc_drift_of(rule, kind);
+	if (!drift.differs && drift.error == NULL)
+		return;
+	mlc_finding_add(findings, MLC_FINDING_RULE_DRIFT, rule->key,
+					drift.differs ? psprintf("Its %s still uses the tables, columns and functions that its text named before a migration.", name) :
+					psprintf("Its %s still works, but its text does not fit the schema: %s.", name, drift.error->message),
+					psprintf("Deploy your rules again, or: SELECT mlcache.alter_rule(%s, %s => %s, %s => '...');",
+							 mlc_hint_regclass(rule->relid), rule->tag ? "tag" : "key", quote_literal_cstr(rule->key), name));
+}
+
+static void
 check_rule(List **findings, MlcRule *rule)
 {
 	Oid			silent = rule->capture == MLC_CAPTURE_TRIGGER ?
@@ -182,12 +219,8 @@ check_rule(List **findings, MlcRule *rule)
 						psprintf("A subscription writes %s, and commits on its publisher are not strong. " MLC_SUBSCRIPTION_STALLS,
 								 table_name(rule->relid)),
 						pstrdup("Make it eventual with mlcache.alter_rule() or alter_query(), and read with min_version."));
-	for (int kind = MLC_BOUND_LOADER; kind <= MLC_BOUND_FILTER; kind++)
-		if (mlc_holder_is_missing(rule, kind))
-			mlc_finding_add(findings, MLC_FINDING_NOT_BOUND, rule->key,
-							psprintf("Its %s does not fit the schema, or comes from version 1.0 and is parsed anew for each use.",
-									 mlc_bound_kind_name(kind)),
-							psprintf("%s -- once all that it uses is there; or %s", repair_advice(), mlc_hint_detach_if_unused(rule)));
+	check_text(findings, rule, MLC_BOUND_LOADER);
+	check_text(findings, rule, MLC_BOUND_FILTER);
 }
 
 static void
@@ -223,7 +256,7 @@ add_ended(List **findings, const MlcEndedRule *rule)
 	mlc_finding_add(findings, MLC_FINDING_LEFT_BEHIND, rule->key,
 					psprintf("%s. No change of %s deletes these keys.", fate, rule->table),
 					psprintf("SELECT mlcache.attach(%s, %s, action => 'delete'); -- or, if they are no longer cached: DELETE FROM mlcache.attached_table WHERE rule = %d%s;",
-							 rule->is_replaced ? quote_literal_cstr(rule->table) : "'...'", quote_literal_cstr(rule->key), rule->id, of_name));
+							 OidIsValid(rule->namesake) ? quote_literal_cstr(rule->table) : "'...'", quote_literal_cstr(rule->key), rule->id, of_name));
 }
 
 static void
@@ -241,8 +274,17 @@ check_deletions(List **findings)
 		mlc_finding_add(findings, MLC_FINDING_UNCONFIRMED, row[0], mlc_unconfirmed_detail(row[1]),
 						mlc_unconfirmed_advice(row[0]));
 	}
-	foreach(lc, mlc_ended_rules())
-		add_ended(findings, lfirst(lc));
+	foreach_ptr(MlcEndedRule, ended, mlc_ended_rules())
+	{
+		MlcRule    *rule = mlc_rule_read(ended->id);
+
+		if (rule && !rule->template->verbatim)
+			mlc_finding_add(findings, MLC_FINDING_RULE_DRIFT, rule->key,
+							psprintf("It has stayed with %s, and another table is %s now.", table_name(rule->relid), ended->table),
+							psprintf("Deploy your rules again, or attach the rule anew after: %s", mlc_hint_detach(rule)));
+		else
+			add_ended(findings, ended);
+	}
 	foreach(lc, mlc_ended_queries())
 	{
 		char	  **row = lfirst(lc);
@@ -258,10 +300,15 @@ List *
 mlc_rules_findings(void)
 {
 	List	   *findings = NIL;
+	Bitmapset  *renamed = mlc_renamed_rules();
 	ListCell   *lc;
 
-	foreach(lc, mlc_rule_every())
-		check_rule(&findings, lfirst(lc));
+	foreach_ptr(MlcRule, rule, mlc_rule_every())
+	{
+		check_rule(&findings, rule);
+		if (bms_is_member(rule->id, renamed))
+			check_key(&findings, rule);
+	}
 	check_deletions(&findings);
 	foreach(lc, mlc_server_all_barred())
 		mlc_finding_add(&findings, MLC_FINDING_BARRED, GetForeignServer(lfirst_oid(lc))->servername,

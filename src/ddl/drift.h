@@ -1,0 +1,27 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/drift.h
+ *	  Finds loaders and filters that no longer mean what their text says.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DDL_DRIFT_H
+#define MLC_DDL_DRIFT_H
+
+#include "postgres.h"
+
+#include "rule/bound.h"
+
+typedef struct MlcDrift
+{
+	bool		differs;		/* the text would be bound otherwise now */
+	ErrorData  *error;			/* or else why it cannot be parsed, or NULL */
+} MlcDrift;
+
+/*
+ * Compares the loader or filter of a table's rule with its text.  It keeps no lock, and finds nothing
+ * while a migration has locked one of the tables.
+ */
+extern MlcDrift mlc_drift_of(const MlcRule *rule, MlcBoundKind kind);
+
+#endif							/* MLC_DDL_DRIFT_H */
