@@ -144,7 +144,7 @@ GRANT DELETE ON mlcache.attached_table TO mlcache_admin;
 CREATE TABLE mlcache.lineage (
 	system_identifier bigint NOT NULL DEFAULT 0,
 	database oid NOT NULL DEFAULT 0,	-- 0: unknown, as after a dump of the schema
-	for_tests boolean NOT NULL DEFAULT false	-- inserted by the user: never a shard
+	for_tests boolean NOT NULL DEFAULT false	-- set by for_tests(): never a shard
 );
 COMMENT ON TABLE mlcache.lineage
 IS 'internal: this database and those that it is a copy of, if they have had rules with the action delete';

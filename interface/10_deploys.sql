@@ -1,4 +1,4 @@
--- Deploying rules from one file.
+-- Deploying rules from one file, and test databases.
 
 -- The rules that the caller may alter, as the entries of a file.  Defaults are left out.
 CREATE VIEW mlcache.rule_entries WITH (security_barrier) AS
@@ -12,7 +12,10 @@ SELECT r.id, r.relation, pg_catalog.jsonb_strip_nulls(pg_catalog.jsonb_build_obj
 		'consistency', nullif(r.consistency, 'eventual'),
 		'on_unreachable', nullif(r.on_unreachable, 'error'),
 		-- Naming "wal" for a table would forbid a later switch to the trigger.
-		'capture', CASE WHEN d.rule IS NULL THEN nullif(r.capture, 'wal') ELSE d.capture END,
+		-- But a rule that deletes and has columns gets the trigger unless it is named.
+		'capture', CASE WHEN d.rule IS NOT NULL THEN d.capture
+			WHEN r.action OPERATOR(pg_catalog.=) 'delete' AND r.columns IS NOT NULL THEN r.capture
+			ELSE nullif(r.capture, 'wal') END,
 		'ttl', r.ttl, 'negative_ttl', r.negative_ttl, 'stale', r.stale,
 		'columns', r.columns, 'filter', r.filter, 'servers', r.servers,
 		'loader', CASE WHEN d.rule IS NULL THEN r.loader END,
@@ -42,3 +45,18 @@ SET IntervalStyle = postgres
 AS $$SELECT coalesce(jsonb_agg(entry ORDER BY id), '[]') FROM mlcache.rule_entries$$;
 COMMENT ON FUNCTION mlcache.export_rules()
 IS 'returns your rules, oldest first, as apply_rules() takes them';
+
+CREATE PROCEDURE mlcache.deploy_rules(rules text, prune boolean DEFAULT false)
+AS 'MODULE_PATHNAME', 'mlc_sql_deploy_rules'
+LANGUAGE C;
+COMMENT ON PROCEDURE mlcache.deploy_rules(text, boolean)
+IS 'checks a file of rules, given as text or in base64, and then commits its changes a few at a time. With prune, it detaches your other rules';
+
+CREATE FUNCTION mlcache.for_tests() RETURNS void
+LANGUAGE sql VOLATILE PARALLEL UNSAFE SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$INSERT INTO mlcache.lineage (for_tests) SELECT true WHERE NOT EXISTS (SELECT FROM mlcache.lineage WHERE for_tests)$$;
+COMMENT ON FUNCTION mlcache.for_tests()
+IS 'marks this database and its future clones as test databases, which leave the keys of other databases alone';
+REVOKE ALL ON FUNCTION mlcache.for_tests() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.for_tests() TO pg_database_owner, mlcache_admin;

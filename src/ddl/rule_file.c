@@ -23,6 +23,7 @@
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
 #include "ddl/check.h"
+#include "ddl/declare.h"
 #include "ddl/document.h"
 #include "ddl/rule_file.h"
 #include "document/view.h"
@@ -145,7 +146,8 @@ read_path(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
 static void
 read_table(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
 {
-	entry->values[field] = entry->canonical[field] = table_oid(string_of(value));
+	entry->table_name = string_of(value);
+	entry->values[field] = entry->canonical[field] = table_oid(entry->table_name);
 	entry->relid = atooid(entry->values[field]);
 	if (!mlc_is_table_owner(entry->relid, GetUserId()))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(entry->relid));
@@ -294,6 +296,12 @@ pattern_of(const MlcFileEntry *entry)
 	return pattern->data;
 }
 
+char *
+mlc_rule_file_identity(Oid relid, bool by_tag, const char *name)
+{
+	return psprintf("%u %s %s", relid, by_tag ? "tag" : "key", name);
+}
+
 static void
 read_entry(void *arg)
 {
@@ -323,7 +331,7 @@ read_entry(void *arg)
 	require(OidIsValid(entry->relid) || entry->values[MLC_ENTRY_QUERY], "\"relation\" or \"query\" is missing");
 	require((key == NULL) != (tag == NULL), "either \"key\" or \"tag\" is expected");
 	complete_fields(entry);
-	entry->identity = psprintf("%u %s %s", entry->relid, key ? "key" : "tag", key ? key : tag);
+	entry->identity = mlc_rule_file_identity(entry->relid, tag != NULL, key ? key : tag);
 	entry->pattern = pattern_of(entry);
 }
 
@@ -355,13 +363,52 @@ mlc_rule_file_differs(const MlcFileEntry *entry, const MlcFileEntry *stored, Mlc
 
 /* ---- errors ---- */
 
-static void
+void
+mlc_rule_file_check_table(const MlcFileEntry *entry)
+{
+	if (entry->table_name && atooid(table_oid(entry->table_name)) != entry->relid)
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("table %s has been replaced during the deploy", entry->table_name)));
+}
+
+static int64
+milliseconds_of(const MlcFileEntry *entry, MlcEntryField field)
+{
+	return entry->values[field] ? milliseconds(entry->values[field]) : 0;
+}
+
+/* The arguments of attach(), without servers. */
+static MlcAttach
+describe(const MlcFileEntry *entry)
+{
+	MlcAttach	attach = {0};
+
+	attach.relid = entry->relid;
+	attach.key = entry->values[MLC_ENTRY_KEY];
+	attach.tag = entry->values[MLC_ENTRY_TAG];
+	attach.consistency = entry->values[MLC_ENTRY_CONSISTENCY];
+	attach.action = entry->values[MLC_ENTRY_ACTION];
+	attach.ttl = milliseconds_of(entry, MLC_ENTRY_TTL);
+	attach.negative_ttl = milliseconds_of(entry, MLC_ENTRY_NEGATIVE_TTL);
+	attach.stale = milliseconds_of(entry, MLC_ENTRY_STALE);
+	attach.loader = entry->values[MLC_ENTRY_LOADER];
+	attach.filter = entry->values[MLC_ENTRY_FILTER];
+	attach.capture = entry->values[MLC_ENTRY_CAPTURE];
+	attach.on_unreachable = entry->values[MLC_ENTRY_ON_UNREACHABLE];
+	if (entry->values[MLC_ENTRY_MERGE])
+		attach.merge = DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(entry->values[MLC_ENTRY_MERGE])));
+	attach.columns = palloc(sizeof(char *) * list_length(entry->elements[MLC_ENTRY_COLUMNS]));
+	foreach_ptr(char, column, entry->elements[MLC_ENTRY_COLUMNS])
+		attach.columns[attach.ncolumns++] = column;
+	return attach;
+}
+
+static MlcRule *
 check_query(MlcFileEntry *entry, const MlcAttach *attach)
 {
-	MlcDeclaration declaration = {.rule = *attach,.query = entry->values[MLC_ENTRY_QUERY]};
+	MlcDeclaration declaration = {.rule = *attach,.query = entry->values[MLC_ENTRY_QUERY],.shape = entry->values[MLC_ENTRY_SHAPE]};
 
-	if (entry->values[MLC_ENTRY_TTL])
-		declaration.rule.ttl = milliseconds(entry->values[MLC_ENTRY_TTL]);
 	declaration.has_reads = entry->values[MLC_ENTRY_READS] != NULL;
 	foreach_ptr(char, relid, entry->elements[MLC_ENTRY_READS])
 		declaration.reads = lappend_oid(declaration.reads, atooid(relid));
@@ -369,6 +416,8 @@ check_query(MlcFileEntry *entry, const MlcAttach *attach)
 	(void) mlc_view_parse_key(attach->key, mlc_template_is_verbatim(attach->action));
 	entry->field = "query";
 	(void) mlc_document_draft_rule(&declaration);
+	entry->field = NULL;
+	return mlc_document_check_alone(&declaration);
 }
 
 static MlcRule *
@@ -393,15 +442,18 @@ check_column(Oid relid, const char *name)
 				 errmsg("column \"%s\" does not exist in \"%s\"", name, get_rel_name(relid))));
 }
 
-static void
+static MlcRule *
 check_table_rule(MlcFileEntry *entry, const MlcAttach *attach)
 {
+	MlcAttach	only_key = {.relid = attach->relid,.key = attach->key,.action = attach->action};
 	MlcRule    *rule;
 
+	entry->field = NULL;
+	mlc_check_sizes(attach);
 	entry->field = "relation";
 	mlc_check_table(entry->relid, attach->key && !mlc_template_is_verbatim(attach->action));
 	entry->field = attach->key ? "key" : "tag";
-	rule = attach->key ? mlc_check_draft(attach) : draft_by_tag(entry);
+	rule = attach->key ? mlc_check_draft(&only_key) : draft_by_tag(entry);
 	for (int i = 0; i < rule->template->ncolumns; i++)
 		check_column(entry->relid, rule->template->columns[i]);
 	entry->field = "columns";
@@ -415,36 +467,62 @@ check_table_rule(MlcFileEntry *entry, const MlcAttach *attach)
 	rule->filter = unconstify(char *, entry->values[MLC_ENTRY_FILTER]);
 	if (rule->filter)
 		(void) mlc_bound_parse(mlc_bound_source(rule, MLC_BOUND_FILTER));
+	entry->field = NULL;
+	rule = mlc_check_alone(attach);
+	entry->field = "merge";
+	if (attach->merge)
+		mlc_declare_check(rule, attach->merge);
+	return rule;
 }
+
+static void
+check_not_empty(MlcFileEntry *entry, MlcEntryField field)
+{
+	entry->field = fields[field].name;
+	require(entry->values[field] == NULL || entry->elements[field] != NIL, "the array must not be empty");
+}
+
+typedef struct EntryCheck
+{
+	MlcFileEntry *entry;
+	const MlcRule *former;
+	MlcRule    *rule;			/* the result */
+} EntryCheck;
 
 static void
 check_fields(void *arg)
 {
-	MlcFileEntry *entry = arg;
-	MlcAttach	attach = {.relid = entry->relid,.key = entry->values[MLC_ENTRY_KEY],.action = entry->values[MLC_ENTRY_ACTION]};
+	EntryCheck *check = arg;
+	MlcFileEntry *entry = check->entry;
+	MlcAttach	attach = describe(entry);
 
+	attach.former = check->former;
 	entry->field = "action";
 	(void) mlc_check_parse_action(attach.action);
-	entry->field = "servers";
+	check_not_empty(entry, MLC_ENTRY_COLUMNS);
+	check_not_empty(entry, MLC_ENTRY_SERVERS);
 	foreach_ptr(char, server, entry->elements[MLC_ENTRY_SERVERS])
 		(void) get_foreign_server_oid(server, false);
 	if (entry->values[MLC_ENTRY_QUERY])
-		check_query(entry, &attach);
+		check->rule = check_query(entry, &attach);
 	else
-		check_table_rule(entry, &attach);
+		check->rule = check_table_rule(entry, &attach);
 	entry->field = NULL;
 }
 
 static void
-check_and_unlock(void *entry)
+check_and_unlock(void *check)
 {
-	mlc_dry_run(check_fields, entry);
+	mlc_dry_run(check_fields, check);
 }
 
-void
-mlc_rule_file_check(MlcFileEntry *entry)
+MlcRule *
+mlc_rule_file_check(MlcFileEntry *entry, const MlcRule *former)
 {
-	mlc_rule_file_run(entry, check_and_unlock, entry);
+	EntryCheck	check = {.entry = entry,.former = former};
+
+	mlc_rule_file_run(entry, check_and_unlock, &check);
+	return check.rule;
 }
 
 void
@@ -452,7 +530,7 @@ mlc_rule_file_run(MlcFileEntry *entry, void (*work) (void *), void *arg)
 {
 	int			nestlevel = use_path(entry->values[MLC_ENTRY_SEARCH_PATH]);
 	ErrorData  *error = mlc_subxact_try_pure(work, arg);
-	const char *name = entry->values[entry->values[MLC_ENTRY_KEY] ? MLC_ENTRY_KEY : MLC_ENTRY_TAG];
+	const char *name = mlc_rule_file_name(entry);
 	const char *place;
 
 	AtEOXact_GUC(true, nestlevel);

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "model/rule.h"
 #include "nodes/pg_list.h"
 #include "utils/jsonb.h"
 
@@ -42,6 +43,8 @@ typedef struct MlcFileEntry
 {
 	int			number;			/* from 1; 0 for a stored rule */
 	Oid			relid;			/* the table, or the view of a stored query */
+	int32		rule;			/* the id of a stored rule */
+	const char *table_name;		/* as it is written; NULL for a query */
 	const char *identity;		/* the same for two entries of one rule */
 	const char *pattern;		/* the same for rules that share their keys */
 	const char *field;			/* the one being read or checked, or NULL */
@@ -56,7 +59,17 @@ typedef struct MlcFileEntry
 	List	   *elements[MLC_ENTRY_FIELDS];
 } MlcFileEntry;
 
+/* The key or the tag. */
+static inline const char *
+mlc_rule_file_name(const MlcFileEntry *entry)
+{
+	return entry->values[entry->values[MLC_ENTRY_KEY] ? MLC_ENTRY_KEY : MLC_ENTRY_TAG];
+}
+
 extern const char *mlc_rule_file_field_name(MlcEntryField field);
+
+/* The identity of an entry with this table, and this key or tag. */
+extern char *mlc_rule_file_identity(Oid relid, bool by_tag, const char *name);
 
 /* Reads one entry, and finds its tables by the current search_path.  Raises 22023 if it is no rule. */
 extern MlcFileEntry *mlc_rule_file_read(JsonbValue *object, int number);
@@ -64,8 +77,14 @@ extern MlcFileEntry *mlc_rule_file_read(JsonbValue *object, int number);
 /* Do an entry of a file and its stored rule differ in this field? */
 extern bool mlc_rule_file_differs(const MlcFileEntry *entry, const MlcFileEntry *stored, MlcEntryField field);
 
-/* Raises those errors of attaching that are due to one field, and so can name it.  Keeps no lock. */
-extern void mlc_rule_file_check(MlcFileEntry *entry);
+/*
+ * Raises those errors of attaching that are due to the entry alone, and names the field where it can.
+ * former is the rule that is to be altered, or NULL.  Returns the rule as it would be.  Keeps no lock.
+ */
+extern MlcRule *mlc_rule_file_check(MlcFileEntry *entry, const MlcRule *former);
+
+/* Raises 40001 if the name of the entry's table has come to mean another table. */
+extern void mlc_rule_file_check_table(const MlcFileEntry *entry);
 
 /* Runs work under the entry's search_path.  An error's message gets the entry and its current field in front. */
 extern void mlc_rule_file_run(MlcFileEntry *entry, void (*work) (void *), void *arg);

@@ -9,7 +9,7 @@
  * Only the copy finds the other there, so this never keeps the original out.
  *
  * A database that is built from migrations cannot be told from a shard.  So the user marks it, or
- * its template, with a row "for_tests".  It then counts as a copy of every other database.
+ * its template, with for_tests().  It then counts as a copy of every other database.
  *
  * Locks: rows are only added, unless a copy stops being one.  So migrations do not wait here.
  *

@@ -1,277 +1,60 @@
 /*-------------------------------------------------------------------------
  *
  * sql/deploy.c
- *	  SQL: apply_rules.
+ *	  SQL: apply_rules, deploy_rules.
  *
- * It compares a file with the caller's rules, and calls attach() and its kin for what differs.
- * It calls them through SQL, so whoever has been denied one of them is denied it here too.
+ * Both take the steps of a plan (ddl/deploy_plan.h) by calling attach() and its kin.  They call
+ * them through SQL, so whoever has been denied one of them is denied it here too.
  *
- * Locks: deploys take turns, each until its transaction ends, and plan after the wait.  All steps
- * give way together (ddl/locks.h).  Otherwise one that waits for its table would block the
- * writers of all tables before it.  A rule that stays as it is locks no table.
+ * Locks: deploys take turns, and plan after the wait.  A rule that stays as it is blocks nobody.
+ * apply_rules() keeps its turn until the transaction ends, and all its steps give way together
+ * (ddl/locks.h).  Otherwise one that waits for its table would block the writers of all tables
+ * before it.  deploy_rules() keeps its turn across its commits, and needs only one step's locks
+ * at a time.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "audit/health/takeover.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_proc.h"
+#include "ddl/deploy_plan.h"
+#include "ddl/file_text.h"
 #include "ddl/locks.h"
-#include "ddl/rule_file.h"
+#include "ddl/renamed.h"
+#include "ddl/rule_servers.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "rule/ended.h"
 #include "rule/spi.h"
 #include "rule/template.h"
 #include "storage/lmgr.h"
+#include "tcop/pquery.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_apply_rules);
-
-typedef enum DeployChange
-{
-	DEPLOY_KEEP,
-	DEPLOY_EXTRA,
-	DEPLOY_ATTACH,
-	DEPLOY_ALTER,
-	DEPLOY_DETACH
-} DeployChange;
+PG_FUNCTION_INFO_V1(mlc_sql_deploy_rules);
 
 static const char *const change_names[] = {"keep", "extra", "attach", "alter", "detach"};
-
-typedef struct DeployStep
-{
-	DeployChange change;
-	MlcFileEntry *entry;		/* of the file, or else the stored rule */
-	MlcFileEntry *stored;		/* the rule that the entry stands for, or NULL */
-	int			age;			/* of that rule: 1 for the newest, 0 for none */
-	Bitmapset  *differing;		/* its fields */
-} DeployStep;
 
 typedef struct Deploy
 {
 	Jsonb	   *file;
 	bool		prune;
 	List	   *steps;
+	int			changes;		/* of deploy_rules(): how many it has to make */
+	int			committed;		/* and how many it has made */
 } Deploy;
 
-/* ---- the plan ---- */
-
-static DeployStep *
-new_step(DeployChange change, MlcFileEntry *entry)
-{
-	DeployStep *step = palloc0(sizeof(DeployStep));
-
-	step->change = change;
-	step->entry = entry;
-	return step;
-}
-
-/* The entries of the caller's rules, newest first, from a new snapshot. */
-static List *
-stored_entries(void)
-{
-	MemoryContext caller = CurrentMemoryContext;
-	List	   *entries = NIL;
-
-	SPI_connect();
-	if (SPI_execute("SELECT entry, relation FROM mlcache.rule_entries ORDER BY id DESC", false, 0) != SPI_OK_SELECT)
-		elog(ERROR, "could not read the cache rules");
-	MemoryContextSwitchTo(caller);
-	for (uint64 i = 0; i < SPI_processed; i++)
-	{
-		Datum		values[2];
-		bool		nulls[2];
-		JsonbValue	object;
-		MlcFileEntry *entry;
-
-		heap_deform_tuple(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, values, nulls);
-		JsonbToJsonbValue(DatumGetJsonbP(values[0]), &object);
-		entry = mlc_rule_file_read(&object, 0);
-		entry->relid = DatumGetObjectId(values[1]);
-		entries = lappend(entries, entry);
-	}
-	SPI_finish();
-	return entries;
-}
-
-static int
-compare_identities(const ListCell *a, const ListCell *b)
-{
-	return strcmp(((DeployStep *) lfirst(a))->entry->identity, ((DeployStep *) lfirst(b))->entry->identity);
-}
-
-/* Returns the steps of a file sorted for find_step(), and refuses two for one rule. */
-static List *
-sort_steps(List *steps)
-{
-	List	   *sorted = list_copy(steps);
-	const MlcFileEntry *previous = NULL;
-
-	list_sort(sorted, compare_identities);
-	foreach_ptr(DeployStep, step, sorted)
-	{
-		const MlcFileEntry *entry = step->entry;
-		MlcEntryField field = entry->values[MLC_ENTRY_KEY] ? MLC_ENTRY_KEY : MLC_ENTRY_TAG;
-
-		if (previous && strcmp(previous->identity, entry->identity) == 0)
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("entry %d repeats the %s '%s' of entry %d", Max(entry->number, previous->number),
-							mlc_rule_file_field_name(field), entry->values[field], Min(entry->number, previous->number))));
-		previous = entry;
-	}
-	return sorted;
-}
-
-static int
-compare_with_step(const void *identity, const void *cell)
-{
-	return strcmp(identity, ((DeployStep *) lfirst((const ListCell *) cell))->entry->identity);
-}
-
-static DeployStep *
-find_step(List *sorted, const char *identity)
-{
-	const ListCell *cell = NULL;
-
-	if (sorted != NIL)
-		cell = bsearch(identity, list_head(sorted), list_length(sorted), sizeof(ListCell), compare_with_step);
-	return cell ? lfirst(cell) : NULL;
-}
-
-static void
-compare_with_stored(DeployStep *step, MlcFileEntry *stored, int age)
-{
-	for (int field = 0; field < MLC_ENTRY_FIELDS; field++)
-	{
-		if (mlc_rule_file_differs(step->entry, stored, field))
-			step->differing = bms_add_member(step->differing, field);
-	}
-	if (bms_is_member(MLC_ENTRY_MERGE, step->differing))
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("entry %d, field \"merge\": merge rules cannot be altered", step->entry->number),
-				 errhint("Detach the rule first.")));
-	step->change = step->differing ? DEPLOY_ALTER : DEPLOY_KEEP;
-	step->stored = stored;
-	step->age = age;
-}
-
-/* The oldest rule of a key loads it.  After a swap of tables, reads would come from the old one. */
-static void
-check_not_shadowed(const MlcFileEntry *entry, List *extras)
-{
-	const char *key = entry->values[MLC_ENTRY_KEY];
-
-	CHECK_FOR_INTERRUPTS();
-	if (key == NULL || mlc_template_is_verbatim(entry->values[MLC_ENTRY_ACTION]))
-		return;
-	foreach_ptr(DeployStep, extra, extras)
-	{
-		if (strcmp(entry->pattern, extra->entry->pattern) == 0)
-			ereport(ERROR,
-					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("entry %d, field \"key\": a rule that is not in the file would load '%s' from \"%s\"",
-							entry->number, key, get_rel_name(extra->entry->relid)),
-					 errhint("Add that rule to the file, or pass prune => true.")));
-	}
-}
-
-static bool
-changes_whether(const DeployStep *step, MlcEntryField field, const char *value)
-{
-	return (strcmp(step->entry->values[field], value) == 0) != (strcmp(step->stored->values[field], value) == 0);
-}
-
-/*
- * Must this stored rule be attached anew, for the sake of the first entry with its keys?  It must
- * if it would load them in that one's place, or changes an option on which both must agree.  Merely
- * sorting a file does not take the keys from a loader.
- */
-static bool
-is_in_the_way(const DeployStep *step, const DeployStep *first)
-{
-	const char *const *values = first->entry->values;
-	bool		is_to_load = first->stored == NULL || values[MLC_ENTRY_LOADER] || values[MLC_ENTRY_QUERY];
-
-	if (is_to_load && step->age > first->age && !mlc_template_is_verbatim(values[MLC_ENTRY_ACTION]))
-		return true;
-	return changes_whether(step, MLC_ENTRY_ACTION, "delete") || changes_whether(step, MLC_ENTRY_CONSISTENCY, "strong") ||
-		changes_whether(step, MLC_ENTRY_ON_UNREACHABLE, "degrade");
-}
-
-static int
-compare_patterns(const ListCell *a, const ListCell *b)
-{
-	const MlcFileEntry *left = ((DeployStep *) lfirst(a))->entry;
-	const MlcFileEntry *right = ((DeployStep *) lfirst(b))->entry;
-	int			order = strcmp(left->pattern, right->pattern);
-
-	return order != 0 ? order : left->number - right->number;
-}
-
-/* Has those rules attached anew, and returns the steps that detach them.  Rules that merge stay. */
-static List *
-renew_sharers(List *listed)
-{
-	List	   *sorted = list_copy(listed);
-	List	   *detaching = NIL;
-	const DeployStep *first = NULL;
-
-	list_sort(sorted, compare_patterns);
-	foreach_ptr(DeployStep, step, sorted)
-	{
-		if (first == NULL || strcmp(first->entry->pattern, step->entry->pattern) != 0)
-			first = step;
-		else if (step->stored && step->stored->values[MLC_ENTRY_MERGE] == NULL && is_in_the_way(step, first))
-		{
-			step->change = DEPLOY_ATTACH;
-			step->differing = NULL;
-			detaching = lappend(detaching, new_step(DEPLOY_DETACH, step->stored));
-		}
-	}
-	return detaching;
-}
-
-/* Rules that the file lacks come first, since detaching frees their templates. */
-static void
-make_plan(Deploy *deploy)
-{
-	List	   *listed = NIL;
-	List	   *unlisted = NIL;
-	List	   *sorted;
-	int			age = 0;
-
-	for (int i = 0; i < (int) JB_ROOT_COUNT(deploy->file); i++)
-	{
-		JsonbValue *object = getIthJsonbValueFromContainer(&deploy->file->root, i);
-
-		listed = lappend(listed, new_step(DEPLOY_ATTACH, mlc_rule_file_read(object, i + 1)));
-	}
-	sorted = sort_steps(listed);
-	foreach_ptr(MlcFileEntry, stored, stored_entries())
-	{
-		DeployStep *step = find_step(sorted, stored->identity);
-
-		if (step)
-			compare_with_stored(step, stored, ++age);
-		else
-			unlisted = lappend(unlisted, new_step(deploy->prune ? DEPLOY_DETACH : DEPLOY_EXTRA, stored));
-	}
-	foreach_ptr(DeployStep, step, listed)
-	{
-		if (step->change == DEPLOY_ATTACH && !deploy->prune)
-			check_not_shadowed(step->entry, unlisted);
-	}
-	deploy->steps = list_concat(list_concat(unlisted, renew_sharers(listed)), listed);
-}
-
-/* ---- its steps ---- */
+/* ---- steps ---- */
 
 static void
 call(const char *function, const char *arguments)
@@ -283,19 +66,19 @@ call(const char *function, const char *arguments)
 }
 
 static bool
-is_argument_of(DeployChange change, MlcEntryField field)
+is_argument_of(MlcDeployChange change, MlcEntryField field)
 {
 	if (field == MLC_ENTRY_SEARCH_PATH)
 		return false;
-	if (change == DEPLOY_DETACH)
+	if (change == MLC_DEPLOY_DETACH)
 		return field == MLC_ENTRY_RELATION || field == MLC_ENTRY_KEY || field == MLC_ENTRY_TAG;
-	if (change == DEPLOY_ALTER)
+	if (change == MLC_DEPLOY_ALTER)
 		return field != MLC_ENTRY_MERGE && field != MLC_ENTRY_SERVERS;
 	return true;
 }
 
 static char *
-arguments_of(const DeployStep *step)
+arguments_of(const MlcDeployStep *step)
 {
 	StringInfo	arguments = makeStringInfo();
 
@@ -310,17 +93,38 @@ arguments_of(const DeployStep *step)
 	return arguments->data;
 }
 
+static Oid
+function_oid(const char *signature)
+{
+	return DatumGetObjectId(DirectFunctionCall1(regprocedurein, CStringGetDatum(signature)));
+}
+
+/* The SQL function cannot tell a key from a tag of the same spelling. */
+static void
+set_servers(const MlcDeployStep *step)
+{
+	Oid			function = function_oid("mlcache.set_servers(pg_catalog.text, pg_catalog.name[], pg_catalog.regclass)");
+	List	   *names = step->entry->elements[MLC_ENTRY_SERVERS];
+	char	  **servers = palloc(sizeof(char *) * list_length(names));
+	int			nservers = 0;
+	MlcMeetings *meetings;
+
+	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(function), CStringGetTextDatum("EXECUTE"))))
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, "set_servers");
+	mlc_segment_require();
+	foreach_ptr(char, name, names)
+		servers[nservers++] = name;
+	meetings = mlc_takeover_before();
+	(void) mlc_rule_servers_set(mlc_rule_file_name(step->entry), InvalidOid, step->stored->rule, servers, nservers);
+	mlc_takeover_after(meetings);
+}
+
 /* A change of servers alone needs no purge of those that stay. */
 static void
-alter(const DeployStep *step, bool is_query)
+alter(const MlcDeployStep *step, bool is_query)
 {
-	const char *const *values = step->entry->values;
-	const char *name = values[values[MLC_ENTRY_KEY] ? MLC_ENTRY_KEY : MLC_ENTRY_TAG];
-	const char *servers = values[MLC_ENTRY_SERVERS];
-
 	if (bms_is_member(MLC_ENTRY_SERVERS, step->differing))
-		call("set_servers", psprintf("%s, %s, '%u'", quote_literal_cstr(name),
-									 servers ? quote_literal_cstr(servers) : "NULL", step->stored->relid));
+		set_servers(step);
 	if (!bms_equal(step->differing, bms_make_singleton(MLC_ENTRY_SERVERS)))
 		call(is_query ? "alter_query" : "alter_rule",
 			 psprintf("%s, reset => '{ttl,negative_ttl,stale,capture,%s}'", arguments_of(step),
@@ -330,16 +134,42 @@ alter(const DeployStep *step, bool is_query)
 static void
 take_step(void *arg)
 {
-	const DeployStep *step = arg;
+	const MlcDeployStep *step = arg;
 	bool		is_query = step->entry->values[MLC_ENTRY_QUERY] != NULL;
 
-	if (step->change == DEPLOY_ATTACH)
+	if (step->change == MLC_DEPLOY_ATTACH)
 		call(is_query ? "attach_query" : "attach", arguments_of(step));
-	else if (step->change == DEPLOY_DETACH)
+	else if (step->change == MLC_DEPLOY_DETACH)
 		call(is_query ? "detach_query" : "detach", arguments_of(step));
-	else if (step->change == DEPLOY_ALTER)
+	else if (step->change == MLC_DEPLOY_ALTER)
 		alter(step, is_query);
+	if (step->keeps_column)
+	{
+		MlcRule    *rule = mlc_rule_read(step->stored->rule);
+
+		if (rule)
+			mlc_renamed_keep_key(rule);
+	}
 }
+
+/* The turn is a lock on a part of apply_rules(), which no statement can take. */
+static LOCKTAG
+turn_tag(void)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_OBJECT(tag, MyDatabaseId, ProcedureRelationId, function_oid("mlcache.apply_rules(pg_catalog.jsonb, boolean, boolean)"), 1);
+	return tag;
+}
+
+static void
+take_turn(const LOCKTAG *turn, bool across_commits)
+{
+	(void) LockAcquire(turn, ExclusiveLock, across_commits, false);
+	AcceptInvalidationMessages();
+}
+
+/* ---- apply_rules ---- */
 
 /* Each attempt plans anew, since it may have waited for a migration. */
 static void
@@ -347,22 +177,18 @@ plan_and_apply(void *arg)
 {
 	Deploy	   *deploy = arg;
 
-	make_plan(deploy);
-	foreach_ptr(DeployStep, step, deploy->steps)
-	{
-		if (step->change == DEPLOY_ATTACH || step->change == DEPLOY_ALTER)
-			mlc_rule_file_check(step->entry);
-	}
-	foreach_ptr(DeployStep, step, deploy->steps)
+	deploy->steps = mlc_deploy_plan(deploy->file, deploy->prune);
+	foreach_ptr(MlcDeployStep, step, deploy->steps)
 		mlc_rule_file_run(step->entry, take_step, step);
 	if (deploy->prune)
 		mlc_ended_prune();
 }
 
-/* The turn is a lock on a part of the function, which no statement can take. */
 static void
-apply_in_turn(Deploy *deploy, Oid function)
+apply_in_turn(Deploy *deploy)
 {
+	LOCKTAG		turn = turn_tag();
+
 	PreventCommandIfReadOnly("apply_rules()");
 	if (IsolationUsesXactSnapshot())
 		ereport(ERROR,
@@ -370,33 +196,16 @@ apply_in_turn(Deploy *deploy, Oid function)
 				 errmsg("apply_rules() needs READ COMMITTED"),
 				 errdetail("The transaction's snapshot may lack the rules of another deploy."),
 				 errhint("BEGIN ISOLATION LEVEL READ COMMITTED;")));
-	LockDatabaseObject(ProcedureRelationId, function, 1, ExclusiveLock);
+	take_turn(&turn, false);
 	mlc_locks_run(plan_and_apply, deploy);
 
 	/* A role without rules must not be able to hold up the others. */
 	if (deploy->steps == NIL)
-		UnlockDatabaseObject(ProcedureRelationId, function, 1, ExclusiveLock);
-}
-
-/* ---- the result ---- */
-
-/* An entry that loses its action by mistake gets the default. */
-static void
-warn_of_lost_actions(List *steps)
-{
-	foreach_ptr(DeployStep, step, steps)
-	{
-		const MlcFileEntry *entry = step->entry;
-
-		if (step->stored && changes_whether(step, MLC_ENTRY_ACTION, "delete") && strcmp(entry->values[MLC_ENTRY_ACTION], "invalidate") == 0)
-			ereport(WARNING,
-					(errmsg("entry %d changes the action of '%s' from delete to invalidate", entry->number, entry->values[MLC_ENTRY_KEY]),
-					 errhint("If your application stores these keys, they can stay stale without \"action\": \"delete\".")));
-	}
+		(void) LockRelease(&turn, ExclusiveLock, false);
 }
 
 static char *
-options_of(const DeployStep *step)
+options_of(const MlcDeployStep *step)
 {
 	StringInfo	names = makeStringInfo();
 
@@ -413,7 +222,7 @@ return_steps(FunctionCallInfo fcinfo, List *steps)
 
 	InitMaterializedSRF(fcinfo, 0);
 	columns = TupleDescGetAttInMetadata(rsinfo->setDesc);
-	foreach_ptr(DeployStep, step, steps)
+	foreach_ptr(MlcDeployStep, step, steps)
 	{
 		const char *const *values = step->entry->values;
 		const char *row[] = {
@@ -434,13 +243,165 @@ mlc_sql_apply_rules(PG_FUNCTION_ARGS)
 		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("prune and dry_run must not be null")));
 	deploy.file = PG_ARGISNULL(0) ? NULL : PG_GETARG_JSONB_P(0);
 	deploy.prune = PG_GETARG_BOOL(1);
-	if (deploy.file == NULL || !JB_ROOT_IS_ARRAY(deploy.file) || JB_ROOT_IS_SCALAR(deploy.file))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("rules must be a JSON array")));
 	if (PG_GETARG_BOOL(2))
-		make_plan(&deploy);
+		deploy.steps = mlc_deploy_plan(deploy.file, deploy.prune);
 	else
-		apply_in_turn(&deploy, fcinfo->flinfo->fn_oid);
-	warn_of_lost_actions(deploy.steps);
+		apply_in_turn(&deploy);
+	mlc_deploy_warn(deploy.steps);
 	return_steps(fcinfo, deploy.steps);
 	return (Datum) 0;
+}
+
+/* ---- deploy_rules ---- */
+
+/* Commits, and goes on at READ COMMITTED, whatever the session's default is. */
+static void
+commit(void)
+{
+	SPI_commit();
+	(void) set_config_option("transaction_isolation", "read committed", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	EnsurePortalSnapshotExists();
+}
+
+static void
+tell_progress(void *arg)
+{
+	const Deploy *deploy = arg;
+	int			category = ERRCODE_TO_CATEGORY(geterrcode());
+
+	if (category != ERRCODE_SUCCESSFUL_COMPLETION && category != ERRCODE_WARNING)
+		errcontext("deploy_rules() has committed %d of %d changes, and can be called again", deploy->committed, deploy->changes);
+}
+
+static void
+tell_change(const MlcDeployStep *step)
+{
+	const MlcFileEntry *entry = step->entry;
+	const char *rule = entry->table_name ?
+	psprintf("%s '%s' of %s", entry->values[MLC_ENTRY_KEY] ? "key" : "tag", mlc_rule_file_name(entry), entry->table_name) :
+	psprintf("query '%s'", mlc_rule_file_name(entry));
+
+	if (step->change == MLC_DEPLOY_ATTACH)
+		ereport(NOTICE, (errmsg("attached %s", rule)));
+	else if (step->change == MLC_DEPLOY_ALTER)
+		ereport(NOTICE, (errmsg("altered %s: %s", rule, options_of(step))));
+	else
+		ereport(NOTICE, (errmsg("detached %s", rule)));
+}
+
+/* The plan is older than the step, which may also have waited for a migration. */
+static void
+take_planned_step(void *arg)
+{
+	const MlcDeployStep *step = arg;
+
+	take_step(arg);
+	if (step->change != MLC_DEPLOY_DETACH)
+		mlc_rule_file_check_table(step->entry);
+}
+
+static void
+take_planned_steps(void *steps)
+{
+	foreach_ptr(MlcDeployStep, step, (List *) steps)
+		mlc_rule_file_run(step->entry, take_planned_step, step);
+}
+
+static void
+commit_steps(Deploy *deploy, List *steps)
+{
+	commit();
+	foreach_ptr(MlcDeployStep, step, steps)
+	{
+		if (!mlc_deploy_step_changes(step))
+			continue;
+		deploy->committed++;
+		tell_change(step);
+	}
+}
+
+/* Would readers notice if these steps, whose rules share their keys, were committed one by one? */
+static bool
+belong_together(List *group)
+{
+	if (list_length(group) == 1)
+		return false;
+	foreach_ptr(MlcDeployStep, step, group)
+	{
+		/* New rules that only delete are each right without the others. */
+		if (step->change != MLC_DEPLOY_ATTACH || !mlc_template_is_verbatim(step->entry->values[MLC_ENTRY_ACTION]))
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Writers that take the group's tables in both orders never leave them free together.  Then the steps
+ * go one by one.  Each purges the keys, so the last removes whatever was cached in between.
+ */
+static void
+deploy_group(Deploy *deploy, List *group)
+{
+	if (belong_together(group) && mlc_locks_try(take_planned_steps, group))
+	{
+		commit_steps(deploy, group);
+		return;
+	}
+	foreach_ptr(MlcDeployStep, step, group)
+	{
+		take_planned_steps(list_make1(step));
+		commit_steps(deploy, list_make1(step));
+	}
+}
+
+static void
+deploy_steps(Deploy *deploy)
+{
+	ErrorContextCallback callback = {error_context_stack, tell_progress, deploy};
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache deploy", ALLOCSET_DEFAULT_SIZES);
+
+	foreach_ptr(MlcDeployStep, step, deploy->steps)
+		deploy->changes += mlc_deploy_step_changes(step);
+	error_context_stack = &callback;
+	foreach_ptr(List, group, mlc_deploy_groups(deploy->steps))
+	{
+		MemoryContext old = MemoryContextSwitchTo(context);
+
+		deploy_group(deploy, group);
+		MemoryContextSwitchTo(old);
+		MemoryContextReset(context);
+	}
+	error_context_stack = callback.previous;
+}
+
+/* mlcache.deploy_rules(rules, prune) is a procedure.  An error ends its turn, since an abort releases all locks. */
+Datum
+mlc_sql_deploy_rules(PG_FUNCTION_ARGS)
+{
+	Deploy		deploy = {0};
+	LOCKTAG		turn = turn_tag();
+
+	if (fcinfo->context == NULL || !IsA(fcinfo->context, CallContext) || castNode(CallContext, fcinfo->context)->atomic)
+		ereport(ERROR,
+				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
+				 errmsg("deploy_rules() cannot run inside a transaction block"),
+				 errhint("Send the CALL by itself, or use mlcache.apply_rules(), which applies a file in one transaction.")));
+	if (PG_ARGISNULL(0) || PG_ARGISNULL(1))
+		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("rules and prune must not be null")));
+	PreventCommandIfReadOnly("deploy_rules()");
+	SPI_connect_ext(SPI_OPT_NONATOMIC);
+	deploy.file = mlc_file_text_parse(text_to_cstring(PG_GETARG_TEXT_PP(0)));
+	deploy.prune = PG_GETARG_BOOL(1);
+	commit();
+	take_turn(&turn, true);
+	deploy.steps = mlc_deploy_plan(deploy.file, deploy.prune);
+	mlc_deploy_warn(deploy.steps);
+	commit();
+	deploy_steps(&deploy);
+	if (deploy.prune)
+		mlc_ended_prune();
+	commit();
+	(void) LockRelease(&turn, ExclusiveLock, true);
+	SPI_finish();
+	PG_RETURN_VOID();
 }

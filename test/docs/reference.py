@@ -46,12 +46,12 @@ TABLES = ("site_audits", "detached")  # those that users read
 OBJECTS = f"""
 SELECT * FROM (
     SELECT proname::text AS name, oid, obj_description(oid, 'pg_proc') AS comment,
-        pg_get_function_arguments(oid), pg_get_function_result(oid)
+        pg_get_function_arguments(oid), coalesce(pg_get_function_result(oid), 'void'), prokind = 'p'
     FROM pg_proc WHERE pronamespace = 'mlcache'::regnamespace
     UNION ALL
     SELECT relname, oid, obj_description(oid, 'pg_class'), NULL,
         (SELECT string_agg(attname || ' ' || format_type(atttypid, NULL), ', ' ORDER BY attnum)
-         FROM pg_attribute WHERE attrelid = pg_class.oid AND attnum > 0)
+         FROM pg_attribute WHERE attrelid = pg_class.oid AND attnum > 0), false
     FROM pg_class WHERE relnamespace = 'mlcache'::regnamespace
         AND (relkind = 'v' OR relname IN {TABLES})) objects
 WHERE comment NOT LIKE 'internal: %' ORDER BY oid"""
@@ -68,7 +68,7 @@ def topics_by_name() -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for file in sorted(TOP.glob("interface/*.sql")):
         topic = file.stem.partition("_")[2].replace("rule_tables", "rules")
-        for name in re.findall(r"^CREATE (?:FUNCTION|VIEW|TABLE) mlcache\.(\w+)",
+        for name in re.findall(r"^CREATE (?:FUNCTION|PROCEDURE|VIEW|TABLE) mlcache\.(\w+)",
                                file.read_text(), re.M):
             found.setdefault(name, []).append(topic)
     return found
@@ -96,7 +96,7 @@ def objects(cursor: Any) -> Iterator[str]:
     entries: dict[str, list[str]] = {topic: [] for topic in TOPICS}
     last = ""
     cursor.execute(OBJECTS)
-    for name, _, comment, arguments, result in cursor.fetchall():
+    for name, _, comment, arguments, result, is_procedure in cursor.fetchall():
         sentence = comment if re.match(r"\w+\(", comment) else comment[0].upper() + comment[1:]
         sentence = re.sub(r"[\w.]+\([^()]*\)|\$\d|\\o \S+|mlcache\.\w+|\w*[_*][\w*]*",
                           r"`\g<0>`", sentence)
@@ -106,8 +106,11 @@ def objects(cursor: Any) -> Iterator[str]:
             columns = {column.split()[0] for column in result.split(", ")}
             sentence += f" See [its columns]({link_to_columns(name, columns)})."
         heading, last = "" if name == last else f"### {name}\n\n", name
+        if is_procedure:
+            arguments = re.sub(r"\bIN ", "", arguments)
+        call = signature(f"CALL {name}" if is_procedure else name, arguments, result)
         entries[topics[name].pop(0)].append(
-            f"{heading}```\n{signature(name, arguments, result)}\n```\n\n{sentence}\n")
+            f"{heading}```\n{call}\n```\n\n{sentence}\n")
     for topic, (heading, page) in TOPICS.items():
         yield f"## {heading}\n\nSee [{page.removeprefix('../')}]({page}).\n"
         yield from entries[topic]

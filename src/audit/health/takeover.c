@@ -464,6 +464,22 @@ stored_rule(const MlcAttach *attach)
 	return mlc_document_rule(attach->key);
 }
 
+static bool
+is_refused(const MlcRule *rule, const TakeoverSample *sample)
+{
+	if (!rule->template->verbatim || !has_text(sample) || !sample->is_plain)
+		return false;
+	if (!can_hold(rule) || sample->attach->former)
+		return true;
+
+	/*
+	 * The empty tables of a test database say nothing about the keys that
+	 * another has cached.
+	 */
+	mlc_lineage_load();
+	return !mlc_lineage_is_for_tests();
+}
+
 void
 mlc_takeover_check(const MlcAttach *attach, List *doubts)
 {
@@ -486,7 +502,7 @@ mlc_takeover_check(const MlcAttach *attach, List *doubts)
 			mlc_unmatched_warn(sample->unmatched);
 		else if (sample->message == NULL)
 			suggest_delete(sample);
-		else if (rule->template->verbatim && has_text(sample) && sample->is_plain)
+		else if (is_refused(rule, sample))
 			report(ERROR, sample);
 		else if (can_hold(rule) && attach->former == NULL)
 			hold(rule, sample);

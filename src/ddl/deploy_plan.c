@@ -1,0 +1,454 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/deploy_plan.c
+ *	  Compares a file of rules with the stored ones, and checks the changes.
+ *
+ * A rule that equals its entry is still changed if a migration has given its text another
+ * meaning.  So a file gives the same rules as it would in a new database.
+ *
+ * Locks: tables are locked only against migrations, and only while an entry is parsed.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/list.h"
+#include "ddl/check.h"
+#include "ddl/deploy_plan.h"
+#include "ddl/document.h"
+#include "ddl/drift.h"
+#include "ddl/renamed.h"
+#include "miscadmin.h"
+#include "rule/ended.h"
+#include "rule/spi.h"
+#include "rule/template.h"
+#include "utils/lsyscache.h"
+
+/* ---- entries and their rules ---- */
+
+static MlcDeployStep *
+new_step(MlcDeployChange change, MlcFileEntry *entry)
+{
+	MlcDeployStep *step = palloc0(sizeof(MlcDeployStep));
+
+	step->change = change;
+	step->entry = entry;
+	return step;
+}
+
+/* The entries of the caller's rules, newest first, from a new snapshot. */
+static List *
+stored_entries(void)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	List	   *entries = NIL;
+
+	SPI_connect();
+	if (SPI_execute("SELECT entry, relation, id FROM mlcache.rule_entries ORDER BY id DESC", false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not read the cache rules");
+	MemoryContextSwitchTo(caller);
+	for (uint64 i = 0; i < SPI_processed; i++)
+	{
+		Datum		values[3];
+		bool		nulls[3];
+		JsonbValue	object;
+		MlcFileEntry *entry;
+
+		heap_deform_tuple(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, values, nulls);
+		JsonbToJsonbValue(DatumGetJsonbP(values[0]), &object);
+		entry = mlc_rule_file_read(&object, 0);
+		entry->relid = DatumGetObjectId(values[1]);
+		entry->rule = DatumGetInt32(values[2]);
+		entries = lappend(entries, entry);
+	}
+	SPI_finish();
+	return entries;
+}
+
+static int
+compare_identities(const ListCell *a, const ListCell *b)
+{
+	return strcmp(((MlcDeployStep *) lfirst(a))->entry->identity, ((MlcDeployStep *) lfirst(b))->entry->identity);
+}
+
+/* Returns the steps of a file sorted for find_step(), and refuses two for one rule. */
+static List *
+sort_steps(List *steps)
+{
+	List	   *sorted = list_copy(steps);
+	const MlcFileEntry *previous = NULL;
+
+	list_sort(sorted, compare_identities);
+	foreach_ptr(MlcDeployStep, step, sorted)
+	{
+		const MlcFileEntry *entry = step->entry;
+		MlcEntryField field = entry->values[MLC_ENTRY_KEY] ? MLC_ENTRY_KEY : MLC_ENTRY_TAG;
+
+		if (previous && strcmp(previous->identity, entry->identity) == 0)
+			ereport(ERROR,
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					 errmsg("entry %d repeats the %s '%s' of entry %d", Max(entry->number, previous->number),
+							mlc_rule_file_field_name(field), entry->values[field], Min(entry->number, previous->number))));
+		previous = entry;
+	}
+	return sorted;
+}
+
+static int
+compare_with_step(const void *identity, const void *cell)
+{
+	return strcmp(identity, ((MlcDeployStep *) lfirst((const ListCell *) cell))->entry->identity);
+}
+
+static MlcDeployStep *
+find_step(List *sorted, const char *identity)
+{
+	const ListCell *cell = NULL;
+
+	if (sorted != NIL)
+		cell = bsearch(identity, list_head(sorted), list_length(sorted), sizeof(ListCell), compare_with_step);
+	return cell ? lfirst(cell) : NULL;
+}
+
+static void
+compare_meaning(MlcDeployStep *step, MlcEntryField field, MlcBoundKind kind)
+{
+	MlcRule    *rule;
+	MlcDrift	drift;
+
+	if (step->stored->values[field] == NULL || bms_is_member(field, step->differing))
+		return;
+	rule = mlc_rule_read(step->stored->rule);
+	if (rule == NULL)
+		return;
+	drift = mlc_drift_of(rule, kind);
+	if (drift.differs)
+		step->differing = bms_add_member(step->differing, field);
+	if (drift.error)
+		step->unfit = drift.error;
+}
+
+static void
+compare_with_stored(MlcDeployStep *step, MlcFileEntry *stored, int age)
+{
+	for (int field = 0; field < MLC_ENTRY_FIELDS; field++)
+	{
+		if (mlc_rule_file_differs(step->entry, stored, field))
+			step->differing = bms_add_member(step->differing, field);
+	}
+	if (bms_is_member(MLC_ENTRY_MERGE, step->differing))
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("entry %d, field \"merge\": merge rules cannot be altered", step->entry->number),
+				 errhint("Detach the rule first.")));
+	step->stored = stored;
+	step->age = age;
+	compare_meaning(step, MLC_ENTRY_LOADER, MLC_BOUND_LOADER);
+	compare_meaning(step, MLC_ENTRY_FILTER, MLC_BOUND_FILTER);
+	step->change = step->differing ? MLC_DEPLOY_ALTER : MLC_DEPLOY_KEEP;
+}
+
+/* The key that the rule would have with the new column that has taken an old name, or NULL. */
+static const char *
+replaced_key(const MlcFileEntry *stored, const Bitmapset *renamed)
+{
+	MlcRule    *rule = bms_is_member(stored->rule, renamed) ? mlc_rule_read(stored->rule) : NULL;
+
+	return rule ? mlc_renamed_replaced_key(rule) : NULL;
+}
+
+/* Has the file an entry for this rule on the table or column that has taken the name of the rule's own? */
+static bool
+is_superseded(const MlcFileEntry *stored, const char *new_key, List *ended, List *sorted)
+{
+	bool		by_tag = stored->values[MLC_ENTRY_TAG] != NULL;
+
+	if (new_key && find_step(sorted, mlc_rule_file_identity(stored->relid, by_tag, new_key)))
+		return true;
+
+	/*
+	 * A rule that only deletes does no harm on the former table, and one that
+	 * merges has queued changes.
+	 */
+	if (mlc_template_is_verbatim(stored->values[MLC_ENTRY_ACTION]) || stored->values[MLC_ENTRY_MERGE])
+		return false;
+	foreach_ptr(MlcEndedRule, rule, ended)
+	{
+		if (rule->id == stored->rule)
+			return find_step(sorted, mlc_rule_file_identity(rule->namesake, by_tag, mlc_rule_file_name(stored))) != NULL;
+	}
+	return false;
+}
+
+/* ---- rules that share their keys ---- */
+
+static bool
+has_older_sharer(const MlcDeployStep *extra, List *listed)
+{
+	foreach_ptr(MlcDeployStep, step, listed)
+	{
+		if (step->change != MLC_DEPLOY_ATTACH && step->age > extra->age && strcmp(step->entry->pattern, extra->entry->pattern) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* The oldest rule of a key loads it, and that must be one of the file. */
+static void
+check_not_shadowed(const MlcFileEntry *entry, List *listed, List *unlisted)
+{
+	const char *key = entry->values[MLC_ENTRY_KEY];
+
+	CHECK_FOR_INTERRUPTS();
+	if (key == NULL || mlc_template_is_verbatim(entry->values[MLC_ENTRY_ACTION]))
+		return;
+	foreach_ptr(MlcDeployStep, extra, unlisted)
+	{
+		if (extra->change != MLC_DEPLOY_EXTRA || strcmp(entry->pattern, extra->entry->pattern) != 0)
+			continue;
+		if (!has_older_sharer(extra, listed))
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("entry %d, field \"key\": a rule that is not in the file would load '%s' from \"%s\"",
+							entry->number, key, get_rel_name(extra->entry->relid)),
+					 errhint("Add that rule to the file, or pass prune => true.")));
+	}
+}
+
+static bool
+changes_whether(const MlcDeployStep *step, MlcEntryField field, const char *value)
+{
+	return (strcmp(step->entry->values[field], value) == 0) != (strcmp(step->stored->values[field], value) == 0);
+}
+
+static bool
+has_loader(const MlcFileEntry *entry)
+{
+	return entry->values[MLC_ENTRY_LOADER] || entry->values[MLC_ENTRY_QUERY];
+}
+
+/*
+ * Must this stored rule be attached anew, for the sake of the first entry with its keys?  It must
+ * if it would load them in that one's place, or changes an option on which both must agree.  Merely
+ * sorting a file does not take the keys from a loader.
+ */
+static bool
+is_in_the_way(const MlcDeployStep *step, const MlcDeployStep *first)
+{
+	const char *const *values = first->entry->values;
+	bool		is_to_load = first->stored == NULL || has_loader(first->entry) || !has_loader(step->entry);
+
+	if (is_to_load && step->age > first->age && !mlc_template_is_verbatim(values[MLC_ENTRY_ACTION]))
+		return true;
+	return changes_whether(step, MLC_ENTRY_ACTION, "delete") || changes_whether(step, MLC_ENTRY_CONSISTENCY, "strong") ||
+		changes_whether(step, MLC_ENTRY_ON_UNREACHABLE, "degrade");
+}
+
+static int
+compare_patterns(const ListCell *a, const ListCell *b)
+{
+	const MlcFileEntry *left = ((MlcDeployStep *) lfirst(a))->entry;
+	const MlcFileEntry *right = ((MlcDeployStep *) lfirst(b))->entry;
+	int			order = strcmp(left->pattern, right->pattern);
+
+	return order != 0 ? order : left->number - right->number;
+}
+
+/* Has those rules attached anew, and returns the steps that detach them.  Rules that merge stay. */
+static List *
+renew_sharers(List *listed)
+{
+	List	   *sorted = list_copy(listed);
+	List	   *detaching = NIL;
+	const MlcDeployStep *first = NULL;
+
+	list_sort(sorted, compare_patterns);
+	foreach_ptr(MlcDeployStep, step, sorted)
+	{
+		if (first == NULL || strcmp(first->entry->pattern, step->entry->pattern) != 0)
+			first = step;
+		else if (step->stored && step->stored->values[MLC_ENTRY_MERGE] == NULL && is_in_the_way(step, first))
+		{
+			step->change = MLC_DEPLOY_ATTACH;
+			step->differing = NULL;
+			detaching = lappend(detaching, new_step(MLC_DEPLOY_DETACH, step->stored));
+		}
+	}
+	return detaching;
+}
+
+/* ---- the plan ---- */
+
+/* A rule as it would be after some of the steps. */
+typedef struct RuleBeside
+{
+	const MlcDeployStep *step;
+	MlcRule    *rule;
+	List	   *others;			/* the rules that give keys at that moment */
+} RuleBeside;
+
+static void
+check_beside(void *arg)
+{
+	const RuleBeside *beside = arg;
+	const MlcDeployStep *step = beside->step;
+	const MlcRule *rule = beside->rule;
+
+	foreach_ptr(MlcRule, other, beside->others)
+	{
+		if (step->entry->values[MLC_ENTRY_QUERY] == NULL)
+			mlc_check_beside(rule, other);
+		else if (step->change == MLC_DEPLOY_ATTACH || changes_whether(step, MLC_ENTRY_ACTION, "delete"))
+			mlc_document_check_beside(rule->key, rule->template, other);
+	}
+}
+
+static List *
+without_rule(List *rules, int32 id)
+{
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		if (rule->id == id)
+			return list_delete_ptr(rules, rule);
+	}
+	return rules;
+}
+
+/* Checks each new or altered rule, alone and beside those that will be there when its turn comes. */
+static void
+check_steps(List *steps)
+{
+	RuleBeside	beside = {.others = mlc_rule_all()};
+
+	foreach_ptr(MlcDeployStep, step, steps)
+	{
+		MlcRule    *former = NULL;
+
+		if (step->change == MLC_DEPLOY_DETACH)
+			beside.others = without_rule(beside.others, step->entry->rule);
+		if (step->change != MLC_DEPLOY_ATTACH && step->change != MLC_DEPLOY_ALTER)
+			continue;
+		if (step->change == MLC_DEPLOY_ALTER)
+		{
+			former = mlc_rule_read(step->stored->rule);
+			beside.others = without_rule(beside.others, step->stored->rule);
+		}
+		beside.step = step;
+		beside.rule = mlc_rule_file_check(step->entry, former);
+		if (beside.rule->tag)
+			continue;
+		mlc_rule_file_run(step->entry, check_beside, &beside);
+		beside.others = lappend(beside.others, beside.rule);
+	}
+}
+
+/* Gives the steps of the file their stored rules, and returns steps for the other rules. */
+static List *
+match_stored(List *listed, bool prune)
+{
+	List	   *sorted = sort_steps(listed);
+	Bitmapset  *renamed = mlc_renamed_rules();
+	List	   *ended = mlc_ended_rules();
+	List	   *unlisted = NIL;
+	int			age = 0;
+
+	foreach_ptr(MlcFileEntry, stored, stored_entries())
+	{
+		MlcDeployStep *step = find_step(sorted, stored->identity);
+		const char *new_key = replaced_key(stored, renamed);
+
+		age++;
+		if (step)
+		{
+			compare_with_stored(step, stored, age);
+			step->keeps_column = new_key != NULL;
+			continue;
+		}
+		step = new_step(prune || is_superseded(stored, new_key, ended, sorted) ? MLC_DEPLOY_DETACH : MLC_DEPLOY_EXTRA, stored);
+		step->age = age;
+		unlisted = lappend(unlisted, step);
+	}
+	return unlisted;
+}
+
+/* Rules that the file lacks come first, since detaching frees their templates. */
+List *
+mlc_deploy_plan(Jsonb *file, bool prune)
+{
+	List	   *listed = NIL;
+	List	   *unlisted;
+	List	   *renewed;
+	List	   *steps;
+
+	if (file == NULL || !JB_ROOT_IS_ARRAY(file) || JB_ROOT_IS_SCALAR(file))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("rules must be a JSON array")));
+	for (int i = 0; i < (int) JB_ROOT_COUNT(file); i++)
+	{
+		JsonbValue *object = getIthJsonbValueFromContainer(&file->root, i);
+
+		listed = lappend(listed, new_step(MLC_DEPLOY_ATTACH, mlc_rule_file_read(object, i + 1)));
+	}
+	unlisted = match_stored(listed, prune);
+	renewed = renew_sharers(listed);
+	foreach_ptr(MlcDeployStep, step, listed)
+	{
+		if (step->stored == NULL)
+			check_not_shadowed(step->entry, listed, unlisted);
+	}
+	steps = list_concat(list_concat(unlisted, renewed), listed);
+	check_steps(steps);
+	return steps;
+}
+
+static int
+compare_groups(const ListCell *a, const ListCell *b)
+{
+	const MlcFileEntry *first_a = ((MlcDeployStep *) linitial(lfirst(a)))->entry;
+	const MlcFileEntry *first_b = ((MlcDeployStep *) linitial(lfirst(b)))->entry;
+
+	/* A stored rule has the number 0. */
+	if (first_a->number != first_b->number)
+		return first_a->number - first_b->number;
+	return ((MlcDeployStep *) llast(lfirst(a)))->entry->number - ((MlcDeployStep *) llast(lfirst(b)))->entry->number;
+}
+
+List *
+mlc_deploy_groups(List *steps)
+{
+	List	   *sorted = list_copy(steps);
+	List	   *groups = NIL;
+	const char *pattern = NULL;
+
+	list_sort(sorted, compare_patterns);
+	foreach_ptr(MlcDeployStep, step, sorted)
+	{
+		if (!mlc_deploy_step_changes(step) && !step->keeps_column)
+			continue;
+		if (pattern == NULL || strcmp(pattern, step->entry->pattern) != 0)
+			groups = lappend(groups, NIL);
+		pattern = step->entry->pattern;
+		llast(groups) = lappend(llast(groups), step);
+	}
+	list_sort(groups, compare_groups);
+	return groups;
+}
+
+void
+mlc_deploy_warn(List *steps)
+{
+	foreach_ptr(MlcDeployStep, step, steps)
+	{
+		const MlcFileEntry *entry = step->entry;
+
+		if (step->unfit)
+			ereport(WARNING,
+					(errmsg("entry %d ('%s') does not fit the schema: %s", entry->number, mlc_rule_file_name(entry), step->unfit->message),
+					 errdetail("Its rule stays as it is, but a new database would refuse the entry.")));
+
+		/* An entry that loses its action by mistake gets the default. */
+		if (step->stored && changes_whether(step, MLC_ENTRY_ACTION, "delete") && strcmp(entry->values[MLC_ENTRY_ACTION], "invalidate") == 0)
+			ereport(WARNING,
+					(errmsg("entry %d changes the action of '%s' from delete to invalidate", entry->number, entry->values[MLC_ENTRY_KEY]),
+					 errhint("If your application stores these keys, they can stay stale without \"action\": \"delete\".")));
+	}
+}

@@ -1,0 +1,245 @@
+# deploy_rules(): files as people save them, mistakes, busy tables, and what migrations leave to it.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use Encode qw(encode);
+use IPC::Run;
+use JSON::PP;
+use MIME::Base64;
+use MlcJob;
+use MlcKeys;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $t = MlcKeys->new('deploy_rules', conf => "mlcache.delete_delays = ''\ndeadlock_timeout = 100ms");
+my ($app, $rival, $writer) = map { MlcJob->new($t) } 1 .. 3;
+my $rules = "SELECT string_agg(coalesce(key, tag), ' ' ORDER BY coalesce(key, tag)) FROM mlcache.rules";
+my $drifted = "SELECT string_agg(subject, ' ' ORDER BY subject) FROM mlcache.health() WHERE finding = 'rule drifted'";
+
+sub call
+{
+	my ($text, @options) = @_;
+
+	return 'CALL mlcache.deploy_rules(' . join(', ', "\$json\$$text\$json\$", map { "$_ => true" } @options) . ')';
+}
+
+sub deploy
+{
+	my ($entries, @options) = @_;
+
+	return call(encode_json($entries), @options);
+}
+
+sub read_key
+{
+	my ($key) = @_;
+
+	$t->apply("SELECT mlcache.invalidate('fence')");
+	return $t->sql("SELECT mlcache.get('$key')");
+}
+
+$t->sql(<<'SQL');
+CREATE TABLE a (id int PRIMARY KEY, n int, name varchar(9)); CREATE TABLE b (LIKE a INCLUDING ALL);
+INSERT INTO a SELECT generate_series(0, 9), 1, 'x'; INSERT INTO b SELECT id, 2 FROM a
+SQL
+my ($on_a, $on_b) = map { +{ relation => $_, key => "$_:{id}" } } qw(a b);
+my $query = { key => 'q:{n}', query => 'SELECT id FROM a WHERE n = {n}' };
+
+like($t->messages(deploy([ $on_a, $query ])), qr/NOTICE:  attached key 'a:\{id\}' of a\n.*NOTICE:  attached query 'q:\{n\}'/s, 'each change is told');
+is($t->messages(deploy([$on_a])) . $t->sql($rules), 'a:{id} q:{n}', 'without prune the other rules stay');
+like($t->messages("SET default_transaction_isolation = serializable;\n" . deploy([ +{ %$on_a, ttl => 9 } ], 'prune')),
+	qr/detached query.*altered key 'a:\{id\}' of a: \{ttl\}/s, 'prune detaches, at any default isolation');
+like($t->messages('BEGIN; ' . deploy([])), qr/inside a transaction block.*apply_rules/s, 'a transaction block is refused');
+
+# ---------- a mistake changes nothing ----------
+
+my %table = (relation => 'a', key => 'x:{id}');
+
+for ([ 'nope', { %table, key => 'x:{nope}' } ],
+	[ 'nope', { %$query, query => 'SELECT nope FROM a WHERE n = {n}' } ],
+	[ 'unknown shape', { %$query, shape => 'round' } ],
+	[ 'cannot be strong', { %$query, query => 'SELECT a.id FROM a JOIN b USING (id) WHERE a.n = {n}', consistency => 'strong' } ],
+	[ 'unknown consistency', { %table, consistency => 'firm' } ],
+	[ 'takes no ttl', { %table, action => 'delete', ttl => 9 } ],
+	[ 'not unique', { %table, key => 'x:{n}', action => 'update' } ],
+	[ 'cannot evaluate a filter', { %table, filter => 'n > 0', capture => 'wal' } ],
+	[ 'unknown merge rule', { %table, merge => { n => 'most' } } ],
+	[ 'must not be empty', { %table, columns => [] } ],
+	[ 'too long', { %table, loader => 'no SQL' x 501 } ],
+	[ 'same keys', { %table, key => 'b:{id}', action => 'delete' } ],
+	[ 'same keys', { %$query, key => 'b:{n}' } ])
+{
+	my ($message, $entry) = @$_;
+	my $file = encode_json([ $on_b, $entry ]);
+
+	like($app->error_of(call($file, 'prune')) . $t->sql($rules), qr/^entry 2 .*$message.*a:\{id\}$/, "nothing changes: $message");
+	like($app->error_of("SELECT mlcache.apply_rules(\$json\$$file\$json\$, dry_run => true)"), qr/$message/, '...and a dry run finds it');
+}
+
+# ---------- files as people save them ----------
+
+my $text = qq([{"relation": "a",\r\n "key": "caf\x{e9}\x{1f600}:{id}"}]\r\n);
+my $key = encode('UTF-8', "caf\x{e9}\x{1f600}:{id}");
+
+for my $encoding (qw(UTF-8 UTF-16LE UTF-16BE))
+{
+	for my $mark ('', "\x{feff}")
+	{
+		$app->run(call('[]', 'prune'));
+		$app->run(call(encode_base64(encode($encoding, $mark . $text))));
+		is($t->sql("SELECT count(*) FROM mlcache.rules WHERE key = convert_from('$key', 'UTF8')"), 1, "$encoding, with a mark of " . length $mark);
+	}
+}
+like($app->error_of(call($_->[0], 'prune')), qr/$_->[1]/, "refused: $_->[1]")
+  for [ '', 'empty' ], [ '{}', 'JSON array' ], [ encode_base64(encode('cp1252', $text)), 'neither UTF-8 nor UTF-16, in line 2' ],
+  [ encode_base64(encode('UTF-32', $text)), 'neither UTF-8 nor UTF-16' ],
+  [ '[1, {"relation": "a", "key": "a:{id}", "relation": "b", "key": "b:{id}"}]', 'entry 2 has the field "key" twice' ],
+  [ '[{"relation": "a", "key": "a:{id}", "merge": {"n": "sum", "n": "last"}}]', 'field "n" twice' ];
+
+for my $encoding (qw(LATIN1 SQL_ASCII UTF8))
+{
+	$t->sql("CREATE DATABASE other ENCODING '$encoding' LOCALE 'C' TEMPLATE template0");
+	my $session = MlcJob->new($t, 'other');
+	my $file = encode('UTF-8', qq(\x{feff}[{"relation": "a", "key": "caf\x{e9}:{id}"}]));
+
+	$session->run($_) for 'CREATE EXTENSION mlcache; CREATE TABLE a (id int PRIMARY KEY); SET client_encoding = LATIN1', call($file);
+	is($session->run("SELECT convert_to(key, 'UTF8') FROM mlcache.rules"), '\x636166c3a93a7b69647d', "UTF-8 from a client in LATIN1, into $encoding");
+	$session->run('DROP EXTENSION mlcache CASCADE');
+	$session->terminate;
+	$t->sql_patiently('DROP DATABASE other');
+}
+
+# ---------- waiting, and failing halfway ----------
+
+$app->run(deploy([ +{ %$on_a, ttl => 9 } ], 'prune'));
+$t->quiesce;
+$writer->run('BEGIN; UPDATE b SET n = n');
+like($t->messages("SET lock_timeout = 50;\n" . deploy([ $on_a, $on_b ])), qr/ERROR:  entry 2.*has committed 1 of 2 changes/s, 'a failure says how far it came');
+ok($app->start(deploy([ $on_a, $on_b ])), 'the next run waits for its table');
+ok($rival->start(deploy([ $on_a, $on_b ])), '...and another waits for its turn');
+$writer->run('COMMIT');
+is($app->finish . $rival->finish . $t->sql($rules), 'a:{id} b:{id}', '...and plans after the wait');
+
+$writer->run('BEGIN; UPDATE b SET n = n');
+$app->start(deploy([ +{ %$on_b, key => 'late:{id}' } ]));
+$writer->run('ALTER TABLE b RENAME TO gone; CREATE TABLE b (LIKE gone INCLUDING ALL); INSERT INTO b TABLE gone; COMMIT');
+like($app->finish, qr/table b has been replaced/, 'no rule goes to a table that is swapped out meanwhile');
+$app->run($_) for 'DROP TABLE gone', deploy([], 'prune');
+
+# ---------- tables that are written in both orders ----------
+
+my $script = PostgreSQL::Test::Utils::tempdir() . '/load';
+
+append_to_file($script, <<'SQL');
+BEGIN;
+\if :client_id % 2 = 0
+UPDATE a SET n = n WHERE id = :client_id;
+\sleep 30 ms
+UPDATE b SET n = n WHERE id = :client_id;
+\else
+UPDATE b SET n = n WHERE id = :client_id;
+\sleep 41 ms
+UPDATE a SET n = n WHERE id = :client_id;
+\endif
+SELECT nextval('commits');
+COMMIT;
+SQL
+$t->sql('CREATE SEQUENCE commits');
+my $load = IPC::Run::start([ qw(pgbench -n -c 8 -T 3600 -f), $script, $t->node->connstr('postgres') ], '>&', \my $errors);
+
+END { local $? = $?; $load->kill_kill if $load }
+
+my $joined = { key => 'both:{id}', query => 'SELECT a.n + b.n FROM a JOIN b USING (id) WHERE id = {id}', shape => 'value' };
+
+$t->let_grow('SELECT last_value FROM commits', 20);
+is($app->error_of(deploy([ $on_a, $on_b ])), '', 'a rule for each busy table');
+is($app->error_of(deploy([ map { +{ relation => $_, key => 's:{id}' } } qw(b a) ])), '', 'two that share a key');
+is($app->error_of(deploy([$joined])), '', 'a query of both');
+$t->is_soon("SELECT count(*) FROM mlcache.health() WHERE subject = 'both:{id}'", 0, '...is complete soon');
+$load->signal('TERM');
+$load->finish;
+undef $load;
+unlike($errors, qr/error/i, 'no writer has failed');
+is(read_key('s:9') . read_key('both:9'), '{"id":9,"n":2,"name":null}3', 'the keys are loaded as the files say');
+for ([ a => 4 ], [ b => 5 ])
+{
+	$t->sql("UPDATE $_->[0] SET n = n + 1 WHERE id = 9");
+	is(read_key('both:9'), $_->[1], "the query follows $_->[0]");
+}
+
+# ---------- the same file gives the same rules ----------
+
+my @sharers = map { +{ relation => $_, key => 's:{id}' } } qw(a b);
+
+$app->run(deploy($_, 'prune')) for \@sharers, [ +{ %{ $sharers[1] }, loader => 'SELECT $1' }, $sharers[0] ], \@sharers;
+like(read_key('s:1'), qr/"n":1/, "yesterday's file loads a key from yesterday's table");
+
+$app->run(deploy($_, 'prune')) for map { [ $on_a, { relation => 'a', tag => 'a:{id}', @$_ } ] } [], [ servers => ['redis'] ];
+is($t->sql('SELECT string_agg(tag, $$ $$) FROM mlcache.rules WHERE servers IS NOT NULL'), 'a:{id}', 'a tag gets its servers');
+is($t->sql('SELECT count(*) FROM mlcache.rules WHERE servers IS NULL'), 1, '...and the key of the same spelling does not');
+
+$app->run(deploy([ +{ %$on_a, action => 'delete', columns => ['n'], capture => 'wal' } ], 'prune'));
+is($t->sql("SELECT mlcache.export_rules() -> 0 ->> 'capture'"), 'wal', 'an export names a capture that is not the default');
+
+# ---------- what a migration has swapped ----------
+
+my @file = (
+	{ relation => 'a', key => 'l:{id}', loader => 'SELECT f(b.n) FROM a JOIN b USING (id) WHERE id = $1', filter => "f(n) > 0 AND name IN ('x', 'y')" },
+	{ relation => 'b', key => 'l:{id}' },
+	{ relation => 'c', key => 'c:{id}' },
+	{ relation => 'c', tag => 'tag:{id}' });
+
+sub swap
+{
+	my ($name, $n) = @_;
+
+	return "CREATE TABLE new (LIKE $name INCLUDING ALL); INSERT INTO new VALUES (1, $n); ALTER TABLE $name RENAME TO old_$name; ALTER TABLE new RENAME TO $name";
+}
+
+$app->run('CREATE FUNCTION f(int) RETURNS int IMMUTABLE RETURN $1; CREATE TABLE c (id int PRIMARY KEY, n int)');
+$app->run(deploy(\@file, 'prune'));
+$app->run('ALTER TABLE a ALTER name TYPE varchar(20), ALTER n TYPE int');
+is($t->sql($drifted) . $t->messages(deploy(\@file)), '', 'a text that is bound anew has not drifted');
+for ([ "a loader's table", swap('b', 7), 'l:{id} l:{id}', 'l:1', 7 ],
+	[ 'a function', 'ALTER FUNCTION f RENAME TO g; CREATE FUNCTION f(int) RETURNS int IMMUTABLE RETURN 2 * $1', 'l:{id} l:{id}', 'l:1', 14 ],
+	[ "the rule's own table", swap('c', 5), 'c:{id} tag:{id}', 'c:1', '{"id":1,"n":5}' ])
+{
+	my ($what, $migration, $subjects, $read, $value) = @$_;
+
+	$app->run($migration);
+	is($t->sql($drifted), $subjects, "health() reports a swap of $what");
+	$app->run(deploy(\@file));
+	is($t->sql($drifted) . read_key($read), $value, '...and the same file mends it');
+}
+is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding ~ '^rule'"), 0, 'no finding is left');
+$writer->run('BEGIN; LOCK b');
+is($t->sql($drifted), '', 'health() does not wait for a migration');
+$writer->run('ALTER FUNCTION f RENAME TO h; COMMIT');
+is($t->sql($drifted), 'l:{id} l:{id}', 'it reports a text that no longer fits');
+like($t->messages(deploy(\@file)), qr/^[^\n]*WARNING:  entry 1 .* does not fit the schema(?!.*ERROR)/s, '...which a deploy keeps, with a warning');
+
+# ---------- a test database ----------
+
+my $hook = { relation => 'hook', key => 'hook:{path}', action => 'delete' };
+my @cached = map { "hook:$_" } qw(a b c d);
+
+$app->run("CREATE TABLE hook (path text PRIMARY KEY); INSERT INTO hook VALUES ('a'), ('b'), ('c'), ('d')");
+$app->run(deploy([$hook], 'prune'));
+$t->quiesce;
+$t->put(@cached);
+$t->sql($_) for 'CREATE ROLE tester; CREATE ROLE stranger', 'CREATE DATABASE ci OWNER tester';
+my $ci = MlcJob->new($t, 'ci');
+my $url = $t->sql("SELECT option_value FROM pg_foreign_server, pg_options_to_table(srvoptions) WHERE option_name = 'url'");
+
+$ci->run("CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url'); CREATE TABLE hook (path text PRIMARY KEY)");
+like($ci->error_of(deploy([$hook])), qr/have no row/, "an empty database does not get another's keys");
+like($ci->error_of('SET LOCAL ROLE stranger; SELECT mlcache.for_tests()'), qr/permission denied/, 'for_tests() is not for everybody');
+$ci->run('SET LOCAL ROLE tester; SELECT mlcache.for_tests(), mlcache.for_tests()');
+is($ci->error_of(deploy([$hook])), '', 'a test database takes the rule');
+$ci->run("INSERT INTO hook VALUES ('a')");
+is($ci->run('SELECT mlcache.wait_applied(timeout => $$60 s$$)'), 't', 'wait_applied() needs no version');
+is($t->present(@cached), join(',', @cached), "...and the other's keys stay");
+
+$t->stop;
+done_testing();
