@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "ddl/rule_file.h"
+#include "nodes/bitmapset.h"
 
 typedef enum MlcDeployChange
 {
