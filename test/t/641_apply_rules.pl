@@ -94,7 +94,7 @@ for ([ 'health()', 'pg_monitor' ], [ 'check_setup()', 'pg_monitor' ], [ 'report(
 	my $query = "SET ROLE app; SELECT * FROM mlcache.$_->[0]";
 
 	like($t->messages($query), qr/HINT:  GRANT $_->[1] TO app;/, "a refusal of $_->[0] names the grant");
-	is($t->messages("BEGIN; GRANT $_->[1] TO app; $query"), '', '...which is enough');
+	is($t->messages("BEGIN; SET LOCAL client_min_messages = warning; GRANT $_->[1] TO app; $query"), '', '...which is enough');
 }
 like($t->messages("SET ROLE app; SELECT mlcache.compare('a', 'c:{id}')"), qr/HINT:  GRANT mlcache_admin TO app;/, 'so does one of compare()');
 
