@@ -2,9 +2,15 @@
 CREATE TEMPORARY VIEW roles AS
 SELECT rolname AS who FROM pg_roles WHERE rolname ~ '^(pg_monitor$|mlcache_)' UNION SELECT 'public';
 
-SELECT format('%s(%s) %s for %s', proname, pg_get_function_arguments(p.oid), pg_get_function_result(p.oid), who)
+SELECT format('%s(%s) %s for %s', proname, pg_get_function_identity_arguments(p.oid), pg_get_function_result(p.oid), who)
 FROM pg_proc p, roles
 WHERE pronamespace = 'mlcache'::regnamespace AND has_function_privilege(who, p.oid, 'EXECUTE');
+
+-- A default must stay as it is, but an argument may gain one.
+SELECT format('%s(%s) argument %s defaults to %s', proname, pg_get_function_identity_arguments(oid), n, value)
+FROM pg_proc, generate_series(1, coalesce(cardinality(proallargtypes), pronargs)) n, pg_get_function_arg_default(oid, n) value
+WHERE pronamespace = 'mlcache'::regnamespace AND value IS NOT NULL
+	AND EXISTS (SELECT FROM roles WHERE has_function_privilege(who, oid, 'EXECUTE'));
 
 SELECT format('%s column %s: %s %s', relname, attnum, attname, atttypid::regtype)
 FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
