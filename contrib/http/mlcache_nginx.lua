@@ -143,7 +143,16 @@ local function target()
     return ngx.var.uri .. "\n" .. (ngx.var.args or "")
 end
 
--- In a subrequest, as of SSI, $request_uri is that of the page around it.
+-- The site's key says which of the visitor's own arguments count, so they are left out.
+local function redirected_to()
+    local to, own = target(), ngx.var.request_uri:match("%?(.+)")
+    if own and to:sub(-#own) == own then
+        return to:sub(1, -#own - 1)
+    end
+    return to
+end
+
+-- In a fragment of SSI, $request_uri is that of the page around it.
 local function fragment_of(page)
     local first, last = page:find(ngx.var.request_uri, 1, true)
     local rest = first and page:sub(1, first - 1) .. page:sub(last + 1) or page
@@ -167,17 +176,20 @@ local function let_update_start(family)
 end
 
 -- Returns the value for $page.  "page" is what proxy_cache_key would be without mlcache.
+-- A variable that is set later, as by auth_request_set, belongs in proxy_cache_key itself.
 function M.cache_key(page)
     local family = own_family()
     if ngx.is_subrequest then
         let_update_start(family)
-        page = fragment_of(page)
+
+        -- Before the response, as in auth_request, the answer may depend on the visitor's URL.
+        page = family.answered and fragment_of(page) or page .. "\n" .. target()
     else
         family.passes = family.passes + 1
 
         -- error_page and try_files lead elsewhere, and leave $request_uri as it was.
         if ngx.req.is_internal() then
-            page = page .. "\n" .. family.passes .. target()
+            page = page .. "\n" .. family.passes .. redirected_to()
         end
         if not ngx.var.http_mlcache_keys then
             ngx.req.set_header("Mlcache-Keys", own_mark())

@@ -52,8 +52,8 @@ class Page:
 
 class Shop(Handler):
     def do_GET(self):
-        if self.path in pages:
-            return pages[self.path].send(self)
+        if page := pages.get(self.path.partition("?")[0]):
+            return page.send(self)
         product = int(self.path[1:])
         n = pool.submit(read, product).result()
         hooks.pop(product, lambda: None)()

@@ -72,6 +72,37 @@ class AnyLines:
                            "{ try_files /none @tried; }")
         self.assert_for_members(nginx, [moved, named, tried], "200 login")
 
+    def test_a_verdict_holds_for_its_url_only(self):
+        own, other, who = keyed("own"), keyed("other"), keyed("who")
+        who.status = lambda request: 200 if request.headers["Asked"] == own.path else 403
+        nginx = self.nginx({who.path: "proxy_set_header Asked $request_uri;",
+                            **{page.path: f"auth_request {who.path};" for page in (own, other)}})
+        self.assertEqual([nginx.ask(page.path).status for page in (own, other, own)],
+                         [200, 403, 200])
+
+    def test_a_variable_of_auth_request_in_the_key(self):
+        who, page = doorman(("Cache-Control", "private")), keyed("a")
+        self.lines = lambda text, lines=self.lines: re.sub(
+            "proxy_cache_key [^;]*", r"\g<0>$tenant", lines(text))
+        nginx = self.nginx({page.path: f"auth_request {who.path};"
+                                       "auth_request_set $tenant $upstream_http_tenant;"})
+        for tenant in "abab":
+            who.headers, page.body = [("Cache-Control", "private"), ("Tenant", tenant)], tenant
+            self.assertEqual(nginx.ask(page.path, headers=MEMBER).text, tenant)
+        self.assertEqual(page.made, 2)
+
+    def test_arguments_that_the_site_leaves_out_of_the_key(self):
+        page = keyed("a")
+        self.lines = lambda text, lines=self.lines: lines(text).replace(
+            "ngx.var.request_uri", 'ngx.var.request_uri:match("[^?]*")')
+        nginx = self.nginx({}, f"""location /same {{ try_files /none {page.path}?$args; }}
+            location /more {{ try_files /none {page.path}?q=$http_q&$args; }}""")
+        for made, (path, q) in enumerate(
+                ((page.path, ""), ("/same", ""), ("/more", "1"), ("/more", "2")), 1):
+            for visitor in range(3):
+                self.assertEqual(nginx.ask(f"{path}?from={visitor}", headers={"Q": q}).text, "a")
+            self.assertEqual(page.made, made)
+
     def test_background_updates_of_fragments(self):
         fragments = [keyed(name, max_age=1) for name in "abc"]
         frame = Page(body="".join(f'<!--# include virtual="{f.path}" -->' for f in fragments))
