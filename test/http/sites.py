@@ -146,6 +146,23 @@ class Varnish(Site):
         until("the refresh", lambda: varnish.ask(page.path) and page.made + page.revalidated > 1)
         self.assertEqual(page.revalidated, 0)
 
+    def test_after_a_soft_purge_only_what_has_no_keys_is_revalidated(self):
+        varnish = self.gateway("varnish", lambda text: text + """
+            sub vcl_backend_fetch { set bereq.http.Runs = bereq.http.Runs + "x"; }
+            sub vcl_backend_response {
+                set beresp.http.Runs = bereq.http.Runs;
+                set beresp.grace = 0s; set beresp.keep = 1h;
+                if (!beresp.http.xkey) { set beresp.ttl = 1ms; }
+            }""")
+        self.define(varnish, soft=True)
+        page, picture = Page(("Surrogate-Key", "a"), body="same"), Page(body="picture")
+        varnish.ask(page.path)
+        applied(invalidate("a"))
+        answer = varnish.ask(page.path)
+        self.assertEqual((answer.text, answer.headers["Runs"], page.made), ("same", "x", 2))
+        until("a revalidation", lambda: varnish.ask(picture.path) and picture.revalidated)
+        self.assertEqual(picture.made, 1)
+
 
 class Nginx(Site):
     def test_purges_go_on_after_a_maintenance_page(self):
