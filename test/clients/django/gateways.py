@@ -1,5 +1,6 @@
 """What cache_view tells HTTP caches, for each status and each header that gives a lifetime."""
 import asyncio
+import contextlib
 import itertools
 import logging
 
@@ -12,6 +13,7 @@ if True:    # models can be imported only now
     from asgiref.sync import sync_to_async
     from blog.models import Draft
     from django.conf import settings
+    from django.core.exceptions import PermissionDenied
     from django.http import Http404, HttpResponse
     from django.test import AsyncClient, Client, override_settings
     from django.urls import path
@@ -44,11 +46,28 @@ def sending(headers, view):
     return outer
 
 
+def missing(model=Product, error=Http404):
+    raise error(model.objects.count())
+
+
+def falling_back(view, instead):
+    def outer(request):
+        with contextlib.suppress(Http404):
+            view(request)
+        return instead(request)
+    return outer
+
+
 class Gateways(Case):
-    def assert_withheld(self, response, control="no-store, private"):
+    def assert_withheld(self, response):
+        control = "no-store, private" if response.status_code == 200 else "private"
         self.assertEqual(response["Cache-Control"], control)
         self.assertEqual([name for name in LIFETIMES if name in response], [])
         self.assertNotIn("#p", response.get("Surrogate-Key", ""))
+
+    def assert_private(self, response):
+        self.assertIn("private", response["Cache-Control"])
+        self.assertEqual([name for name in LIFETIMES if name in response], [])
 
     def assert_kept(self, response, keys):
         self.assertEqual({name: response.get(name) for name in LIFETIMES}, LIFETIMES)
@@ -72,20 +91,71 @@ class Gateways(Case):
                 url = url_of(view)
                 for _ in range(2):      # the second is not tried
                     self.assert_withheld(Client().get(url))
-        self.assert_withheld(Client().get(url_of(answering(304, SHARED))), "private")
 
-    def test_the_response_to_an_exception_is_withheld(self):
-        def missing(*_):
-            raise Http404(Product.objects.count())
+    def test_browsers_keep_a_redirect_without_keys(self):
+        url = url_of(answering(301, {"Cache-Control": "public, max-age=99"}, str))
+        self.assertEqual(Client().get(url)["Cache-Control"], "max-age=99, private")
 
+    def test_a_304_is_left_alone_and_the_page_after_it_has_keys(self):
+        statuses = [200, 304]
+        url = url_of(cache_view(vary=())(lambda _: HttpResponse(
+            Product.objects.count(), status=statuses.pop(), headers=SHARED)))
+        response = Client().get(url)
+        self.assertEqual({name: response.get(name) for name in SHARED}, SHARED)
+        self.assertNotIn("Surrogate-Key", response)
+        self.assert_kept(Client().get(url), "#p")
+
+    def test_the_response_to_http404_has_the_keys(self):
         async def later(_):
             await sync_to_async(missing)()
 
-        for view in (answering(200, read=missing), cache_view(vary=())(later),
-                     answering(200, vary=lambda request: missing())):
-            url = url_of(view)
-            self.assert_withheld(Client().get(url))
-            self.assert_withheld(asyncio.run(AsyncClient().get(url)))
+        for get in Client().get, lambda url: asyncio.run(AsyncClient().get(url)):
+            for view in answering(200, read=missing), cache_view(vary=())(later):
+                response = get(url_of(view))
+                self.assertRegex(response["Surrogate-Key"], "^#p:[0-9a-f]{32} #p$")
+                self.assertNotIn("Cache-Control", response)
+            for view in (answering(200, vary=lambda request: missing()),
+                         answering(200, read=lambda: missing(Draft)),
+                         answering(200, read=lambda: missing(error=PermissionDenied))):
+                self.assert_withheld(get(url_of(view)))
+
+    def test_what_replaces_a_404_inherits_from_it(self):
+        own = {**SHARED, "Cache-Control": "s-maxage=99", "Surrogate-Key": "own"}
+        for status, read in (200, missing), (404, lambda model=Product: model.objects.count()):
+            def get(instead, read=read, status=status, **options):
+                url = url_of(falling_back(answering(status, read=read, **options), instead))
+                return [Client().get(url), Client().get(url)]
+
+            def unwatched(read=read):
+                return read(Draft)
+
+            def flat(_):
+                return HttpResponse(headers=own)
+
+            cached = answering(404, SHARED)
+            for response in get(flat):
+                self.assert_kept(response, "^own #p:[0-9a-f]{32} #p$")
+            for response in get(cached):
+                self.assert_kept(response, "^#p:[0-9a-f]{32} #p #p:[0-9a-f]{32}$")
+            for response in get(flat, unwatched):
+                self.assert_kept(response, "^own$")
+            for response in get(cached, unwatched) + get(flat, vary=lambda: "tenant"):
+                self.assert_private(response)
+
+    def test_own_keys_share_no_private_page(self):
+        own = {**LIFETIMES, "Surrogate-Key": "own"}
+        for status in 200, 302:
+            for view in (answering(status, own, lambda: Draft.objects.count(), lambda: "tenant"),
+                         answering(status, {**own, "Cache-Control": "private"})):
+                url = url_of(view)
+                for _ in range(2):
+                    self.assert_private(Client().get(url))
+        url = url_of(cache_view(vary=())(lambda request: HttpResponse(
+            [request.headers["X-Tenant"], Draft.objects.count()], headers=own)))
+        for _ in range(2):
+            response = Client().get(url, HTTP_X_TENANT="a")
+            self.assert_kept(response, "^own$")
+            self.assertIn("x-tenant", response["Vary"].lower())
 
     def test_a_private_page_has_no_other_lifetime(self):
         url = url_of(answering(200, LIFETIMES, vary=lambda: "tenant"))

@@ -1,13 +1,17 @@
 """Tells HTTP caches whether they may keep a response of cache_view()."""
+import re
 import weakref
 from typing import Any, Callable
+
+from django.utils.cache import patch_cache_control, patch_vary_headers
+
+from ._settings import say_once
 
 KEY_HEADERS = ("Surrogate-Key", "Cache-Tag", "xkey")
 SHARING = {"public", "s-maxage"}    # directives of Cache-Control
 
-# By request: the last step of its response.  Decorators and middleware may add headers after
-# cache_view(), and the response to an exception is made only there.
-_last_steps: "weakref.WeakKeyDictionary[Any, Callable[[Any], None]]" = weakref.WeakKeyDictionary()
+# By request: one for each cached view that it has reached, such as a second in handler404.
+_verdicts: "weakref.WeakKeyDictionary[Any, list[Verdict]]" = weakref.WeakKeyDictionary()
 
 
 def words(response: Any, header: str) -> list[str]:
@@ -22,48 +26,106 @@ def _name_of(directive: str) -> str:
     return directive.partition("=")[0].lower()
 
 
-def has_keys(response: Any) -> bool:
-    return any(response.get(header) for header in KEY_HEADERS)
+def has_own_keys(response: Any) -> bool:
+    return any(key.partition(":")[0] != "#p"
+               for header in KEY_HEADERS for key in _keys_in(response, header))
 
 
-def withhold(request: Any, response: Any = None) -> None:
-    """No shared cache may keep the response, or whichever takes its place."""
-    _last_steps[request] = _forbid
-    if response is not None:
+def _keys_in(response: Any, header: str) -> list[str]:
+    return re.findall(r"[^\s,]+", response.get(header, ""))
+
+
+class Verdict:
+    """Whether shared caches may keep a view's response, or whichever takes its place.
+
+    Decorators and middleware may add headers after cache_view(), or replace the response.  So
+    the last step comes after them all.  It forbids, unless a method has said otherwise.
+    """
+
+    def __init__(self, request: Any, label: str) -> None:
+        self.label = label
+        self.last_step: Callable[[Any], None] = _forbid
+        _verdicts.setdefault(request, []).append(self)
+
+    def withhold(self, response: Any) -> None:
         _forbid(response)
 
+    def release(self, response: Any, keys: list[str], if_kept: Callable[[], object]) -> None:
+        """A shared cache may keep the response under these keys, unless it is private.
 
-def release(request: Any, response: Any, keys: list[str], if_kept: Callable[[], object]) -> None:
-    """A shared cache may keep the response under these keys, unless it is private.
+        if_kept is called if the response ends up with a lifetime that only shared caches read.
+        """
+        _add_keys(response, keys)
+        pass_on, label = _heritage(response, keys), self.label
 
-    if_kept is called if the response ends up with a lifetime that only shared caches read.
-    """
-    def last_step(final: Any) -> None:
-        if "private" in directives(final):
-            _remove_lifetimes(final)
-        elif "s-maxage" in directives(final) or _lifetime_headers(final):
-            if_kept()
+        def last_step(final: Any) -> None:
+            pass_on(final)
+            if "private" in directives(final):
+                _keep_private(final, label)
+            elif "s-maxage" in directives(final) or _lifetime_headers(final):
+                if_kept()
 
-    _last_steps[request] = last_step
-    for header, separator in ("Surrogate-Key", " "), ("Cache-Tag", ","):
-        response[header] = separator.join(filter(None, [response.get(header), *keys]))
+        self.last_step = last_step
 
+    def leave_to_own_keys(self, response: Any) -> None:
+        """A shared cache may keep the response if the site gives it keys, unless it is private."""
+        pass_on, label = _heritage(response, []), self.label
 
-def leave(request: Any) -> None:
-    """The view's own headers decide."""
-    _last_steps.pop(request, None)
+        def last_step(final: Any) -> None:
+            pass_on(final)
+            if final.status_code != 304 and not has_own_keys(final):
+                _forbid(final)
+            elif "private" in directives(final):
+                _keep_private(final, label)
+
+        self.last_step = last_step
+
+    def leave(self) -> None:
+        """The site's own headers decide."""
+        self.last_step = lambda final: None
 
 
 def conclude(request: Any, response: Any) -> Any:
     """Takes the response after all middleware, and returns it."""
-    if step := _last_steps.pop(request, None):
-        step(response)
+    for verdict in _verdicts.pop(request, ()):
+        verdict.last_step(response)
     return response
 
 
+def _add_keys(response: Any, keys: list[str]) -> None:
+    for header, separator in ("Surrogate-Key", " "), ("Cache-Tag", ","):
+        if new := [key for key in keys if key not in _keys_in(response, header)]:
+            response[header] = separator.join(filter(None, [response.get(header), *new]))
+
+
+def _heritage(response: Any, keys: list[str]) -> Callable[[Any], None]:
+    """Returns a function that gives the keys, Vary and "private" to a replacement."""
+    original = weakref.ref(response)    # a response may hold its request
+    vary, is_private = words(response, "Vary"), "private" in directives(response)
+
+    def pass_on(final: Any) -> None:
+        # The headers of a 304 would replace those of the stored page.
+        if final is original() or final.status_code == 304:
+            return
+        _add_keys(final, keys)
+        if vary:
+            patch_vary_headers(final, vary)
+        if is_private and "public" not in directives(final):
+            patch_cache_control(final, private=True)
+
+    return pass_on
+
+
+def _keep_private(response: Any, label: str) -> None:
+    if names := _lifetime_headers(response):
+        say_once(f"{label} is private, so HTTP caches do not get its {min(names)}.  "
+                 'Send "Cache-Control: public" if they can tell its visitors apart.')
+    _remove_lifetimes(response)
+
+
 def _forbid(response: Any) -> None:
-    # Fastly may obey only "private".  In a 304, "no-store" would cost browsers their copy.
-    added = ["private"] if response.status_code == 304 else ["no-store", "private"]
+    # Fastly may obey only "private".  Browsers may keep a redirect or an error, as the site says.
+    added = ["no-store", "private"] if response.status_code == 200 else ["private"]
     kept = [word for word in words(response, "Cache-Control")
             if _name_of(word) not in {*SHARING, *added}]
     response["Cache-Control"] = ", ".join(kept + added)
