@@ -692,7 +692,7 @@ pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 	return capture;
 }
 
-/* The checks that need no other rule->  Returns the rule as it would be stored. */
+/* The checks that need no other rule.  Returns the rule as it would be stored. */
 static MlcRule *
 check_alone(const MlcAttach *attach, Relation relation)
 {

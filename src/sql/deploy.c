@@ -17,7 +17,6 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "audit/health/takeover.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_proc.h"
@@ -25,12 +24,13 @@
 #include "ddl/file_text.h"
 #include "ddl/locks.h"
 #include "ddl/renamed.h"
-#include "ddl/rule_servers.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "rule/ended.h"
 #include "rule/spi.h"
 #include "rule/template.h"
+#include "shm/segment.h"
+#include "sql/rule_servers.h"
 #include "storage/lmgr.h"
 #include "tcop/pquery.h"
 #include "utils/builtins.h"
@@ -107,16 +107,13 @@ set_servers(const MlcDeployStep *step)
 	List	   *names = step->entry->elements[MLC_ENTRY_SERVERS];
 	char	  **servers = palloc(sizeof(char *) * list_length(names));
 	int			nservers = 0;
-	MlcMeetings *meetings;
 
 	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(function), CStringGetTextDatum("EXECUTE"))))
 		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, "set_servers");
 	mlc_segment_require();
 	foreach_ptr(char, name, names)
 		servers[nservers++] = name;
-	meetings = mlc_takeover_before();
-	(void) mlc_rule_servers_set(mlc_rule_file_name(step->entry), InvalidOid, step->stored->rule, servers, nservers);
-	mlc_takeover_after(meetings);
+	(void) mlc_set_servers(mlc_rule_file_name(step->entry), InvalidOid, step->stored->rule, servers, nservers);
 }
 
 /* A change of servers alone needs no purge of those that stay. */

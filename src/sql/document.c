@@ -161,6 +161,7 @@ store_document(const MlcDeclaration *declaration, void (*store) (void *), Functi
 	List	   *doubts = mlc_takeover_sample(&declaration->rule, declaration);
 	StoreCall	call = {.fcinfo = fcinfo};
 
+	mlc_eviction_survey();
 	store_with_locks(declaration, store, &call);
 	mlc_takeover_check(&declaration->rule, doubts);
 	mlc_eviction_warn(&declaration->rule);

@@ -16,8 +16,31 @@
 #include "miscadmin.h"
 #include "shm/segment.h"
 #include "sql/attach.h"
+#include "sql/rule_servers.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_set_servers);
+
+int
+mlc_set_servers(const char *key, Oid relid, int32 id, char **servers, int nservers)
+{
+	MlcMeetings *meetings;
+	int			count;
+
+	mlc_eviction_survey();
+	meetings = mlc_takeover_before();
+	count = mlc_rule_servers_set(key, relid, id, servers, nservers);
+	mlc_takeover_after(meetings);
+	foreach_ptr(MlcRule, rule, mlc_rule_near(key))
+	{
+		MlcAttach	attach = mlc_attach_describe(rule);
+
+		if (strcmp(rule->key, key) != 0 || (id != 0 && rule->id != id))
+			continue;
+		if (!OidIsValid(relid) || rule->relid == relid)
+			mlc_eviction_warn(&attach);
+	}
+	return count;
+}
 
 /* mlcache.set_servers(key, servers, relation) returns how many rules it has chosen. */
 Datum
@@ -27,21 +50,8 @@ mlc_sql_set_servers(PG_FUNCTION_ARGS)
 	Oid			relid = PG_ARGISNULL(2) ? InvalidOid : PG_GETARG_OID(2);
 	char	  **servers = NULL;
 	int			nservers = mlc_arg_names(fcinfo, 1, "servers", &servers);
-	MlcMeetings *meetings;
-	int			count;
 
 	mlc_segment_require();
 	PreventCommandIfReadOnly("set_servers()");
-	mlc_eviction_survey();
-	meetings = mlc_takeover_before();
-	count = mlc_rule_servers_set(key, relid, 0, servers, nservers);
-	mlc_takeover_after(meetings);
-	foreach_ptr(MlcRule, rule, mlc_rule_all())
-	{
-		MlcAttach	attach = mlc_attach_describe(rule);
-
-		if (strcmp(rule->key, key) == 0 && !mlc_rule_is_source(rule) && (!OidIsValid(relid) || rule->relid == relid))
-			mlc_eviction_warn(&attach);
-	}
-	PG_RETURN_INT32(count);
+	PG_RETURN_INT32(mlc_set_servers(key, relid, 0, servers, nservers));
 }

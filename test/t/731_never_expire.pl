@@ -63,6 +63,7 @@ for my $sql ($attach, "$query)")
 is(warned("SELECT mlcache.alter_rule('a', stale => '1 s')"), 'a:{id}', 'alter_rule');
 is(warned("SELECT mlcache.alter_query('q:{id}', stale => '1 s')"), 'q:{id}', 'alter_query');
 is(warned("SELECT mlcache.set_servers('q:{id}', '{redis}')"), 'q:{id}', 'set_servers');
+is(warned(q{SELECT mlcache.apply_rules('[{"relation": "a", "key": "a:{id}", "servers": ["redis"]}]')}), 'a:{id}', '...also from a file');
 
 my $migration = "LOCK b; SELECT mlcache.alter_rule('a', stale => '1 s')";
 
