@@ -110,7 +110,7 @@ main(void)
 	MlcTemplate *price = parsed("price:{region}:{sku}");
 	MlcTemplate *cart = parsed("u:{{{user_id}}}:cart");
 	MlcVersion	version = {1, 0x123456789a};
-	MlcEvent	event = {MLC_OP_INVALIDATE, 1, "product:42", 10, NULL, 0, false, NULL};
+	MlcEvent	event = {MLC_OP_INVALIDATE, 1, "product:42", 10, NULL, 0, false, false, NULL};
 	MlcMessageSection section = {1, 1, 0, 1};
 	char		digits[MLC_VERSION_LEN + 1];
 	StringInfoData out;

@@ -791,7 +791,7 @@ json_is(MlcOp op, int32 rule, const char *key, const char *payload,
 {
 	MlcVersion	version = {1, 0x2a};
 	MlcEvent	event = {op, rule, key, key ? (uint32) strlen(key) : 0,
-		payload, payload ? (uint32) strlen(payload) : 0, false, NULL
+		payload, payload ? (uint32) strlen(payload) : 0, false, false, NULL
 	};
 	StringInfoData out;
 
@@ -834,7 +834,7 @@ test_json(void)
 	for (size_t before = 0; before < 8000; before += 400)
 	{
 		char	   *payload = many('\x02', 5000);
-		MlcEvent	event = {MLC_OP_UPDATE, 1, "k", 1, payload, 5000, false, NULL};
+		MlcEvent	event = {MLC_OP_UPDATE, 1, "k", 1, payload, 5000, false, false, NULL};
 		MlcVersion	version = {1, 1};
 		StringInfoData out;
 		StringInfoData back;
