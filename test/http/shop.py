@@ -7,7 +7,7 @@ import subprocess
 import uuid
 import zlib
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from http.client import HTTPConnection
 from urllib.request import urlopen
 
@@ -154,6 +154,11 @@ class Gateway:
             connection.request(method, path, headers=headers or {})
             response = connection.getresponse()
             response.text = response.read().decode()
+            # nginx stores a page after it has sent it, and until then its other worker misses.
+            if self.kind == "nginx" and connection.sock:
+                with suppress(OSError):     # It may have closed already.
+                    connection.sock.shutdown(socket.SHUT_WR)
+                    connection.sock.recv(1)
         return response
 
     def page(self, product):
