@@ -330,6 +330,8 @@ mlc_cluster_ask(const MlcRedisOptions *options, MlcConn *conn,
 	{
 		foreach_ptr(MlcSeed, member, mlc_members_addresses(known))
 			try_address(&search, member->host, member->port);
+		if (search.map)
+			search.map->url_leads_elsewhere = true;
 	}
 	*error = search.error;
 	if (kind)

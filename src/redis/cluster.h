@@ -31,6 +31,7 @@ typedef struct MlcClusterMap
 	MlcNode		nodes[MLC_MAX_NODES];
 	uint8		owner[MLC_SLOTS];	/* index of a node, or MLC_NO_NODE */
 	char	   *members;		/* as in redis/members.h */
+	bool		url_leads_elsewhere;	/* only a known node gave it */
 } MlcClusterMap;
 
 /* The slot of a key: CRC16 of its hash tag, or of the whole of it. */

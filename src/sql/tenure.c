@@ -83,6 +83,15 @@ evict_everywhere(MlcServer *server, bool *any)
 	if (server->options.nseeds == 0)
 		return evict_rivals(server, &server->options, any);
 	map = mlc_cluster_ask(&server->options, NULL, NULL, &error, &kind);
+
+	/* Sessions that are connected to the known cluster would go on using it. */
+	if (map && map->url_leads_elsewhere)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("could not take over Redis server \"%s\"", server->name),
+				 errdetail("Its url leads to another cluster, but the known one still answers. That has a master at %s:%d.",
+						   map->nodes[0].host, map->nodes[0].port),
+				 errhint("Stop the old cluster and call mlcache.take_over() again, or give the server another url that leads to the new one.")));
 	if (kind == MLC_REDIS_OTHER_CLUSTER)
 	{
 		map = adopt_cluster(server, &error);

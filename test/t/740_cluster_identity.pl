@@ -29,10 +29,10 @@ sub start_other
 	return;
 }
 
-# The commands that it has got, but for logins and questions about the node.
+# The commands that it has got, but for logins, questions about the node, and the handshake of our replica.
 sub intrusions
 {
-	return join ',', grep { !/^(?:ping|hello|info|dbsize|config\|\w+|cluster\|(?:slots|nodes))$/ }
+	return join ',', grep { !/^(?:ping|hello|auth|replconf|info|dbsize|config\|\w+|cluster\|(?:slots|nodes))$/ }
 	  $other->command('INFO', 'commandstats') =~ /^cmdstat_([^:]+):/mg;
 }
 
@@ -116,8 +116,13 @@ sub is_taken_up
 
 $t->sql("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url 'redis://127.0.0.1:$port', cluster 'true', $MlcTest::TIMEOUTS)");
 $t->wait_applied;
-$_->kill9 for $cluster->running;
+
+# The node leaves the url's address, but its cluster goes on.
+$survivor->kill9;
 start_other($port, @pages);
+like($t->messages("SELECT mlcache.take_over('redis')"), qr/ERROR:.*known one still answers.*Stop the old cluster/s,
+	'take_over() says why it does not follow the url');
+$_->kill9 for grep { $_ != $survivor } $cluster->running;
 $t->ok_soon(sub { finding('server down', 'advice') =~ /take_over\('redis'\)/ }, 'one address and foreign keys ask for take_over()');
 is(intrusions(), '', 'nothing is written before');
 is($t->sql("SELECT mlcache.take_over('redis')"), 't', 'take_over() takes the new cluster');
