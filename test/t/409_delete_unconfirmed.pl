@@ -58,7 +58,47 @@ $t->without_relay(sub { lose_state(3) });
 is(logins() . $t->present('session:3'), $all, '...also under a new relay');
 $t->without_relay(sub { lose_state(4); $t->sql('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots') });
 is(logins() . $t->present('session:4'), '', '...but all if the slot is lost too');
+
+# Changes are lost while Redis has no state and refuses the relay.  Only the next relay reaches it.
+sub lose_changes
+{
+	my ($id, $how) = @_;
+
+	$t->put(@logins);
+	$t->set_conf('mlcache.relay_enabled = off');
+	$t->wait_for('the relay to end', sub { $t->relay_pid eq '' });
+	lose_state($id);
+	$redis->command(qw(ACL SETUSER default -fcall));
+	$how->();
+	$t->without_relay(sub { $redis->command(qw(ACL SETUSER default +fcall)) });
+	return logins() . $t->present("session:$id");
+}
+
+sub replace_slot
+{
+	$t->sql('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
+	$t->set_conf('mlcache.relay_enabled = on');
+	$t->wait_for('the slot', sub { $t->sql('SELECT count(confirmed_flush_lsn) FROM pg_replication_slots') });
+	return;
+}
+
+sub give_up
+{
+	my $changed = $t->sql('SELECT pg_current_wal_lsn()');
+
+	$t->set_conf("mlcache.relay_enabled = on\nmlcache.slot_max_retained = 0");
+	$t->wait_for('the slot to move on', sub {
+		$t->sql("SELECT FROM txid_current(); SELECT count(*) FROM pg_replication_slots WHERE confirmed_flush_lsn > '$changed'") =~ /1/;
+	});
+	$t->set_conf('mlcache.slot_max_retained = -1');
+	return;
+}
+
+is(lose_changes(5, \&replace_slot), '', '...also if an earlier relay has replaced it');
+is(lose_changes(6, \&give_up), '', '...or has given the server up');
 $t->put(@logins);
+$t->without_relay(sub { lose_state(7) });
+is(logins() . $t->present('session:7'), $all, 'a loss costs them only once');
 $t->sql('ALTER SERVER redis RENAME TO cache');
 is(findings(), 1, 'the hold follows a rename');
 $t->sql('ALTER SERVER cache RENAME TO redis');

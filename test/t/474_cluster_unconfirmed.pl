@@ -77,5 +77,19 @@ is(logins() . $t->present('session:1'), 30, '...which takes only the key of the 
 $t->without_relay(sub { $added->command('HSET', states($added), 'applied', '000000010000000000000001') });
 $t->is_soon(sub { $t->present(@logins) }, '', 'a master that lacks changes for good costs them all');
 
+# The relay that has replaced the slot meets a master that it does not know.
+$t->without_relay('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
+$t->wait_for_record;
+logins();
+$t->put(@logins);
+$t->sql("SELECT mlcache.pause('redis')");
+$t->wait_for('the pause', sub { $t->sql("SELECT bool_and(state = 'paused') FROM mlcache.stat_servers") eq 't' });
+$added->command('DEL', states($added));
+$added->{port} = MlcRedis::free_port();
+$added->command('CONFIG', 'SET', 'port', $added->{port}, 'cluster-announce-port', $added->{port});
+$t->wait_for('the new address', sub { !grep { $_->command('CLUSTER', 'NODES') !~ /:$added->{port}\@/ } $cluster->running });
+$t->sql("SELECT mlcache.resume('redis')");
+is(logins(), 30, 'a loss that has had its purge does not count against a master at a new address');
+
 $t->stop;
 done_testing();

@@ -44,7 +44,6 @@
 static LogicalDecodingContext *decoding = NULL;
 static XLogRecPtr read_up_to = InvalidXLogRecPtr;	/* flushed, and read */
 static XLogRecPtr started_at = InvalidXLogRecPtr;
-static XLogRecPtr made_at = InvalidXLogRecPtr;
 static uint64 dead_rows = 0;
 static bool positioned = false; /* has a record been read since the rewind? */
 static XLogRecPtr oversize_at = InvalidXLogRecPtr;	/* has this read met such
@@ -153,13 +152,6 @@ create(const char *name)
 	FreeDecodingContext(ctx);
 	ReplicationSlotPersist();
 	(void) mlc_deaths_open(name);
-	made_at = mlc_slot_confirmed();
-}
-
-XLogRecPtr
-mlc_slot_made_at(void)
-{
-	return made_at;
 }
 
 void
@@ -180,7 +172,7 @@ mlc_slot_check_deaths(void)
 }
 
 bool
-mlc_slot_acquire(void)
+mlc_slot_acquire(void (*before_making) (void))
 {
 	const char *name = mlc_slot_name(MyDatabaseId);
 	ResourceOwner owner = CurrentResourceOwner;
@@ -203,6 +195,8 @@ mlc_slot_acquire(void)
 		ReplicationSlotRelease();
 		ReplicationSlotDrop(name, true);
 	}
+	if (before_making)
+		before_making();
 	create(name);
 	CurrentResourceOwner = owner;
 	return true;
@@ -565,7 +559,7 @@ mlc_slot_skip_backlog(void)
 					   mlc_slot_max_retained)));
 	mlc_segment_set_ready(false);
 	mlc_slot_drop();
-	(void) mlc_slot_acquire();
+	(void) mlc_slot_acquire(NULL);
 	mlc_slot_wait_visible();
 	mlc_segment_set_ready(true);
 	return true;

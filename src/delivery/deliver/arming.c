@@ -23,6 +23,7 @@
 #include "base/wal.h"
 #include "delivery/decode/catalogs.h"
 #include "delivery/decode/intake.h"
+#include "delivery/decode/plugin.h"
 #include "delivery/decode/rewind.h"
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/arming.h"
@@ -243,6 +244,7 @@ finish_connecting(MlcTarget *target, bool armed)
 		!mlc_frontier_read_clock(target) || !mlc_share_connect(target) || !mlc_stream_resume(target))
 		return false;
 	go_live(target, armed);
+	mlc_joining_note_live(target->server);
 	target->frontier->began_at = target->frontier->applied;
 	target->stat->reconnects++;
 	ereport(LOG,
@@ -431,13 +433,12 @@ find_undelivered(MlcTarget *target, MlcStateAnswer *state, bool is_resumed, MlcV
 		return from->lsn >= mlc_slot_confirmed();
 	}
 
-	/*
-	 * The slot keeps what an earlier relay has not delivered, unless it was
-	 * replaced.
-	 */
+	/* A slot that came along at a promotion gives nothing from before it. */
+	if (mlc_slot_confirmed() < mlc_decode_timeline_begin())
+		return false;
 	from->tli = mlc_intake_position().tli;
 	from->lsn = mlc_slot_confirmed();
-	return mlc_slot_made_at() <= mlc_joining_position(target);
+	return mlc_joining_slot_has_all(target->server);
 }
 
 /*

@@ -12,6 +12,9 @@
  * first purge, and then each target's address behind a '+' if its own is over, or a '-' if not.
  * A master that is added to a cluster has a first purge.  One that replaces another has not.
  *
+ * The note ends with SLOT_HAS_ALL while the slot has every change that the server lacks.  Without that
+ * word, as in the note of an older release, a Redis that has no state counts as having lost changes.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -22,11 +25,15 @@
 #include "nodes/value.h"
 #include "redis/visit.h"
 
+/* Release 1.8 reads it as the address of a master that is gone. */
+#define SLOT_HAS_ALL " =slot"
+
 typedef struct JoiningNote
 {
 	XLogRecPtr	joined_at;		/* invalid: no first purge has begun */
 	List	   *over;			/* addresses, as String nodes */
 	List	   *pending;
+	bool		slot_has_all;
 } JoiningNote;
 
 /* The notes' positions, for the targets that have been connected. */
@@ -52,12 +59,24 @@ addresses_of(const MlcServer *server)
 	return addresses;
 }
 
+/* Removes SLOT_HAS_ALL from the text of a note, which may be NULL.  Was it there? */
+static bool
+cut_slot_word(char *text)
+{
+	char	   *word = text ? strstr(text, SLOT_HAS_ALL) : NULL;
+
+	if (word)
+		*word = '\0';
+	return word != NULL;
+}
+
 static JoiningNote
 parse(char *text)
 {
 	JoiningNote note = {0};
 	char	   *rest;
 
+	note.slot_has_all = cut_slot_word(text);
 	note.joined_at = strtou64(text, &text, 16);
 	for (char *word = strtok_r(text, " ", &rest); word; word = strtok_r(NULL, " ", &rest))
 	{
@@ -98,6 +117,8 @@ write_note(const MlcServer *server, const JoiningNote *note)
 		appendStringInfo(text, " +%s", strVal(address));
 	foreach_ptr(String, address, note->pending)
 		appendStringInfo(text, " -%s", strVal(address));
+	if (note->slot_has_all)
+		appendStringInfoString(text, SLOT_HAS_ALL);
 	mlc_visit_set_note(server, MLC_NOTE_JOINING, text->data);
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
@@ -151,10 +172,42 @@ mlc_joining_review(const MlcServer *server)
 	write_note(server, &note);
 }
 
-XLogRecPtr
-mlc_joining_position(const MlcTarget *target)
+bool
+mlc_joining_slot_has_all(const MlcServer *server)
 {
-	return joined_at[target->number];
+	return read_note(server).slot_has_all;
+}
+
+/* The addresses stay as they are, since a cluster's masters may not be known yet. */
+void
+mlc_joining_note_loss(const MlcServer *server)
+{
+	char	   *text = mlc_visit_note(server, MLC_NOTE_JOINING);
+
+	if (cut_slot_word(text))
+		mlc_visit_set_note(server, MLC_NOTE_JOINING, text);
+}
+
+void
+mlc_joining_note_loss_for_all(void)
+{
+	foreach_ptr(MlcTarget, target, mlc_targets)
+		mlc_joining_note_loss(target->server);
+}
+
+void
+mlc_joining_note_live(const MlcServer *server)
+{
+	JoiningNote note;
+
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (target->server == server && !mlc_target_is_live(target))
+			return;
+	}
+	note = read_note(server);
+	note.slot_has_all = true;
+	write_note(server, &note);
 }
 
 bool

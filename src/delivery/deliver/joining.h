@@ -22,8 +22,15 @@ extern bool mlc_joining_is_pending(MlcTarget *target, bool has_state);
 extern void mlc_joining_begin(MlcTarget *target);
 extern void mlc_joining_end(MlcTarget *target);
 
-/* The end of WAL at its server's first purge, once mlc_joining_is_pending() was asked.  Invalid: unknown. */
-extern XLogRecPtr mlc_joining_position(const MlcTarget *target);
+/* Is the slot known to have all changes that any target of the server lacks? */
+extern bool mlc_joining_slot_has_all(const MlcServer *server);
+
+/* That ends.  Call it before the slot moves on without a target, or is made anew. */
+extern void mlc_joining_note_loss(const MlcServer *server);
+extern void mlc_joining_note_loss_for_all(void);
+
+/* A target has gone live.  Once all of the server's are, each loss has been made up for. */
+extern void mlc_joining_note_live(const MlcServer *server);
 
 /* Did the first purge of a live server come after this commit? */
 extern bool mlc_joining_came_after(Oid server, XLogRecPtr lsn);

@@ -20,6 +20,7 @@
 #include "delivery/decode/deaths.h"
 #include "delivery/decode/intake.h"
 #include "delivery/decode/slot.h"
+#include "delivery/deliver/joining.h"
 #include "delivery/deliver/standbys.h"
 #include "delivery/deliver/term.h"
 #include "miscadmin.h"
@@ -275,7 +276,7 @@ start(void)
 
 	MLC_FAULT("relay-before-slot");
 	mlc_slot_check_deaths();
-	if (mlc_slot_acquire())
+	if (mlc_slot_acquire(mlc_joining_note_loss_for_all))
 	{
 		mlc_slot_wait_visible();
 		mlc_readsets_new_slot();
