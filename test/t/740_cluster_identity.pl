@@ -29,7 +29,7 @@ sub start_other
 	return;
 }
 
-# The commands that it has got, but for logins, questions about the node, and the handshake of our replica.
+# The commands that it has got, but for logins, questions about the node, and the handshakes of our replicas.
 sub intrusions
 {
 	return join ',', grep { !/^(?:ping|hello|auth|replconf|info|dbsize|config\|\w+|cluster\|(?:slots|nodes))$/ }
@@ -117,7 +117,8 @@ sub is_taken_up
 $t->sql("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url 'redis://127.0.0.1:$port', cluster 'true', $MlcTest::TIMEOUTS)");
 $t->wait_applied;
 
-# The node leaves the url's address, but its cluster goes on.
+# The node leaves the url's address, but its cluster goes on.  Its replica must not copy the other one.
+$cluster->wait_replicated($survivor)->command(qw(CONFIG SET masterauth wrong));
 $survivor->kill9;
 start_other($port, @pages);
 like($t->messages("SELECT mlcache.take_over('redis')"), qr/ERROR:.*known one still answers.*Stop the old cluster/s,
