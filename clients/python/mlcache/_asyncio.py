@@ -170,6 +170,17 @@ class AsyncIo(Exchanges):
         finally:
             connection.socket_timeout = usual
 
+    async def _read_and_keep(self, connection: Any) -> Any:
+        # The connection's own read_response() closes it after a timeout.
+        try:
+            reply = await cancellable(asyncio.wait_for(connection._parser.read_response(),
+                                                       connection.socket_timeout))
+        except asyncio.TimeoutError:
+            raise driver.TimeoutError("Redis did not answer") from None
+        if isinstance(reply, driver.ResponseError):
+            raise reply
+        return reply
+
     async def _route(self, *command: Argument, **options: str) -> None:
         await cancellable(self.given.execute_command(*command, **options))
 

@@ -112,6 +112,11 @@ class BlockingIo(Exchanges):
     async def _read(self, connection: Any) -> Any:
         return connection.read_response()
 
+    async def _read_and_keep(self, connection: Any) -> Any:
+        if not connection.can_read(connection.socket_timeout):
+            raise driver.TimeoutError("Redis did not answer")
+        return connection.read_response()
+
     async def _route(self, *command: Argument, **options: str) -> None:
         try:
             self.client.execute_command(*command, **options)

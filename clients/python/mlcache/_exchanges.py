@@ -6,11 +6,12 @@ exception, and one that the application uses too must first echo a random word.
 
 Redis or a load balancer may close or forget idle connections.  Once one is found dead, the other
 idle ones of its pool go too, or each would cost a timeout.  After a reset we send the commands
-again.  What must not be repeated gets a connection that has just answered.
+again.  What must not be repeated gets a connection that has just answered.  If none does, Redis
+may have paused, so it goes to the silent one.
 """
 import contextlib
 import os
-from typing import Any, AsyncIterator, Sequence
+from typing import Any, AsyncIterator, Awaitable, Callable, Sequence
 
 from redis import exceptions
 from redis.exceptions import AskError, ClusterDownError, InvalidResponse, MovedError, ResponseError
@@ -20,6 +21,7 @@ from ._interrupts import let_through
 from ._io import REDIS_ERRORS, Argument, Unsent, plain
 
 Commands = Sequence[Sequence[Argument]]
+Read = Callable[[Any], Awaitable[Any]]
 REDIRECTIONS = 3
 IDLE_AFTER = 0.1        # seconds without an answer, after which a connection may be dead
 RESET = exceptions.ConnectionError, ConnectionError
@@ -38,6 +40,7 @@ class Link:
         self.pool, self.connection = pool, connection
         self.echo = os.urandom(8).hex() if is_shared else ""    # until it has come back
         self.is_new = True
+        self.is_silent = False      # it has not answered its test, but is still open
 
     def note_answer(self) -> None:
         self.connection.mlcache_answered_at = time.monotonic()
@@ -72,6 +75,10 @@ class Exchanges:
     async def _read(self, connection: Any) -> Any:
         raise NotImplementedError
 
+    async def _read_and_keep(self, connection: Any) -> Any:
+        """As _read(), but leaves the connection open if it raises TimeoutError."""
+        raise NotImplementedError
+
     async def _route(self, *command: Argument, **options: str) -> None:
         """Has the cluster's client send a command, which updates its map of the slots."""
         raise NotImplementedError
@@ -87,12 +94,10 @@ class Exchanges:
         is_lent = is_finished = False
         try:
             if is_tested and link.may_be_dead():
-                await self.send(link, "TIME")       # the ACLs of readers allow no PING
-                with contextlib.suppress(ResponseError):    # a refusal is an answer too
-                    await self.reply(link)
+                await self._test(link, self._read)
             is_lent = True
             yield link
-            is_finished = True
+            is_finished = not link.is_silent
             link.note_answer()
         except LOST as error:
             let_through(error)
@@ -102,6 +107,11 @@ class Exchanges:
             raise Unsent(str(error)) from error
         finally:
             await self._give_back(link, is_finished)
+
+    async def _test(self, link: Link, read: Read) -> None:
+        await self.send(link, "TIME")       # the ACLs of readers allow no PING
+        with contextlib.suppress(ResponseError):    # a refusal is an answer too
+            await self._reply(link, read)
 
     async def send(self, link: Link, *command: Argument) -> None:
         await self._send(link, [command], check_health=False)
@@ -113,36 +123,59 @@ class Exchanges:
         await self._write(link.connection, commands, check_health)
 
     async def reply(self, link: Link) -> Any:
+        return await self._reply(link, self._read)
+
+    async def _reply(self, link: Link, read: Read) -> Any:
         if link.echo:
             try:
-                is_ours = plain(await self._read(link.connection)) == link.echo
+                is_ours = plain(await read(link.connection)) == link.echo
             except ResponseError as error:      # the ACLs may refuse it, which is an answer too
                 is_ours = "'echo'" in str(error).lower()
             if not is_ours:
                 raise InvalidResponse("the pool has lent a connection with an unread reply")
             link.echo = ""
-        return plain(await self._read(link.connection))
+        return plain(await read(link.connection))
 
     async def pipeline(self, key: str, commands: Commands, ask: AskError | None = None,
                        once: bool = False) -> list[Any]:
+        if once:
+            return await self._exchange_once(key, commands, ask)
         try:
-            return await self._exchange(key, commands, ask, once)
+            async with self.link(key, ask) as link:
+                return await self._exchange(link, commands)
         except RESET as error:
             let_through(error)
-            if once:
-                raise
-        return await self._exchange(key, commands, ask, once)
+        async with self.link(key, ask) as link:
+            return await self._exchange(link, commands)
 
-    async def _exchange(self, key: str, commands: Commands, ask: AskError | None,
-                        is_tested: bool) -> list[Any]:
+    async def _exchange_once(self, key: str, commands: Commands, ask: AskError | None) -> list[Any]:
+        async with self.link(key, ask) as link:
+            try:
+                if link.may_be_dead():
+                    await self._test(link, self._read_and_keep)
+            except LOST as error:
+                let_through(error)
+                await self._drop_idle(link.pool)
+                if not isinstance(error, exceptions.TimeoutError):
+                    raise Unsent(str(error)) from error
+                link.is_silent = True
+            else:
+                return await self._exchange(link, commands)
+            try:
+                async with self.link(key, ask, is_tested=True) as other:
+                    return await self._exchange(other, commands)
+            except Unsent as error:
+                await self._send(link, commands, check_health=False)
+                raise exceptions.TimeoutError(str(error)) from error
+
+    async def _exchange(self, link: Link, commands: Commands) -> list[Any]:
         replies = []
-        async with self.link(key, ask, is_tested=is_tested) as link:
-            await self._send(link, commands, check_health=True)
-            for _ in commands:
-                try:
-                    replies.append(await self.reply(link))
-                except ResponseError as error:
-                    replies.append(error)
+        await self._send(link, commands, check_health=True)
+        for _ in commands:
+            try:
+                replies.append(await self.reply(link))
+            except ResponseError as error:
+                replies.append(error)
         return replies
 
     async def redis(self, *command: Argument, once: bool = False) -> Any:

@@ -14,7 +14,7 @@ import mlcache
 import psycopg
 import psycopg_pool
 from mlctest import PATIENCE, TIMEOUTS, main, quiesce, until
-from rig import HERE, Agent, sql
+from rig import HERE, Agent, Failed, sql
 from scenarios import CLIENTS, TIMES
 
 sys.path.append(str(HERE.parent / "history"))
@@ -87,12 +87,14 @@ class Idle:
         cls.session.execute(change)
         quiesce(cls.session.execute)
 
+    def place(self, client: str) -> dict[str, str]:
+        return {"database" if "redis" in client else "dbname": self.database}
+
     def in_each_client(self, scenario) -> None:
         """Runs a generator for each client, and forgets all connections whenever they yield."""
         for how, timeout in ("reset", PATIENCE), ("silence", 2):
             for client, agent in AGENTS.items():
-                place = {"database" if "redis" in client else "dbname": self.database}
-                agent.open(self.address, place, False, None,
+                agent.open(self.address, self.place(client), False, None,
                            **{**TIMES, "timeout": timeout, "near_silence": 1, "retry_after": 0.1})
             runs = [scenario(agent, f"{self.id()}-{client}-{how}")
                     for client, agent in AGENTS.items()]
@@ -184,6 +186,30 @@ class OneRedis(Idle, unittest.TestCase):
             self.balancer.forget("reset")
             job(0)
             until(lambda: not own & self.balancer.flows)
+
+    def test_a_release_reaches_a_redis_that_pauses(self) -> None:
+        def release(agent):
+            with self.assertRaises(Failed):
+                agent.on_lock("lock", "release")
+
+        # With a password, no connection opens during the pause.
+        self.server.execute_command("ACL", "SETUSER", "shop", "on", ">secret", "~*", "&*", "+@all")
+        address = f"redis://shop:secret@127.0.0.1:{self.server.port}"
+        for client, agent in AGENTS.items():
+            agent.open(address, self.place(client), False, None, **{**TIMES, "timeout": 2})
+            agent.new_lock("lock", f"paused:{client}", ttl=600)
+            self.assertTrue(agent.on_lock("lock", "acquire"))
+        time.sleep(IDLE)
+        self.server.process.send_signal(signal.SIGSTOP)
+        try:
+            with ThreadPoolExecutor(len(AGENTS)) as workers:
+                list(workers.map(release, AGENTS.values()))
+        finally:
+            self.server.process.send_signal(signal.SIGCONT)
+        until(lambda: not self.session.execute(
+            "SELECT FROM mlcache.lock_holders('paused')").rowcount, "the releases")
+        for agent in AGENTS.values():
+            agent.end()
 
 
 class Sentinel(Idle, unittest.TestCase):
