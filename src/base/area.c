@@ -42,6 +42,7 @@ request(void)
 	{
 		const MlcArea *area = areas[i];
 
+		RequestAddinShmemSpace(area->spare);
 		if (area->size && area->size() > 0)
 			RequestAddinShmemSpace(MAXALIGN(area->size()));
 		else if (area->on_demand == 0)

@@ -18,6 +18,8 @@ typedef struct MlcArea
 	const char *name;			/* in pg_shmem_allocations */
 	Size		(*size) (void); /* in bytes; 0: not wanted */
 	Size		on_demand;		/* in place of size: see base/area.c */
+	Size		spare;			/* bytes for PostgreSQL's own tables to grow
+								 * into */
 	const char *tranche;		/* of its locks, or NULL */
 	int			(*count_locks) (void);	/* NULL: one, where there is a tranche */
 

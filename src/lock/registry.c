@@ -19,6 +19,7 @@
 #include "base/process.h"
 #include "lock/registry.h"
 #include "miscadmin.h"
+#include "storage/lock.h"
 #include "storage/shmem.h"
 
 #define PATIENCE 1000			/* ms that the keeper has to tell Redis */
@@ -48,6 +49,9 @@ mlc_registry_init(void)
 	static MlcArea area = {.name = "mlcache locks",.tranche = "mlcache_locks",.attach = attach};
 
 	area.on_demand = add_size(offsetof(MlcLockShared, cells), mul_size(count_cells(), sizeof(MlcLockCell)));
+
+	/* Aliases must not take the room of other locks in PostgreSQL's table. */
+	area.spare = add_size(hash_estimate_size(mlc_max_locks, sizeof(LOCK)), hash_estimate_size(mlc_max_locks, sizeof(PROCLOCK)));
 	mlc_area_want(&area);
 }
 
