@@ -194,8 +194,14 @@ mlc_held_grant(MlcHeld *lock, int64 token, bool xact)
 	}
 	mlc_barrier_hold(lock->name, lock->shared);
 	lock->granted = true;
-	lock->first_token = token;
 	lock->asked_in = GetCurrentStatementStartTimestamp();
+	mlc_held_set_token(lock, token);
+}
+
+void
+mlc_held_set_token(MlcHeld *lock, int64 token)
+{
+	lock->first_token = token;
 	pg_atomic_write_u64(&lock->cell->token, token);
 }
 

@@ -73,6 +73,9 @@ extern MlcHeld *mlc_held_add(const char *name, bool shared, bool is_alias, int64
 /* It has been taken, for the transaction or the session. */
 extern void mlc_held_grant(MlcHeld *lock, int64 token, bool xact);
 
+/* The token must have been drawn while the lock was held. */
+extern void mlc_held_set_token(MlcHeld *lock, int64 token);
+
 /* Once more for the session, or for the transaction if it is not its yet. */
 extern void mlc_held_enter(MlcHeld *lock, bool xact);
 

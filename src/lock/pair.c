@@ -6,9 +6,12 @@
  * get_locked() locks a key as it was given, since lock() and programs may use that spelling.  Its
  * alias is the name that all spellings of the key have in common.
  *
- * Others may hold either name and then ask for the second, so each fixed order would deadlock with
- * somebody.  So we wait only briefly for the second name, and then release the first and queue for
- * the second.  The given name comes first: where all spell a key alike, nobody loses a place.
+ * The name comes first, so where all spell a key alike, the alias is free and nobody loses a place.
+ * But the alias' holder may go on to ask for that name.  So we wait only briefly for the alias, and
+ * then release the name and queue for the alias.
+ *
+ * With the alias in hand, we poll for the name.  Queuing for it would close a cycle, and however
+ * brief that is, the deadlock check of a third session can find it.
  *
  * Locks: none of its own.
  *
@@ -17,17 +20,20 @@
 #include "postgres.h"
 
 #include "base/clock.h"
+#include "base/process.h"
 #include "common/hashfn.h"
+#include "lock/fence.h"
 #include "lock/held.h"
 #include "lock/manager.h"
 #include "lock/pair.h"
 
 /*
  * Waits for the second name in ms, well below the usual deadlock_timeout.  They differ so that of
- * two sessions with one name each, the one with the alias wins, instead of both starting over.
+ * two sessions with one name each, the one with the alias wins and keeps its place.
  */
 #define WAIT_FOR_ALIAS 20
 #define WAIT_FOR_NAME 200
+#define POLL_PAUSE 2
 
 /* A hash stands for a text that cannot name a lock. */
 static const char *
@@ -58,6 +64,24 @@ acquire_first(const MlcLockRequest *request, int64 *token)
 	return was_held ? NULL : mlc_held_find(request->name);
 }
 
+/* Asks for the second name on behalf of a caller that will release the first if it returns 0. */
+static int64
+try_second(MlcLockRequest request)
+{
+	int64		until = mlc_clock_ms() + Min(request.wait, WAIT_FOR_NAME);
+	int64		token;
+
+	request.is_tentative = true;
+	request.wait = request.is_alias ? WAIT_FOR_ALIAS : 0;
+	while ((token = mlc_lock_acquire(&request)) == 0)
+	{
+		if (request.is_alias || ms_until(until) == 0)
+			break;
+		mlc_process_nap(POLL_PAUSE);
+	}
+	return token;
+}
+
 const char *
 mlc_pair_acquire(const MlcLockRequest *request, const char *alias, MlcNamedToken tokens[2])
 {
@@ -73,7 +97,7 @@ mlc_pair_acquire(const MlcLockRequest *request, const char *alias, MlcNamedToken
 	{
 		MlcLockRequest first = requests[turn];
 		MlcLockRequest second = requests[1 - turn];
-		int64		brief_wait = second.is_alias ? WAIT_FOR_ALIAS : WAIT_FOR_NAME;
+		bool		may_yield;
 		MlcHeld    *added;
 
 		first.wait = ms_until(deadline);
@@ -81,14 +105,27 @@ mlc_pair_acquire(const MlcLockRequest *request, const char *alias, MlcNamedToken
 		if (tokens[turn].token == 0)
 			return first.name;
 
+		/* The name's token may stand for the alias, so it sets the mode. */
+		if (second.is_alias && !mlc_fence_is_shared(tokens[0].token))
+			second.shared = false;
 		second.wait = ms_until(deadline);
-		second.is_tentative = added != NULL && second.wait > brief_wait;
-		if (second.is_tentative)
-			second.wait = brief_wait;
-		tokens[1 - turn].token = mlc_lock_acquire(&second);
+
+		/* The last moments of the wait are spent in the queue of the alias. */
+		may_yield = added != NULL && (!second.is_alias || second.wait > WAIT_FOR_ALIAS);
+		tokens[1 - turn].token = may_yield ? try_second(second) : mlc_lock_acquire(&second);
+
+		/*
+		 * Somebody may have had the second since the first's token was drawn,
+		 * and the caller has not seen that token yet.
+		 */
+		if (added && tokens[1 - turn].token > tokens[turn].token)
+		{
+			tokens[turn].token = tokens[1 - turn].token;
+			mlc_held_set_token(added, tokens[turn].token);
+		}
 		if (tokens[1 - turn].token != 0)
 			return NULL;
-		if (!second.is_tentative)
+		if (!may_yield)
 			return second.name;
 		mlc_held_drop(added);
 		mlc_manager_unlock(first.name, first.shared, true);

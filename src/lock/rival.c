@@ -242,6 +242,36 @@ check_forgotten(FenceTable *table, const char *name, int64 token)
 				 errhint("Take the lock again, and begin anew.")));
 }
 
+static void
+open_tables(FenceTable tables[2])
+{
+	CommandCounterIncrement();
+	open_table(&tables[0], "fence", false);
+	open_table(&tables[1], "fence_shared", true);
+}
+
+static void
+close_table(FenceTable *table)
+{
+	index_close(table->index, AccessShareLock);
+	table_close(table->relation, NoLock);
+}
+
+bool
+mlc_rival_has_newer(const char *name, int64 token)
+{
+	RivalSearch search = {name, token, 0, InvalidTransactionId};
+	FenceTable	tables[2];
+
+	open_tables(tables);
+	for (size_t i = 0; i < lengthof(tables); i++)
+	{
+		look_through(&search, &tables[i]);
+		close_table(&tables[i]);
+	}
+	return search.newest > token;
+}
+
 int64
 mlc_rival_find(const char *name, int64 token)
 {
@@ -258,9 +288,7 @@ mlc_rival_find(const char *name, int64 token)
 		FullTransactionIdEquals(passed_in, GetCurrentFullTransactionId()))
 		return 0;
 
-	CommandCounterIncrement();
-	open_table(&tables[0], "fence", false);
-	open_table(&tables[1], "fence_shared", true);
+	open_tables(tables);
 	for (;;)
 	{
 		search.running = InvalidTransactionId;
@@ -277,8 +305,7 @@ mlc_rival_find(const char *name, int64 token)
 	{
 		if (!refused)
 			delete_redundant(&tables[i]);
-		index_close(tables[i].index, AccessShareLock);
-		table_close(tables[i].relation, NoLock);
+		close_table(&tables[i]);
 	}
 	if (refused)
 		return search.newest;

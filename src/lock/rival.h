@@ -23,4 +23,7 @@ extern void mlc_rival_record(const char *name, int64 token);
  */
 extern int64 mlc_rival_find(const char *name, int64 token);
 
+/* Has a newer token been checked for a conflicting lock?  Changes nothing, and waits for no transaction. */
+extern bool mlc_rival_has_newer(const char *name, int64 token);
+
 #endif							/* MLC_LOCK_RIVAL_H */

@@ -20,6 +20,7 @@
 #include "lock/lock.h"
 #include "lock/pair.h"
 #include "lock/remote.h"
+#include "lock/rival.h"
 #include "miscadmin.h"
 #include "read/canonical.h"
 #include "rule/spi.h"
@@ -142,6 +143,21 @@ check_token(void *arg)
 	(void) select_text("SELECT mlcache.fence_check($1, $2)::pg_catalog.text", lengthof(types), types, values);
 }
 
+/*
+ * A caller that held the name before may write with its token, and fence_guard() checks that under
+ * the alias.  So the alias' newer token is recorded only if the name's is outdated there anyway.
+ */
+static void
+check_alias(void *arg)
+{
+	const MlcNamedToken *tokens = arg;
+	MlcNamedToken alias = tokens[1];
+
+	if (tokens[0].token < alias.token && !mlc_rival_has_newer(alias.name, tokens[0].token))
+		alias.token = tokens[0].token;
+	check_token(&alias);
+}
+
 static void
 report_busy(const char *name, const char *busy, Datum wait)
 {
@@ -154,16 +170,16 @@ report_busy(const char *name, const char *busy, Datum wait)
 
 /* A holder that has stalled past its ttl keeps the check waiting, so that counts against the wait too. */
 static void
-check_token_until(const char *name, MlcNamedToken *held, TimestampTz deadline, Datum wait)
+check_until(void (*check) (void *arg), MlcNamedToken *tokens, TimestampTz deadline, Datum wait)
 {
 	TimestampTz earliest = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), MIN_FENCE_WAIT);
 
 	/* Each error is raised at once, which saves a subtransaction and its ID. */
 	MlcTimeLimit limit = {.deadline = Max(deadline, earliest),.only_waits = true,.is_pure = true};
-	ErrorData  *error = mlc_timelimit_catch(&limit, check_token, held);
+	ErrorData  *error = mlc_timelimit_catch(&limit, check, tokens);
 
 	if (limit.has_expired)
-		report_busy(name, NULL, wait);
+		report_busy(tokens[0].name, NULL, wait);
 	if (error)
 		ReThrowError(error);
 }
@@ -186,9 +202,9 @@ lock_and_check(FunctionCallInfo fcinfo, int n, const char *name, const char *ali
 	if (busy)
 		report_busy(name, busy, wait);
 	count_lock(start);
-	check_token_until(name, &tokens[0], deadline, wait);
+	check_until(check_token, tokens, deadline, wait);
 	if (alias)
-		check_token_until(name, &tokens[1], deadline, wait);
+		check_until(check_alias, tokens, deadline, wait);
 	return tokens[0].token;
 }
 

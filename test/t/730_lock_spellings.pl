@@ -132,6 +132,45 @@ for my $keys ([qw(int:1 int:01)], [qw(int:01 int:1)])
 	$holder->run('COMMIT');
 }
 
+# Every wait is checked for a deadlock at once, so the briefest cycle shows.
+my $race = PostgreSQL::Test::Utils::tempdir() . '/race';
+
+append_to_file($race, <<'SQL');
+\set zeros random(0, 2)
+SET deadlock_timeout = 1;
+SELECT mlcache.get_locked('int:' || repeat('0', :zeros) || '1', wait => '1 h'), pg_sleep(0.01);
+SQL
+command_like([ qw(pgbench -n -c 8 -t 10 -f), $race, $t->node->connstr('postgres') ],
+	qr{processed: 80/80}, 'single calls in three spellings never deadlock');
+
+# ---------- fence_guard() ----------
+
+$t->apply(<<'SQL');
+CREATE TABLE guarded (id int PRIMARY KEY, token bigint);
+INSERT INTO guarded VALUES (1);
+CREATE TRIGGER guard BEFORE UPDATE ON guarded FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('guarded:{id}', 'token');
+SELECT mlcache.attach('guarded', 'guarded:{id}');
+SQL
+my $read = "SELECT mlcache.get_locked('guarded:01')";
+my $write = "UPDATE guarded SET token = mlcache.lock_acquire_xact('guarded:01')";
+
+for my $steps (
+	$read,
+	"SELECT mlcache.lock('guarded:01'); $read",
+	"SELECT mlcache.lock('guarded:1'); $read",
+	"SELECT mlcache.lock('guarded:01'); SELECT mlcache.get_locked('guarded:01', shared => true)")
+{
+	$holder->submit("BEGIN; $steps; $write; COMMIT; UPDATE guarded SET id = id");
+	is($holder->finish, '', "the name's token passes the guard, also after the commit: $steps");
+	$holder->run('ROLLBACK');
+}
+$holder->run("BEGIN; SELECT mlcache.lock('guarded:01')");
+$other->run("SELECT mlcache.lock('guarded:1')");
+$holder->run($read);
+$holder->submit($write);
+like($holder->finish, qr/held by somebody else since/, '...unless somebody has had the row since it was drawn');
+$holder->run('ROLLBACK');
+
 # ---------- limits ----------
 
 sub lock_many
@@ -175,6 +214,15 @@ UPDATE t_int SET n = (mlcache.get_locked('int:' || repeat('0', :zeros) || '1', w
 SQL
 system_or_bail(qw(pgbench -n -c 6 -t 30 --random-seed 1 -f), $script, $t->node->connstr('postgres'));
 is($t->sql('SELECT n FROM t_int'), 187, 'three spellings lose no update');
+
+SKIP:
+{
+	skip 'the lock table has a fixed size', 1 if $t->sql('SHOW server_version_num') >= 190000;
+	$t->node->append_conf('postgresql.conf', 'mlcache.max_locks = 50000');
+	$t->node->restart;
+	is($t->sql('SELECT count(pg_advisory_xact_lock(g)) FROM generate_series(1, 50000) g'),
+		50000, "PostgreSQL's lock table has room for the aliases");
+}
 
 $t->stop;
 done_testing();
