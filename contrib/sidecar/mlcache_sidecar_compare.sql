@@ -5,6 +5,10 @@
 
 CREATE SCHEMA compared;
 
+-- A stall of Redis would cost a whole line, and nobody else waits here.
+SELECT 'ALTER SERVER redis OPTIONS (ADD timeout ''30000'')' FROM pg_foreign_server
+WHERE srvname = 'redis' AND NOT EXISTS (SELECT FROM pg_options_to_table(srvoptions) WHERE option_name = 'timeout') \gexec
+
 -- The status is that of diff: 0 if nothing differs, 1 if something does, and 2 if that cannot be told.
 CREATE TABLE sidecar.outcome (number int PRIMARY KEY, status int, report text);
 CREATE UNLOGGED TABLE sidecar.difference (key text, class text, field text, equal bigint, compared bigint);
@@ -89,13 +93,14 @@ BEGIN
     status := CASE WHEN judged = 0 OR judged < unjudged THEN 2 WHEN EXISTS (SELECT FROM sidecar.difference) THEN 1 ELSE 0 END;
     report := concat_ws(E'\n',
         concat_ws(', ', format('%s keys: %s fresh', sidecar.total('keys'), sidecar.total('fresh')),
-                  concat(stale, ' stale', ' (' || round(100.0 * nullif(stale, 0) / nullif(judged, 0), 2) || ' %)'),
+                  concat(stale, ' stale', ' (' || CASE WHEN unjudged > 0 THEN 'at least ' ELSE '' END ||
+                                           round(100.0 * nullif(stale, 0) / nullif(judged + unjudged, 0), 2) || ' %)'),
                   nullif(sidecar.total('differs'), 0) || ' differing', nullif(sidecar.total('orphan'), 0) || ' without a row',
                   nullif(unjudged, 0) || ' not comparable', nullif(sidecar.total('changed'), 0) || ' changed meanwhile'),
         sidecar.differences(line.is_confirmed OR NOT sidecar.may_match_sessions(relation, line.template)),
-        CASE WHEN judged > 0 THEN substring(mlcache.last_comparison() FROM '\n(.*)') END,
-        CASE WHEN judged < unjudged THEN 'Most were not compared. That takes fields that are named like the columns, and rows that this role may see.' ||
-            CASE WHEN decoder_input IS NULL THEN ' For values that are neither JSON nor hashes, name a decoder.' ELSE '' END END);
+        substring(mlcache.last_comparison() FROM '\n(.*)'),
+        CASE WHEN judged < unjudged THEN 'Most were not compared, or not in full. That takes fields with the names and values of the columns, and rows that this role may see.' END,
+        CASE WHEN judged = 0 AND unjudged > 0 AND decoder_input IS NULL THEN 'For values that are neither JSON nor hashes, name a decoder.' END);
 END $$;
 
 CREATE PROCEDURE sidecar.compare_line(line_number int, decoder_input int, decoder_output int)

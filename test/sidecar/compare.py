@@ -125,8 +125,13 @@ class Compare(unittest.TestCase):
             CREATE TABLE hidden (id int PRIMARY KEY, n int); INSERT INTO hidden VALUES (1, 1);
             ALTER TABLE hidden ENABLE ROW LEVEL SECURITY;
             CREATE POLICY other ON hidden USING (n = 2);
+            CREATE TABLE guarded (id int PRIMARY KEY, n int); INSERT INTO guarded VALUES (1, 1);
+            CREATE FUNCTION admits() RETURNS boolean LANGUAGE plpgsql
+                AS 'BEGIN RETURN EXISTS (TABLE hidden); END';
+            ALTER TABLE guarded ENABLE ROW LEVEL SECURITY;
+            CREATE POLICY few ON guarded USING (admits());
             CREATE VIEW offer AS SELECT * FROM product;
-            GRANT SELECT ON "Plan", stock, hidden, offer TO reader;
+            GRANT SELECT ON "Plan", stock, hidden, guarded, offer TO reader;
             GRANT SELECT (mail, visits) ON member TO reader"""
         )
         store("plan:{name}", 'SELECT * FROM "Plan"')
@@ -140,6 +145,7 @@ class Compare(unittest.TestCase):
             "member member:{mail}": r"differs in visits: 1 .*member:A@x\n.*never compared: pin",
             "offer offer:{id}": r"18 fresh, 2 stale",
             "hidden hidden:{id}": r"1 not comparable",
+            "guarded hidden:{id}": r"not compared: .*BYPASSRLS",
             "product name:{name}": r"not compared: no index of public.product",
             "stock item:{item}": r"not compared: no index of public.stock",
             "product pickle:{id}": r"name a decoder",
@@ -186,6 +192,19 @@ class Compare(unittest.TestCase):
         status, report = self.decode(write)
         self.assertEqual(status, 1)
         self.assertRegex(report, r"19 fresh, 1 stale.*\n.*such as shop:product/8\n")
+
+    def test_lost_connection_is_opened_again(self):
+        ending = (
+            f"import psycopg2; c = psycopg2.connect('host={primary.dir} port={primary.port}"
+            " dbname=shop user=postgres'); c.cursor().execute('SELECT pg_terminate_backend(pid,"
+            f" {PATIENCE}000) FROM pg_stat_activity WHERE usename = %s', ['reader'])"
+        )
+        self.assertRegex(self.decode(ending)[1], "18 fresh, 2 stale")
+
+    def test_share_counts_values_that_were_not_compared(self):
+        self.plant(count=20)
+        cache.mset({f"shop:product/{n}": b"\x80" for n in range(21, 201)})
+        self.assertIn("2 stale (at least 1.00 %)", compare("product shop:product/{id}")[1])
 
     def test_decoder_that_fails(self):
         self.assertEqual(self.decode("sys.exit(1)")[0], 2)

@@ -37,6 +37,12 @@ $t->redis->command('SET', 'car:1', '{"id": 1, "model": "Model 1", "seats": 2}');
 is($session->query_safe($found), 'car:2 stale', "a foreign table's latest rows are compared");
 $session->quit;
 
+# Redis may take long to give a page of keys.
+$node->safe_psql('far', "CREATE VIEW patience AS SELECT 1 AS id, current_setting('idle_session_timeout') AS label, 4 AS seats");
+$t->sql('CREATE FOREIGN TABLE patience (id int, label text, seats int) SERVER far');
+$t->redis->command('SET', 'patience:1', '{"id": 1, "label": "0", "seats": 4}');
+like($t->messages("SELECT mlcache.compare('patience', 'patience:{id}')"), qr/1 fresh/, 'the session there may idle');
+
 $t->redis->command('SET', $_, '{"id": 3, "seats": 4}') for 'model:Model 3', "model:\xe2\x82\xac";
 like($t->messages("SELECT mlcache.compare('car', 'model:{model}')"), qr/2 keys: 1 fresh, 1 not comparable/,
 	"a key outside the primary's encoding costs only itself");

@@ -153,9 +153,9 @@ await_socket(MlcLogin *conn, int event, int64 deadline)
 
 /* Settings that the primary's version lacks are left out. */
 static char *
-settings_query(bool is_local)
+settings_query(const MlcLogin *conn)
 {
-	char	   *settings = psprintf(SETTINGS, SENDER_TIMEOUT);
+	char	   *settings = psprintf(SETTINGS, conn->may_idle ? 0 : SENDER_TIMEOUT);
 
 	foreach_format(format)
 	{
@@ -164,14 +164,14 @@ settings_query(bool is_local)
 	}
 	return psprintf("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET %s search_path = pg_catalog, pg_temp;"
 					" SELECT set_config(name, value, %s) FROM (VALUES %s) s(name, value) WHERE current_setting(name, true) IS NOT NULL",
-					is_local ? "LOCAL" : "SESSION", is_local ? "true" : "false", settings);
+					conn->is_pooled ? "LOCAL" : "SESSION", conn->is_pooled ? "true" : "false", settings);
 }
 
 void
 mlc_login_send(MlcLogin *conn, const char *query)
 {
 	if (conn->is_pooled)
-		query = psprintf("%s; %s", settings_query(true), query);
+		query = psprintf("%s; %s", settings_query(conn), query);
 	if (!PQsendQuery(conn->pg, query))
 		mlc_login_fail(conn);
 }
@@ -300,18 +300,19 @@ log_in(MlcLogin *conn, bool replication)
 		return "the connection leads to no WAL sender";
 	conn->is_pooled = !replication && is_behind_pooler(conn);
 	if (!conn->is_pooled)
-		(void) mlc_login_ask(conn, settings_query(false));
+		(void) mlc_login_ask(conn, settings_query(conn));
 	return NULL;
 }
 
-MlcLogin *
-mlc_login_connect(const char *conninfo, bool replication, char **refusal)
+static MlcLogin *
+connect_to(const char *conninfo, bool replication, bool may_idle, char **refusal)
 {
 	const char *const names[] = {"dbname", "replication", "fallback_application_name", "client_encoding", NULL};
 	const char *const values[] = {conninfo, replication ? "database" : NULL, "mlcache reader", GetDatabaseEncodingName(), NULL};
 	MlcLogin   *conn = MemoryContextAllocZero(TopMemoryContext, sizeof(MlcLogin));
 	char	   *volatile reason = NULL;
 
+	conn->may_idle = may_idle;
 	conn->pg = PQconnectStartParams(names, values, true);
 	PG_TRY();
 	{
@@ -337,6 +338,12 @@ mlc_login_connect(const char *conninfo, bool replication, char **refusal)
 	return NULL;
 }
 
+MlcLogin *
+mlc_login_connect(const char *conninfo, bool replication, char **refusal)
+{
+	return connect_to(conninfo, replication, false, refusal);
+}
+
 void
 mlc_login_close(MlcLogin *conn)
 {
@@ -350,12 +357,15 @@ close_callback(void *conn)
 	mlc_login_close(conn);
 }
 
-void
-mlc_login_close_with_context(MlcLogin *conn)
+MlcLogin *
+mlc_login_connect_in_context(const char *conninfo)
 {
+	MlcLogin   *conn = connect_to(conninfo, false, true, NULL);
+
 	conn->closer.func = close_callback;
 	conn->closer.arg = conn;
 	MemoryContextRegisterResetCallback(CurrentMemoryContext, &conn->closer);
+	return conn;
 }
 
 MlcLogin *
@@ -372,7 +382,22 @@ mlc_login_connect_as_caller(Oid serverid)
 	is_checked = needs_password(mapping, GetUserId());
 	if (is_checked && mlc_login_option(mapping->options, "password", "")[0] == '\0')
 		return NULL;
-	conn = mlc_login_connect(make_conninfo(server, mapping), false, NULL);
-	mlc_login_close_with_context(conn);
+	conn = mlc_login_connect_in_context(make_conninfo(server, mapping));
 	return is_checked && !PQconnectionUsedPassword(conn->pg) ? NULL : conn;
+}
+
+void
+mlc_login_reconnect(MlcLogin *conn)
+{
+	bool		had_password = PQconnectionUsedPassword(conn->pg);
+	char	   *reason;
+
+	(void) PQresetStart(conn->pg);
+	reason = log_in(conn, false);
+	if (reason == NULL && had_password && !PQconnectionUsedPassword(conn->pg))
+		reason = "it no longer asks for the password";
+	if (reason)
+		ereport(ERROR,
+				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
+				 errmsg("could not connect to the primary again: %s", reason)));
 }

@@ -17,6 +17,7 @@ typedef struct MlcLogin
 	struct pg_conn *pg;			/* libpq's PGconn */
 	bool		is_pooled;		/* others may get the session after each
 								 * transaction */
+	bool		may_idle;		/* the primary is not to end it for that */
 	MemoryContextCallback closer;
 } MlcLogin;
 
@@ -42,11 +43,14 @@ extern char *mlc_login_conninfo(Oid serverid, Oid owner);
 extern MlcLogin *mlc_login_connect(const char *conninfo, bool replication, char **refusal);
 extern void mlc_login_close(MlcLogin *conn);
 
-/* Closes it when the current memory context ends. */
-extern void mlc_login_close_with_context(MlcLogin *conn);
+/* Connects for queries that may come far apart, until the current memory context ends. */
+extern MlcLogin *mlc_login_connect_in_context(const char *conninfo);
+
+/* Replaces the session of such a connection with a new one.  Raises 08001 if the primary refuses. */
+extern void mlc_login_reconnect(MlcLogin *conn);
 
 /*
- * Connects for queries with the current role's user mapping, until the current memory context ends.
+ * As mlc_login_connect_in_context(), with the current role's user mapping.
  * Returns NULL for another wrapper, or if the role must log in by a password and has not.
  */
 extern MlcLogin *mlc_login_connect_as_caller(Oid serverid);

@@ -25,6 +25,7 @@
 
 /* A standby may have received half a record, whose rest an idle primary flushes within 15 s. */
 #define REPLAY_PATIENCE 20000	/* ms */
+#define TRIES 5
 #define REPLAY_PAUSE 50			/* ms */
 
 #define TABLE_FACTS \
@@ -63,6 +64,45 @@ is_true(const char *value)
 	return strcmp(value, "t") == 0;
 }
 
+typedef struct LookupQuery
+{
+	const MlcRemoteTable *table;
+	const char *text;
+	List	   *rows;
+} LookupQuery;
+
+static void
+run_query(void *arg)
+{
+	LookupQuery *query = arg;
+
+	mlc_login_send(query->table->conn, query->text);
+	if (!query->table->is_restrained)
+		(void) mlc_login_await(query->table->conn, -1);
+	query->rows = mlc_login_rows(query->table->conn);
+}
+
+/* A standby cancels queries that are in the way of its replay, and a proxy may drop an idle connection. */
+static List *
+ask(const MlcRemoteTable *table, const char *text)
+{
+	LookupQuery query = {.table = table,.text = text};
+	ErrorData  *error;
+
+	for (int tries = 1; (error = mlc_subxact_try_pure(run_query, &query)) != NULL; tries++)
+	{
+		int			class = ERRCODE_TO_CATEGORY(error->sqlerrcode);
+
+		/* Functions in a policy may count on the role's search_path. */
+		if (table->hides_rows && class == ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION)
+			error->hint = pstrdup("A policy of row security may be the cause. Use a role with BYPASSRLS.");
+		if (tries == TRIES || (class != ERRCODE_TRANSACTION_ROLLBACK && class != ERRCODE_CONNECTION_EXCEPTION))
+			ReThrowError(error);
+		mlc_login_reconnect(table->conn);
+	}
+	return query.rows;
+}
+
 /* ---- the table ---- */
 
 /* The foreign table's column that has this name on the primary, or InvalidAttrNumber. */
@@ -85,7 +125,7 @@ read_columns(MlcRemoteTable *table, Oid relid, const char *name)
 	Relation	relation = relation_open(relid, NoLock);
 	bool		lacks_key = false;
 
-	foreach_ptr(List, column, mlc_login_ask(table->conn, psprintf(COLUMN_FACTS, name)))
+	foreach_ptr(List, column, ask(table, psprintf(COLUMN_FACTS, name)))
 	{
 		AttrNumber	attnum = local_column(relation, linitial(column));
 
@@ -118,7 +158,7 @@ mlc_remote_table_open(const MlcRule *rule, bool is_restrained)
 		return NULL;
 	for (int i = 0; i < rule->template->ncolumns; i++)
 		appendStringInfo(columns, "%s%s", i > 0 ? ", " : "", quote_literal_cstr(followed->columns[i]));
-	facts = linitial(mlc_login_ask(table->conn, psprintf(TABLE_FACTS, columns->data, name)));
+	facts = linitial(ask(table, psprintf(TABLE_FACTS, columns->data, name)));
 	table->is_restrained = is_restrained;
 	table->has_xmin = is_true(linitial(facts));
 	table->hides_rows = is_true(lsecond(facts));
@@ -132,14 +172,14 @@ mlc_remote_table_await_replay(MlcRemoteTable *table)
 {
 	int64		deadline = mlc_clock_ms() + REPLAY_PATIENCE;
 
-	foreach_ptr(List, standby, mlc_login_ask(table->conn, RECEIVED))
+	foreach_ptr(List, standby, ask(table, RECEIVED))
 	{
 		const char *received = linitial(standby);
 		char	   *is_behind = psprintf("SELECT WHERE pg_last_wal_replay_lsn() < %s", quote_literal_cstr(received));
 
 		if (received[0] == '\0' || !is_true(lsecond(standby)))
 			return false;
-		while (mlc_login_ask(table->conn, is_behind) != NIL)
+		while (ask(table, is_behind) != NIL)
 		{
 			if (mlc_deadline_passed("standby-replay", deadline))
 				return false;
@@ -191,13 +231,10 @@ read_rows(void *arg)
 	LookupPage *page = arg;
 	MlcRemoteLookup *lookup = page->lookup;
 	char	   *keys = mlc_remote_keys(lookup->followed, page->keys, page->from, page->to);
+	char	   *query = psprintf("SET TRANSACTION READ ONLY; SET LOCAL enable_seqscan = %s; SELECT column1, found.* FROM %s, LATERAL (%s%s) found",
+								 lookup->is_indexed ? "off" : "on", keys, lookup->select, lookup->is_indexed ? " LIMIT 2" : "");
 
-	mlc_login_send(lookup->table->conn,
-				   psprintf("SET TRANSACTION READ ONLY; SET LOCAL enable_seqscan = %s; SELECT column1, found.* FROM %s, LATERAL (%s%s) found",
-							lookup->is_indexed ? "off" : "on", keys, lookup->select, lookup->is_indexed ? " LIMIT 2" : ""));
-	if (!lookup->table->is_restrained)
-		(void) mlc_login_await(lookup->table->conn, -1);
-	foreach_ptr(List, found, mlc_login_rows(lookup->table->conn))
+	foreach_ptr(List, found, ask(lookup->table, query))
 	{
 		MlcRemoteRow *row = &page->rows[mlc_remote_key_number(linitial(found), page->from, page->to)];
 
@@ -221,8 +258,9 @@ try_rows(void *arg, int from, int to)
 		return NULL;
 	if (error->sqlerrcode != ERRCODE_UNTRANSLATABLE_CHARACTER && error->sqlerrcode != ERRCODE_CHARACTER_NOT_IN_REPERTOIRE)
 		ReThrowError(error);
-	(void) mlc_login_rows(page->lookup->table->conn);	/* the end of that
-														 * answer */
+
+	/* The end of that answer is still to be read. */
+	(void) mlc_login_rows(page->lookup->table->conn);
 	if (to - from == 1)
 		page->rows[from].count = -1;
 	return error;

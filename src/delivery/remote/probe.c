@@ -52,8 +52,7 @@ connect_probe(MlcRemoteProbe *probe)
 {
 	MemoryContext old = MemoryContextSwitchTo(probe->context);
 
-	probe->conn = mlc_login_connect(probe->conninfo, false, NULL);
-	mlc_login_close_with_context(probe->conn);
+	probe->conn = mlc_login_connect_in_context(probe->conninfo);
 	probe->condition = mlc_remote_condition(probe->conn, probe->followed, probe->is_exact);
 	MemoryContextSwitchTo(old);
 }
