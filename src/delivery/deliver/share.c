@@ -18,7 +18,6 @@
 #include "miscadmin.h"
 #include "redis/calls_state.h"
 #include "shm/trouble.h"
-#include "utils/builtins.h"
 
 #define PARTS 5					/* as in lua/share.lua */
 #define INFO_FIELD "\nmaxmemory:"
@@ -87,7 +86,7 @@ mlc_share_connect(MlcTarget *target)
 	return !mlc_stream_is_at(target) || mlc_target_call(target, fit_call(target)) != NULL;
 }
 
-/* The advice leaves a margin, since events differ in size. */
+/* A lower count is no remedy: it frees nothing, and would stay when the events are small again. */
 static bool
 read_fit(MlcTarget *target, MlcReply *reply, void *arg)
 {
@@ -101,8 +100,7 @@ read_fit(MlcTarget *target, MlcReply *reply, void *arg)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_STREAM_SHORT, server->name,
 								  psprintf("The stream keeps about %lld events instead of %lld, since it may take only a quarter of Redis' maxmemory. A consumer that is further behind gets a gap.",
 										   (long long) reply->integer, (long long) server->stream),
-								  psprintf("ALTER SERVER %s OPTIONS (SET stream '%lld'); -- or raise maxmemory",
-										   quote_identifier(server->name), (long long) Max(reply->integer * 3 / 4, 1)));
+								  "If consumers get gaps, raise Redis' maxmemory, or give the rules with wide rows fewer columns. Otherwise nothing needs to be done.");
 	return true;
 }
 
