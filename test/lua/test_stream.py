@@ -1,4 +1,5 @@
 """Appending to the stream, and the record of what it has."""
+import redis
 from harness import LibraryTest, V
 
 STREAM = "mlc:events"
@@ -55,6 +56,52 @@ class Stream(LibraryTest):
             self.assertEqual(self.fcall("mlc_stream_fit", [], "idle", 1, 20_000_000), 0)
         self.assertEqual(self.r.xlen(STREAM), 79)
         self.assertEqual(self.fcall("mlc_stream_fit", [], "db", 1000, 20_000_000), 79)
+
+    def fill(self, count, width, ns="db", r=None):
+        step = 500_000 // (width + 500)
+        for done in range(0, count, step):
+            now = min(step, count - done)
+            self.fcall("mlc_stream_add", [STREAM], ns, "", 0, 100_000, V(100), "",
+                       f"update key 1 2 {now}", V(200), *["k", "x" * width] * now, r=r)
+
+    def fit(self, maxmemory, ns="db", r=None):
+        return self.fcall("mlc_stream_fit", [], ns, 100_000, maxmemory, r=r)
+
+    def test_a_new_library_cuts_no_stream_that_fits(self):
+        self.fill(1000, 1)
+        self.fill(20, 100_000)
+        self.load(self.r)
+        maxmemory = 4 * self.r.memory_usage(STREAM, samples=0) + 1000
+        self.assertEqual((self.fit(maxmemory), self.r.xlen(STREAM)), (0, 1020))
+
+    def test_pending_entries_of_a_group_cut_nothing(self):
+        self.fill(4000, 1)
+        self.r.xgroup_create(STREAM, "search", "0")
+        self.r.xreadgroup("search", "worker", {STREAM: ">"})
+        for _ in "without totals", "with them":
+            self.load(self.r)
+            self.assertEqual((self.fit(2_000_000), self.r.xlen(STREAM)), (0, 4000))
+
+    def test_a_stream_that_has_room_again_is_not_short(self):
+        self.fill(20, 100_000)
+        self.fill(1000, 1)
+        self.load(self.r)
+        self.assertEqual([self.fit(7_000_000) > 0 for _ in range(2)], [True, False])
+
+    def test_numbered_databases_have_one_share_between_them(self):
+        self.addCleanup(self.r.config_set, "maxmemory", 0)
+        self.r.config_set("maxmemory", 20_000_000)
+        other = redis.Redis(unix_socket_path=self.server.socket, db=1)
+        self.addCleanup(other.close)
+        serial = self.fcall("mlc_claims", [], "other", 1, r=other)[0]
+        self.fcall("mlc_claim", [], "other", 1, serial, "b-1", "label", 1, "v1", 0, "", r=other)
+        self.fit(20_000_000, "other", other)
+        self.fill(100, 50_000)
+        self.assertGreater(self.r.xlen(STREAM), 70)
+        self.fill(100, 50_000, "other", other)
+        self.fit(20_000_000)
+        lengths = self.r.xlen(STREAM), other.xlen(STREAM)
+        self.assertTrue(min(lengths) >= 30 and sum(lengths) < 80, lengths)
 
     def test_a_call_waits_for_its_turn(self):
         self.refuses("MLCCAS", *self.call(2))

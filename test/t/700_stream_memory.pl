@@ -103,10 +103,8 @@ $t->apply("SELECT mlcache.set('huge', repeat('x', 3500000)), mlcache.set('small'
 is(join(', ', sort map { "$_->{op} $_->{key}" } events($position)), 'delete huge, set small',
 	'a value above the share is left out of its event');
 $t->apply("SELECT mlcache.delete('huge')");
-reconnect(sub { $t->sql($t->sql("SELECT advice FROM mlcache.health() WHERE finding = '$finding'")) });
-change(100);
-$t->is_soon($short, 0, 'the advice ends the finding');
-reconnect(sub { $t->sql("ALTER SERVER redis OPTIONS (SET stream '100000')") });
+like($t->sql("SELECT advice FROM mlcache.health() WHERE finding = '$finding'"),
+	qr/^If consumers get gaps, raise Redis' maxmemory/, 'the advice is not a lower count, which would outlast the wide rows');
 
 # The library's memory is lost, as in a restart, a failover or an upgrade.
 sub reload
@@ -122,7 +120,7 @@ set_maxmemory(24);
 keeps_share(24, 'events from before the library are measured');
 
 # Only XADD is left for the stream, and only CONFIG GET tells maxmemory.
-$redis->command(qw(ACL SETUSER old on >secret ~* &* +@all -xlen -xtrim -memory -info));
+$redis->command(qw(ACL SETUSER old on >secret ~* &* +@all -xlen -xtrim -xinfo -memory -info));
 $t->wait_for('the finding', sub { $t->sql($short) });
 set_maxmemory(0);
 $t->wait_for('its end', sub { !$t->sql($short) });
@@ -135,7 +133,7 @@ set_maxmemory(24);
 keeps_share(24, 'under an older ACL the state remembers them');
 change(200);
 keeps_share(24, 'and new ones keep to the share');
-is(join(' ', grep { /^(xlen|xtrim|memory)/ } map { +{@$_}->{object} } @{ $redis->command(qw(ACL LOG 100)) }), '',
+is(join(' ', grep { /^(xlen|xtrim|xinfo|memory)/ } map { +{@$_}->{object} } @{ $redis->command(qw(ACL LOG 100)) }), '',
 	'Redis has refused no new command');
 set_maxmemory(0);
 

@@ -4,8 +4,8 @@
 --
 -- Redis trims a stream only by count, and measuring one walks all of it.  So a ledger in memory
 -- has the count and the bytes of the newest events, in chunks.  There is one for each numbered
--- database, whichever namespaces append there.  The events from before it are "older": they are
--- measured as a whole, and taken to be of one size.
+-- database, whichever namespaces append there, and they have the share between them.  The events
+-- from before a ledger are "older": they are measured as a whole, and taken to be of one size.
 --
 -- The ACLs of older releases allow no command on the stream but XADD.  There the older events
 -- are known only from the totals that the state has in its field "stream size".
@@ -15,6 +15,8 @@ local share = {}
 
 do
 	local PARTS = 5				-- of maxmemory, since the allocator rounds up by as much as a quarter
+	local MEASURED_PARTS = 4	-- for what MEMORY USAGE says, which includes that
+	local PENDING_BYTES = 1024	-- the most that it counts for an entry that a group has not acknowledged
 	local EVENT_BYTES = 56		-- beside its key and payload
 	local CHUNK_BYTES = 65536
 	local LOOK_BYTES = 1048576	-- appended between two looks at maxmemory
@@ -33,10 +35,24 @@ do
 		return claims[ns] and claims[ns].db or '0'
 	end
 
+	-- -> the bytes of all events as a ledger would count them, or nil.  Redis includes the groups'
+	-- pending entries, which no trimming frees.  Where they are many, its figure says too little.
+	local function measure(stream)
+		local bytes, pending = share.try('MEMORY', 'USAGE', stream, 'SAMPLES', 0), 0
+		local groups = bytes and share.try('XINFO', 'GROUPS', stream)
+		if not groups then
+			return nil
+		end
+		for _, group in ipairs(groups) do
+			pending = pending + group[6] * PENDING_BYTES
+		end
+		return pending <= bytes / 4 and (bytes - pending) * MEASURED_PARTS / PARTS or nil
+	end
+
 	-- -> whether Redis has told.
 	local function measure_older(ledger, stream)
 		local length = share.try('XLEN', stream)
-		local bytes = length and share.try('MEMORY', 'USAGE', stream, 'SAMPLES', 0)
+		local bytes = length and measure(stream)
 		if bytes then
 			ledger.older_count = math.max(length - ledger.count, 0)
 			ledger.older_bytes = math.max(bytes - ledger.bytes, 0)
@@ -48,6 +64,7 @@ do
 	-- Begins a ledger that has no events.
 	function share.reset(ns)
 		local ledger = {counts = {}, sizes = {}, first = 1, last = 0, count = 0, bytes = 0, older_count = 0, older_bytes = 0}
+		ledger.reviewed_at = now_ms()
 		ledgers[database_of(ns)] = ledger
 		return ledger
 	end
@@ -78,9 +95,20 @@ do
 		ledger.counts[first], ledger.sizes[first], ledger.first = nil, nil, first + 1
 	end
 
+	-- A stream may have what the others leave of the share, and at least an equal part.
+	local function room_of(ledger)
+		local whole, streams, taken = maxmemory > 0 and maxmemory / PARTS or math.huge, 1, 0
+		for _, other in pairs(ledgers) do
+			if other ~= ledger then
+				streams, taken = streams + 1, taken + other.older_bytes + other.bytes
+			end
+		end
+		return math.max(whole - taken, whole / streams)
+	end
+
 	-- Forgets the events beyond the cap and the share.  -> how many may stay, if the share has decided.
 	local function shorten(ledger, cap)
-		local room = maxmemory > 0 and maxmemory / PARTS or math.huge
+		local room = room_of(ledger)
 		keep_older(ledger, cap - ledger.count)
 		while ledger.first < ledger.last and ledger.count - ledger.counts[ledger.first] >= cap do
 			drop_chunk(ledger)
@@ -129,15 +157,22 @@ do
 	-- Takes in a new maxmemory.  -> as shorten(); how many events the stream has if its share keeps it
 	-- below the cap, else 0; the totals, as the state is to have them.
 	function share.review(ns, stream, cap, new_maxmemory)
-		local ledger, now = ledgers[database_of(ns)], now_ms()
+		local now = now_ms()
+		for database, each in pairs(ledgers) do
+			if math.abs(now - each.reviewed_at) > STALE_MS then
+				ledgers[database] = nil
+			end
+		end
+		local ledger = ledgers[database_of(ns)]
 		maxmemory = new_maxmemory
-		if not ledger or math.abs(now - (ledger.reviewed_at or now)) > STALE_MS then
+		if not ledger then
 			ledger = open(ns, stream)
 		elseif ledger.is_guessed and ledger.older_count > 0 then
 			measure_older(ledger, stream)
 		end
 		ledger.reviewed_at = now
-		if ledger.cut_at and (maxmemory == 0 or maxmemory > ledger.cut_at) then
+		local has_room = ledger.older_bytes + ledger.bytes < room_of(ledger) / 2
+		if ledger.cut_at and (has_room or maxmemory > ledger.cut_at) then
 			ledger.cut_at = nil
 		end
 		-- Only appending trims to a cap, and another namespace may have a higher one.
