@@ -21,7 +21,10 @@
 #include "redis/calls_near.h"
 #include "shm/grants.h"
 
-#define PAGE 256				/* entries */
+/* Redis evicts keys for a large reply, so pages grow only while they are full and their entries narrow. */
+#define FIRST_PAGE 10			/* entries */
+#define MAX_PAGE 256
+#define PAGE_BYTES 1000000
 
 /* The entries in an answer to XREAD, or NULL. */
 static MlcReply *
@@ -47,12 +50,28 @@ id_of(MlcReply *entry)
 	return id;
 }
 
+static MlcReply *
+fields_of(MlcReply *entry)
+{
+	return entry->type == MLC_REPLY_ARRAY && entry->nelements == 2 ? entry->elements[1] : entry;
+}
+
+static size_t
+size_of(MlcReply *entry)
+{
+	MlcReply   *fields = fields_of(entry);
+	size_t		bytes = 0;
+
+	for (size_t i = 0; i < fields->nelements; i++)
+		bytes += fields->elements[i]->len;
+	return bytes;
+}
+
 /* Tags do not concern the keys of rules.  What names no key may concern any. */
 static void
 take_entry(MlcReply *entry, MlcRelayShared *relay)
 {
-	MlcReply   *fields = entry->type == MLC_REPLY_ARRAY && entry->nelements == 2 ?
-	entry->elements[1] : entry;
+	MlcReply   *fields = fields_of(entry);
 	const char *subject = mlc_near_read_word(fields, 2);
 	const char *key = mlc_near_read_word(fields, 3);
 
@@ -63,13 +82,18 @@ take_entry(MlcReply *entry, MlcRelayShared *relay)
 static void
 take_page(MlcEvents *events, MlcReply *entries, MlcRelayShared *relay)
 {
+	size_t		length = entries ? entries->nelements : 0;
+	size_t		widest = 1;
+
 	events->before = events->last;
-	events->at_end = entries == NULL || entries->nelements < PAGE;
-	for (size_t i = 0; entries && i < entries->nelements; i++)
+	events->at_end = length < events->count;
+	for (size_t i = 0; i < length; i++)
 	{
 		take_entry(entries->elements[i], relay);
 		events->last = id_of(entries->elements[i]);
+		widest = Max(widest, size_of(entries->elements[i]));
 	}
+	events->count = Min(Max(FIRST_PAGE, 4 * length), Min(MAX_PAGE, 2 + PAGE_BYTES / widest));
 }
 
 static void
@@ -89,7 +113,8 @@ ask_for_more(MlcEvents *events)
 {
 	char	   *last = psprintf(UINT64_FORMAT "-" UINT64_FORMAT, events->last.ms,
 								events->last.sequence);
-	const char *page[] = {"XREAD", "COUNT", CppAsString2(PAGE), "BLOCK", "250", "STREAMS", "mlc:events", last};
+	char	   *count = psprintf("%zu", events->count);
+	const char *page[] = {"XREAD", "COUNT", count, "BLOCK", "250", "STREAMS", "mlc:events", last};
 	const char *oldest[] = {"XREAD", "COUNT", "1", "STREAMS", "mlc:events", "0"};
 
 	mlc_conn_append(events->conn, lengthof(page), page, NULL);
@@ -102,6 +127,8 @@ mlc_events_follow(MlcEvents *events, MlcRelayShared *relay)
 {
 	MlcConn    *conn = events->conn;
 
+	if (events->count == 0)
+		events->count = FIRST_PAGE;
 	if (!mlc_conn_receive(conn))
 		return mlc_conn_error(conn);
 	while (mlc_conn_ready(conn))

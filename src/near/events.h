@@ -26,6 +26,7 @@ typedef struct MlcEvents
 	MlcStreamId last;			/* the last entry that was handled */
 	MlcStreamId before;			/* what that was before the last page */
 	bool		at_end;			/* that page was not full */
+	size_t		count;			/* of entries that a page is asked to have */
 	int64		heard_at;		/* the last answer, by mlc_clock_ms() */
 	int64		current_at;		/* when nothing was missing */
 } MlcEvents;

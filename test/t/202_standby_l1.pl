@@ -115,6 +115,18 @@ ok($t->comes_true('L1 to be emptied', sub { n('e:1') eq 'new' }), 'or has a gap'
 $t->sql("SELECT mlcache.invalidate_pattern('e:*')");
 ok($t->comes_true('the row', sub { n('e:1') eq 1 }), 'or a pattern');
 
+$t->redis->command(qw(CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 10000));
+$t->redis->command('MULTI');
+$t->redis->command(qw(XADD mlc:events * op update key e:2 payload), 'x' x 200_000) for 1 .. 20;
+my $first = $t->redis->command('EXEC')->[0];
+my @reads;
+$t->wait_for('their second page', sub {
+	@reads = grep { $_->[0] eq 'XREAD' } map { $_->[3] } @{ $t->redis->command(qw(SLOWLOG GET -1)) };
+	return grep { $_->[-1] ge $first } @reads;
+});
+is(join(' ', grep { $_ > 10 } map { $_->[2] } @reads), '', 'wide events are read in short pages');
+$t->redis->command(qw(CONFIG SET slowlog-log-slower-than -1));
+
 # ---------- a follower that hangs ----------
 
 in_l1('a:1');

@@ -8,22 +8,20 @@ const { clearTimeout, setTimeout } = require('node:timers');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { NO_SERVER } = require('./postgres');
 const { isReply, messageOf } = require('./redis');
-const { BEGINNING, STREAM, fields, readExtent, readPage } = require('./stream');
+const { BEGINNING, FIRST_PAGE, STREAM, countThatFits, fields, readExtent, readPage, sizeOf } = require('./stream');
 const { StreamLink } = require('./streamlink');
 
 /** @import { CacheEvent } from './index' */
 /** @import { Gateway } from './gateway' */
 
 const MAX_PART = 2n ** 64n - 1n; // of an id
-const FIRST_PAGE = 10; // entries, while their size is not known
-const MAX_PAGE = 250;
-const PAGE_BYTES = 1_000_000;
+const MAX_PAGE = 250; // entries
 const IDLE_BYTES = 10; // a ms, for reading the last entry again
 const WARN_AFTER = 4; // checks in a row that find Redis unarmed
 // All in ms.
 const PAUSE = 100; // after a failure
 const CHECK_EVERY = 1000;
-const REST = 1000; // without a call of next(), after which the iterator may have been dropped
+const REST = 1000; // without a second call of next(), after which the iterator may have been dropped
 const ARMING_WAIT = 5000;
 const NEEDS_STREAM = "events() needs a server with the option stream: ALTER SERVER ... OPTIONS (ADD stream '100000')";
 
@@ -66,6 +64,9 @@ const isDenied = (error) => messageOf(error).startsWith('NOPERM');
 /** A number that sorts as the id does. @param {string} position */
 const rankOf = (position) => position.split('-').map(BigInt).reduce((time, sequence) => (time << 64n) + sequence);
 
+/** @type {FinalizationRegistry<Follower>} */
+const dropped = new FinalizationRegistry((follower) => follower.close());
+
 class Follower {
   /** @type {string | null} */
   #lastId;
@@ -83,6 +84,7 @@ class Follower {
   #unarmedChecks = 0;
   #hasFailed = false;
   #isAtEnd = false;
+  #isInLoop = false; // Then it keeps its connection, since Redis may take no new one.
   /** @type {CacheEvent[]} */
   #ready = [];
   #link;
@@ -113,6 +115,11 @@ class Follower {
         return end(value);
       };
     }
+    events[Symbol.asyncIterator] = () => {
+      this.#isInLoop = true;
+      return events;
+    };
+    dropped.register(events, this);
     return events;
   }
 
@@ -150,16 +157,14 @@ class Follower {
         // A truncate at the end of a full page may belong to a gap on the next one.
         if (!this.#isAtEnd && this.#ready.at(-1)?.op === 'truncate') continue;
         const events = this.#ready.splice(0);
-        const rest = setTimeout(() => this.#letGo(), REST).unref();
-        try {
-          for (const event of events) {
-            if (this.isClosed()) return;
-            yield event;
-          }
-        } finally {
+        for (const event of events) {
+          if (this.isClosed()) return;
+          const rest = this.#isInLoop ? undefined : setTimeout(() => this.#letGo(), REST).unref();
+          yield event;
           clearTimeout(rest);
+          this.#isInLoop = true;
+          this.running.add(this);
         }
-        this.running.add(this);
         if (events.at(-1)?.op === 'gap' && !this.isClosed()) await this.#warnIfOff();
       }
     } finally {
@@ -292,6 +297,9 @@ class Follower {
 
   /** @param {string} position */
   async #readOldest(position) {
+    if (this.#count > FIRST_PAGE) { // A long page gets ahead of the trimming, but must fit.
+      this.#count = Math.min(this.#count, countThatFits(await readPage(this.#link, BEGINNING)));
+    }
     const entries = await this.#readPage(BEGINNING);
     const { lastId, trimmed } = await readExtent(this.#link);
     if (position !== `0-${trimmed}`) {
@@ -315,10 +323,10 @@ class Follower {
   /** Also sizes the next page by the widest entry of this one. @param {string} after */
   async #readPage(after) {
     const entries = await readPage(this.#link, after, 0, this.#count + 1);
-    const sizes = entries.map(([, pairs]) => pairs.reduce((sum, text) => sum + text.length, 0));
+    const last = entries.at(-1);
     this.#isAtEnd = entries.length <= this.#count;
-    this.#count = Math.min(MAX_PAGE, 4 * this.#count, Math.ceil(PAGE_BYTES / Math.max(1, ...sizes)));
-    this.#nextRead = performance.now() + Math.max(CHECK_EVERY, (sizes.at(-1) ?? 0) / IDLE_BYTES);
+    this.#count = Math.min(MAX_PAGE, 4 * this.#count, countThatFits(entries));
+    this.#nextRead = performance.now() + Math.max(CHECK_EVERY, last ? sizeOf(last) / IDLE_BYTES : 0);
     return entries;
   }
 

@@ -8,7 +8,7 @@ const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { ANY_TAG, Lines } = require('./lines');
 const { messageOf } = require('./redis');
-const { PAGE, fields, readExtent, readPage } = require('./stream');
+const { FIRST_PAGE, countThatFits, fields, readExtent, readPage } = require('./stream');
 
 /** @import { Redis } from './redis' */
 /**
@@ -19,6 +19,8 @@ const { PAGE, fields, readExtent, readPage } = require('./stream');
  * @property {string} outcome Of the read, for the counts.
  */
 /** @typedef {import('./lines').Line<Copy>} Line */
+
+const MAX_PAGE = 1000; // entries
 
 class Near {
   /** Counts how often the stream was taken up. */
@@ -106,13 +108,17 @@ class Near {
     const wait = Math.ceil(Math.min(nearSilence, timeout, 1000) / 4);
     let { lastId, added: read } = start;
     this.#servesUntil = asked + nearSilence;
+    let [count, atEnd] = [FIRST_PAGE, true];
     while (!this.#closed) {
-      const events = await readPage(link, lastId, wait);
+      const events = await readPage(link, lastId, atEnd ? wait : 0, count);
       for (const [id, event] of events) {
         this.#apply(fields(event));
         lastId = id;
       }
-      const [atEnd, reported] = [events.length < PAGE, performance.now()];
+      const reported = performance.now();
+      atEnd = events.length < count;
+      // One more than fits, since only a page that is not full shows the end.
+      count = Math.min(MAX_PAGE, Math.max(FIRST_PAGE, 4 * events.length), countThatFits(events) + 1);
       const now = await this.#position(link, atEnd ? lastId : null);
       if (now.nonce !== start.nonce || now.trimmed > read || now.added < read + events.length) return;
       read += events.length;

@@ -5,7 +5,8 @@ const { messageOf } = require('./redis');
 /** @import { Redis } from './redis' */
 
 const STREAM = 'mlc:events';
-const PAGE = 1000;
+const FIRST_PAGE = 10; // entries, while their size is not known
+const PAGE_BYTES = 1_000_000; // Redis evicts keys for a large reply
 const BEGINNING = '0-0';
 
 /** @param {any[]} pairs */
@@ -16,11 +17,17 @@ function fields(pairs) {
   return result;
 }
 
+/** @param {[string, string[]]} entry */
+const sizeOf = ([, pairs]) => pairs.reduce((sum, text) => sum + text.length, 0);
+
+/** How many entries a page may have if they are like the widest of these. @param {[string, string[]][]} entries */
+const countThatFits = (entries) => Math.ceil(PAGE_BYTES / Math.max(1, ...entries.map(sizeOf)));
+
 /**
  * The entries after lastId, each an id and a list of pairs. Waits so many ms for the first.
  * @param {Pick<Redis, 'send'>} redis @param {string} lastId @returns {Promise<[string, string[]][]>}
  */
-async function readPage(redis, lastId, wait = 0, count = PAGE) {
+async function readPage(redis, lastId, wait = 0, count = FIRST_PAGE) {
   const block = wait ? ['BLOCK', wait] : [];
   const reply = await redis.send(['xread', 'COUNT', count, ...block, 'STREAMS', STREAM, lastId], STREAM);
   return reply ? reply.flat(reply[0] === STREAM ? 0 : 1)[1] : []; // RESP3 or RESP2
@@ -41,4 +48,4 @@ async function readExtent(redis) {
   }
 }
 
-module.exports = { BEGINNING, PAGE, STREAM, fields, readExtent, readPage };
+module.exports = { BEGINNING, FIRST_PAGE, STREAM, countThatFits, fields, readExtent, readPage, sizeOf };

@@ -17,12 +17,10 @@ from ._gateway import Gateway
 from ._interrupts import let_through, tolerated
 from ._io import REDIS_ERRORS
 from ._postgres import Server
-from ._stream import BEGINNING, STREAM, read_extent, read_page
+from ._stream import BEGINNING, FIRST_PAGE, STREAM, count_that_fits, read_extent, read_page, size_of
 
 MAX_PART = 2 ** 64 - 1      # of an id
-FIRST_PAGE = 10             # entries, while their size is not known
-MAX_PAGE = 250
-PAGE_BYTES = 1_000_000
+MAX_PAGE = 250              # entries
 IDLE_BYTES = 10_000         # a second, for reading the last entry again
 WARN_AFTER = 4              # checks in a row that find Redis unarmed
 # All in seconds.
@@ -254,6 +252,9 @@ class Follower:
         return id_before(f"{int((int(clock[0]) + int(clock[1]) / 1e6 - elapsed) * 1000)}-0")
 
     async def _read_oldest(self, position: str) -> None:
+        if self.count > FIRST_PAGE:     # A long page gets ahead of the trimming, but must fit.
+            oldest = await read_page(self.io, BEGINNING, count=FIRST_PAGE)
+            self.count = min(self.count, count_that_fits(oldest))
         entries = await self._read_page(BEGINNING)
         last_id, _, trimmed = await read_extent(self.io)
         if position != f"0-{trimmed}":
@@ -274,10 +275,10 @@ class Follower:
     async def _read_page(self, after: str) -> Any:
         """Also sizes the next page by the widest entry of this one."""
         entries = await read_page(self.io, after, count=self.count + 1)
-        sizes = [sum(map(len, pairs)) for _, pairs in entries] or [1]
+        last_size = size_of(entries[-1]) if entries else 0
         self.is_at_end = len(entries) <= self.count
-        self.count = min(MAX_PAGE, 4 * self.count, 1 + PAGE_BYTES // max(sizes))
-        self.next_read = time.monotonic() + max(CHECK_EVERY, sizes[-1] / IDLE_BYTES)
+        self.count = min(MAX_PAGE, 4 * self.count, count_that_fits(entries))
+        self.next_read = time.monotonic() + max(CHECK_EVERY, last_size / IDLE_BYTES)
         return entries
 
     def _take(self, entries: list[Any]) -> None:

@@ -14,8 +14,9 @@ from . import _clock as time
 from ._io import REDIS_ERRORS, Io, log
 from ._lines import Line, Lines
 from ._options import Options
-from ._stream import PAGE, fields, read_extent, read_page
+from ._stream import FIRST_PAGE, count_that_fits, fields, read_extent, read_page
 
+MAX_PAGE = 1000         # entries
 ANY_TAG = ""            # stands for tags whose names the reader does not know
 
 
@@ -97,11 +98,14 @@ class Near:
         self.generation += 1
         silence = self.options.near_silence
         self.serves_until = asked + silence
+        wait, count, at_end = min(silence, self.io.timeout, 1) / 4, FIRST_PAGE, True
         while not self.closed:
-            events = await read_page(self.io, last_id, min(silence, self.io.timeout, 1) / 4)
+            events = await read_page(self.io, last_id, wait if at_end else 0, count=count)
             for last_id, event in events:
                 self._apply(fields(event))
-            at_end, reported = len(events) < PAGE and not self.closed, time.monotonic()
+            at_end, reported = len(events) < count and not self.closed, time.monotonic()
+            # One more than fits, since only a page that is not full shows the end.
+            count = min(MAX_PAGE, max(FIRST_PAGE, 4 * len(events)), count_that_fits(events) + 1)
             now = await self._position(last_id if at_end else None)
             if now.nonce != nonce or now.trimmed > read or now.added < read + len(events):
                 return

@@ -7,7 +7,8 @@ from ._io import Argument, Io
 from ._options import ms
 
 STREAM = "mlc:events"
-PAGE = 1000
+FIRST_PAGE = 10             # entries, while their size is not known
+PAGE_BYTES = 1_000_000      # Redis evicts keys for a large reply
 BEGINNING = "0-0"
 
 
@@ -15,7 +16,16 @@ def fields(pairs: list[Any]) -> dict[str, Any]:
     return dict(zip(pairs[::2], pairs[1::2]))
 
 
-async def read_page(io: Io, last_id: str, wait: float = 0, count: int = PAGE) -> Any:
+def size_of(entry: Any) -> int:
+    return sum(map(len, entry[1]))
+
+
+def count_that_fits(entries: list[Any]) -> int:
+    """How many entries a page may have if they are like the widest of these."""
+    return 1 + PAGE_BYTES // max(map(size_of, entries), default=1)
+
+
+async def read_page(io: Io, last_id: str, wait: float = 0, *, count: int) -> Any:
     """The entries after last_id, each an id and a list of pairs.  Waits so long for the first."""
     block: list[Argument] = ["BLOCK", ms(wait)] if wait else []
     # Named in bytes, the command escapes redis-py's parsing, which varies by version.

@@ -3,6 +3,8 @@
 // Requests come with Python's names and in seconds.
 const fs = require('node:fs');
 const readline = require('node:readline');
+const v8 = require('node:v8');
+const vm = require('node:vm');
 const { Cache, key } = require('mlcache');
 const pg = require('pg');
 
@@ -82,6 +84,17 @@ const agent = {
   },
   nextEvent: async () => (await events.next()).value,
   async poll(after) { return (await cache.events(after).next()).value.payload; },
+  async dropAfterTwo(after) {
+    const dropped = cache.events(after);
+    await dropped.next();
+    await dropped.next();
+  },
+  collect() {
+    v8.setFlagsFromString('--expose-gc');
+    vm.runInNewContext('gc')();
+  },
+  /** Takes the first event as `for await` does. */
+  beginLoop: async () => (await events[Symbol.asyncIterator]().next()).value.payload,
   leaveWaiting() { waiting = agent.nextEvent(); },
   unfollow: () => events.return().then(() => waiting),
   newLock(handle, name, options) { locks[handle] = cache.lock(name, options); },

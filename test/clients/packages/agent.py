@@ -3,6 +3,7 @@
 A request is a line of JSON, [method, arguments, options], and so is the answer.
 """
 import asyncio
+import gc
 import inspect
 import json
 import logging
@@ -139,6 +140,17 @@ class Agent(logging.Filter):
     async def poll(self, after):
         events = self.cache.events(after)
         return (await anext(events) if ASYNC else next(events)).payload
+
+    async def drop_after_two(self, after):
+        events = self.cache.events(after)
+        for _ in range(2):
+            await anext(events) if ASYNC else next(events)
+
+    def collect(self):
+        gc.collect()
+
+    async def begin_loop(self):
+        return (await anext(aiter(self.events)) if ASYNC else next(iter(self.events))).payload
 
     def leave_waiting(self):
         self.waiting = asyncio.create_task(

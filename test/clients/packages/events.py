@@ -1,4 +1,6 @@
 """events() of every installed client, on one Redis, or with MLC_CLUSTER on a Redis Cluster."""
+import re
+
 import redis
 from mlctest import main, until
 from rig import REDIS, applied, sql
@@ -207,6 +209,48 @@ class OneRedis(Anywhere):
         others = set(WIRE.sockets)
         self.assertEqual([self.cache.poll(position) for _ in range(3)], ["a"] * 3)
         until(lambda: WIRE.sockets <= others)
+
+    def test_nor_does_one_that_is_dropped_later(self):
+        self.all_read("old")
+        position = self.end()
+        self.set("a", "b")
+        others = set(WIRE.sockets)
+        self.cache.drop_after_two(position)
+        until(lambda: self.cache.collect() or WIRE.sockets <= others)
+
+    def test_a_slow_loop_keeps_its_connection(self):
+        self.all_read("old")
+        for take in self.cache.begin_loop, lambda: self.take(2):
+            position, others = self.end(), set(WIRE.sockets)
+            self.cache.follow(position)
+            self.set("a", "b")
+            take()
+            own = WIRE.sockets - others
+            self.cache.poll(position)       # Its connection goes later than the loop's would.
+            until(lambda: WIRE.sockets <= others | own)
+            self.assertTrue(own and own <= WIRE.sockets)
+
+    def largest_page(self):
+        return max(int(count) for command in WIRE.commands
+                   for count in re.findall(rb"xread\r\n\$5\r\ncount\r\n\$\d+\r\n(\d+)", command))
+
+    def test_wide_events_are_replayed_in_short_pages(self):
+        REDIS.delete(STREAM)
+        self.set(*["x" * 200_000] * 3)
+        WIRE.commands.clear()
+        self.cache.follow("0")
+        self.take(3)
+        self.assertLessEqual(self.largest_page(), 10)
+
+    def test_a_near_cache_reads_wide_events_in_short_pages(self):
+        self.cache.get(self.key, near=True)
+        until(lambda: WIRE.count(b"block"))
+        WIRE.commands.clear()
+        applied("SELECT count(mlcache.set('wide:' || n, repeat('x', 200000))) "
+                "FROM generate_series(1, 20) n")
+        end = self.end().encode()
+        until(lambda: WIRE.count(end))
+        self.assertLessEqual(self.largest_page(), 10)
 
     def test_it_ends_only_a_transaction_that_it_has_begun(self):
         state = "SELECT state FROM pg_stat_activity WHERE application_name = %s"
