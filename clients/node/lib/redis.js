@@ -17,6 +17,9 @@ const messageOf = (error) => (error instanceof Error && error.message) || String
 /** Redis' own errors begin with a code. @param {unknown} error */
 const isReply = (error) => /^[A-Z]{3,} /.test(messageOf(error));
 
+/** Has ioredis' option commandTimeout ended the wait? @param {unknown} error */
+const isDriverTimeout = (error) => messageOf(error) === 'Command timed out';
+
 /** After so many ms without an answer, a connection may be dead. */
 const IDLE_AFTER = 100;
 
@@ -89,7 +92,7 @@ class Redis {
     return new Redis(await this.master(key), this.timeout).send(command);
   }
 
-  /** Settles when the key's master has answered or its connection has ended, however late. @param {string} key */
+  /** Waits for the key's master to answer, for as long as the driver does. @param {string} key */
   async awaitAnswer(key) {
     await new Redis(await this.master(key), this.timeout).#dispatch(PROBE);
   }
@@ -109,7 +112,8 @@ class Redis {
       // After a blocked event loop, timers run before an answer that has long been there is read.
       const timer = setTimeout(() => setImmediate(
         reject, new Silence(`Redis did not answer within ${this.timeout} ms`)), this.timeout);
-      answer.then(resolve, reject).finally(() => clearTimeout(timer));
+      answer.then(resolve, (error) => reject(isDriverTimeout(error) ? new Silence(messageOf(error)) : error))
+        .finally(() => clearTimeout(timer));
     });
   }
 
@@ -202,4 +206,4 @@ class Redis {
   }
 }
 
-module.exports = { IDLE_AFTER, PROBE, Redis, Silence, isReply, messageOf };
+module.exports = { IDLE_AFTER, PROBE, Redis, Silence, isDriverTimeout, isReply, messageOf };

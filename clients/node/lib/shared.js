@@ -4,7 +4,7 @@
 // A load balancer may forget an idle connection, and the drivers keep one that has gone silent.
 // It is not ours to close, so commands go over a link to the same master until it answers again.
 // A connection that is reset is opened again by the driver, and the command is sent once more.
-const { IDLE_AFTER, PROBE, Redis, Silence, isReply, messageOf } = require('./redis');
+const { IDLE_AFTER, PROBE, Redis, Silence, isDriverTimeout, isReply, messageOf } = require('./redis');
 
 class SharedRedis extends Redis {
   /** By the name of their master. @type {Map<string, Redis>} */
@@ -39,7 +39,8 @@ class SharedRedis extends Redis {
   async sendTested(command, key, timeout, once) {
     if (performance.now() >= this.#testedAt + IDLE_AFTER) {
       // The command meets an error that lasts.
-      await this.sendToMaster(PROBE, key).catch(() => this.#openings.get(this.masterName(key)));
+      await this.sendToMaster(PROBE, key).catch(() => Promise.all(
+        [this.#openings.get(this.masterName(key)), this.#probeIdleClients()]));
     }
     const send = (/** @type {Redis} */ { client }) => new Redis(client, timeout).send(command, key);
     try {
@@ -65,6 +66,11 @@ class SharedRedis extends Redis {
   async close() {
     await Promise.all(this.#openings.values());
     await Promise.all([...this.#links.values()].map((link) => link.retire()));
+  }
+
+  /** A pool of node-redis gets no link, but it does not lend a connection that owes an answer. */
+  #probeIdleClients() {
+    return Promise.allSettled(Array.from({ length: this.client.idleClients ?? 0 }, () => this.#driver.send(PROBE)));
   }
 
   /** @param {string} key @param {string} name */
@@ -103,10 +109,22 @@ class SharedRedis extends Redis {
   #avoid(key, silent) {
     const name = this.masterName(key);
     if (this.#links.get(name) !== silent || this.#openings.has(name)) return; // It is being avoided.
-    const opening = this.reconnect(key);
-    if (silent) return;
-    // Only the driver follows a failover, so the link goes as soon as it can.
-    Promise.allSettled([opening, this.#driver.awaitAnswer(key)]).then(() => this.#links.get(name)?.retire());
+    this.reconnect(key);
+    if (!silent) this.#returnToDriver(key, name);
+  }
+
+  /**
+   * Only the driver follows a failover, so the link goes as soon as the application's connection
+   * has answered or ended.
+   * @param {string} key @param {string} name
+   */
+  async #returnToDriver(key, name) {
+    let isSilent;
+    do {
+      isSilent = await this.#driver.awaitAnswer(key).then(() => false, isDriverTimeout);
+      await this.#openings.get(name);
+    } while (isSilent && this.#links.has(name));
+    await this.#links.get(name)?.retire();
   }
 }
 

@@ -14,6 +14,8 @@ const translate = (options) => Object.fromEntries(Object.entries(options).map(([
 
 async function connect(address, username) {
   if (address.sentinel) return require('../history/sentinel').connect(process.argv[2], address.sentinel);
+  if (address.commandTimeout) return new (require('ioredis').Redis)(address.url, { commandTimeout: address.commandTimeout });
+  if (address.minimum) return require('redis').createClientPool({ url: address.url }, { minimum: address.minimum }).connect();
   const login = username ? { username, password: 'secret' } : {};
   const node = typeof address === 'number' && { host: '127.0.0.1', port: address };
   if (process.argv[2] === 'ioredis') {

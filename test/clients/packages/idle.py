@@ -32,6 +32,7 @@ class Balancer:
         self.ports: dict[int, int] = {}
         self.flows: set[socket.socket] = set()
         self.forgotten: dict[socket.socket, str] = {}
+        self.dropped = 0        # packets that have met silence
         for server in servers:
             self.ports[server.port] = port = sentinel.free_port()
             listener = socket.create_server(("127.0.0.1", port))
@@ -55,6 +56,7 @@ class Balancer:
                 if client in self.forgotten:
                     if self.forgotten[client] == "reset":
                         break
+                    self.dropped += 1
                 elif source is client:
                     server.sendall(data)
                 else:
@@ -210,6 +212,36 @@ class OneRedis(Idle, unittest.TestCase):
             "SELECT FROM mlcache.lock_holders('paused')").rowcount, "the releases")
         for agent in AGENTS.values():
             agent.end()
+
+    @contextlib.contextmanager
+    def forgotten_node(self, client: str, timeout: float, **driver: int):
+        if client not in CLIENTS:
+            self.skipTest(f"{client} is not among MLC_CLIENTS")
+        agent = Agent(client)
+        try:
+            agent.open({"url": self.address, **driver}, {"database": self.database}, False, None,
+                       **{**TIMES, "timeout": timeout})
+            agent.new_lock("lock", self.id(), ttl=600)
+            until(lambda: agent.by_query(self.id(), "SELECT 'a'") and agent.stats()["hits"])
+            self.balancer.forget("silence")
+            yield agent
+        finally:
+            agent.process.kill()    # destroy() of node-redis' pool may leave busy connections open
+            agent.process.communicate()
+
+    def test_a_command_timeout_of_ioredis_counts_as_silence(self) -> None:
+        with self.forgotten_node("ioredis", PATIENCE, commandTimeout=1000) as cache:
+            self.assertTrue(cache.on_lock("lock", "acquire"))
+            link = self.balancer.flows - set(self.balancer.forgotten)
+            enough = self.balancer.dropped + 2      # each follows a timeout of the driver
+            until(lambda: self.balancer.dropped >= enough, "more probes")
+            cache.on_lock("lock", "release")
+            self.assertEqual(self.balancer.flows - set(self.balancer.forgotten), link)
+
+    def test_a_pool_of_node_redis_gets_its_first_lock(self) -> None:
+        with self.forgotten_node("node-redis", 2, minimum=5) as cache:
+            self.assertTrue(cache.on_lock("lock", "acquire"))
+            cache.on_lock("lock", "release")
 
 
 class Sentinel(Idle, unittest.TestCase):
