@@ -8,6 +8,8 @@ import subprocess
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 
 import asyncpg
 import mlcache
@@ -133,7 +135,17 @@ class Python(unittest.TestCase):
                   "42'\\%s$12"),
                  ("SELECT %(text)s || %(id)s::text -- %(text)s", {"text": "\n|| 'ü", "id": 1},
                   "\n|| 'ü1"),
-                 ("SELECT %s::text || cardinality(%s::int[])", [1.5, [1, 2]], "1.52")]
+                 ("SELECT %s::text || cardinality(%s::int[])", [1.5, [1, 2]], "1.52"),
+                 ("SELECT 55 * %s", [Decimal("1.19")], "65.45"), ("SELECT 55 * %s", [0.5], "27.5"),
+                 ("SELECT (5 / %s)::float8", [2.0], "2.5"),
+                 ("SELECT (4.10 <= %s)::text", [4.1], "true"),
+                 ("SELECT (date '2024-01-02' < %s)::text", [datetime(2024, 1, 2, 12)], "true"),
+                 ("SELECT (timestamptz '2024-01-02 09:00+02:17'::timestamp = %s)::text",
+                  [datetime.fromisoformat("2024-01-02 09:00+02:17")], "true"),
+                 ("SELECT (time '09:00' = %s)::text", [time.fromisoformat("09:00+02:17")], "false"),
+                 ("SELECT (%s + 1)::text", [date(2024, 1, 2)], "2024-01-03"),
+                 ("SELECT (now() > now() - %s)::text", [timedelta(days=7)], "true"),
+                 ("SELECT 55 * %s || %s::text", [0.5, 1], "27.51")]
 
         async def read(cache):
             return [await cache.get_or_load(os.urandom(8).hex(), query, params)
@@ -149,6 +161,14 @@ class Python(unittest.TestCase):
                     "numbered", "SELECT name || '%s' FROM product WHERE id = $1", [self.number])
 
         self.assertEqual([asyncio.run(read()), REDIS.get("numbered")], ["old%s"] * 2)
+
+    def test_asyncpg_takes_a_float_where_only_numeric_fits(self):
+        async def read():
+            async with (asyncpg.create_pool(min_size=1) as pool,
+                        mlcache.AsyncCache(URL, pool, OPTIONS) as cache):
+                return await cache.get_or_load("rounded", "SELECT round(10.5 * %s, 1)", [1.19])
+
+        self.assertEqual(asyncio.run(read()), "12.5")
 
     def test_16_readers_load_once_and_after_a_write_once_more(self):
         def load(connection):
