@@ -60,6 +60,8 @@ for my $sql ($attach, "$query)")
 
 	is(warned($hint), '', "the hint can be typed: $hint");
 }
+like($t->messages("BEGIN; SELECT mlcache.attach('b', 'b:{id}', action => 'replicate'); ROLLBACK;"),
+	qr/never expire.*HINT: +Leave room in Redis/s, 'replicate is not told to let its rows expire');
 is(warned("SELECT mlcache.alter_rule('a', stale => '1 s')"), 'a:{id}', 'alter_rule');
 is(warned("SELECT mlcache.alter_query('q:{id}', stale => '1 s')"), 'q:{id}', 'alter_query');
 is(warned("SELECT mlcache.set_servers('q:{id}', '{redis}')"), 'q:{id}', 'set_servers');

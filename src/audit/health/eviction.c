@@ -178,10 +178,13 @@ mlc_eviction_survey(void)
 	}
 }
 
-static char *
-ttl_hint(const MlcAttach *attach)
+static const char *
+make_hint(const MlcAttach *attach)
 {
 	const char *key = quote_literal_cstr(attach->key);
+
+	if (attach->action && strcmp(attach->action, "replicate") == 0)
+		return "Leave room in Redis for the whole table. A ttl would empty the copy, since rows that expire are not loaded again.";
 
 	/* A document has a view, or no relation before it is stored. */
 	if (!OidIsValid(attach->relid) || get_rel_relkind(attach->relid) == RELKIND_VIEW)
@@ -204,6 +207,6 @@ mlc_eviction_warn(const MlcAttach *attach)
 					(errmsg("entries of '%s' never expire, and can fill server \"%s\"", attach->key, server->servername),
 					 errdetail("It has a maxmemory, and its policy %s evicts no key without a ttl. A full Redis refuses everybody's writes.",
 							   memory->policy),
-					 errhint("%s", ttl_hint(attach))));
+					 errhint("%s", make_hint(attach))));
 	}
 }
