@@ -1,6 +1,6 @@
 """Runs a query on asyncpg that has psycopg's placeholders, %s and %(name)s, or its own, $1."""
 import re
-from datetime import date, datetime, time, timedelta
+from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, Mapping
 from uuid import UUID
@@ -41,11 +41,6 @@ def _arguments(query: str, params: Any, spells_out: bool) -> list[Any]:
     values: list[object] = []
     texts: dict[str | int, str] = {}
 
-    def bind(value: object) -> str:
-        values.append(Decimal(repr(float(value))) if isinstance(value, float) else value)
-        name = _type_of(value)
-        return f"(${len(values)}::{name})" if name else f"${len(values)}"
-
     def replace(found: re.Match[str]) -> str:
         if found[0] == "%%":
             return "%"
@@ -55,7 +50,9 @@ def _arguments(query: str, params: Any, spells_out: bool) -> list[Any]:
         if place not in texts:
             if isinstance(place, int) and place >= len(params):
                 raise TypeError("the query has more placeholders than parameters")
-            texts[place] = spells_out and _constant(params[place]) or bind(params[place])
+            if not (text := spells_out and _constant(params[place])):
+                values.append(params[place])
+            texts[place] = text or f"${len(values)}"
         return texts[place]
 
     numbered = PLACEHOLDER.sub(replace, query)
@@ -64,29 +61,21 @@ def _arguments(query: str, params: Any, spells_out: bool) -> list[Any]:
     return [numbered, *values]
 
 
-def _type_of(value: object) -> str:
-    """The type in SQL of a value that asyncpg would cut to fit its place in the query."""
-    # A float is numeric as in psycopg 2, since float8 does not fit where numeric is expected.
-    if isinstance(value, (float, Decimal)):
-        return "numeric"
-    if isinstance(value, datetime):
-        return "timestamp" if value.utcoffset() is None else "timestamptz"
-    if isinstance(value, time):
-        return "time" if value.utcoffset() is None else "timetz"
-    if isinstance(value, date):
-        return "date"
-    return "interval" if isinstance(value, timedelta) else ""
-
-
 def _constant(value: object) -> str:
     """The value in SQL, or nothing for one that must be left to asyncpg."""
     if isinstance(value, bool):
         return f"({value})"
     if isinstance(value, int):
         return f"({int(value)})"
+    if isinstance(value, (float, Decimal)):
+        return f"({_quoted(str(value))}::{'float8' if isinstance(value, float) else 'numeric'})"
     if isinstance(value, str):      # str() would give the name of an enum's member
         return _quoted(value)
-    return _quoted(str(value)) if isinstance(value, UUID) else ""
+    if isinstance(value, (datetime, time)) and value.utcoffset() is not None:
+        # Without its type, the text loses its offset beside a column that has no zone.
+        kind = "timestamptz" if isinstance(value, datetime) else "timetz"
+        return f"({_quoted(str(value))}::{kind})"
+    return _quoted(str(value)) if isinstance(value, (UUID, date, time)) else ""
 
 
 def _quoted(text: str) -> str:

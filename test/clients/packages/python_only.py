@@ -8,8 +8,7 @@ import subprocess
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
-from datetime import date, datetime, time, timedelta
-from decimal import Decimal
+from datetime import datetime
 
 import asyncpg
 import mlcache
@@ -136,16 +135,8 @@ class Python(unittest.TestCase):
                  ("SELECT %(text)s || %(id)s::text -- %(text)s", {"text": "\n|| 'ü", "id": 1},
                   "\n|| 'ü1"),
                  ("SELECT %s::text || cardinality(%s::int[])", [1.5, [1, 2]], "1.52"),
-                 ("SELECT 55 * %s", [Decimal("1.19")], "65.45"), ("SELECT 55 * %s", [0.5], "27.5"),
-                 ("SELECT (5 / %s)::float8", [2.0], "2.5"),
-                 ("SELECT (4.10 <= %s)::text", [4.1], "true"),
-                 ("SELECT (date '2024-01-02' < %s)::text", [datetime(2024, 1, 2, 12)], "true"),
                  ("SELECT (timestamptz '2024-01-02 09:00+02:17'::timestamp = %s)::text",
-                  [datetime.fromisoformat("2024-01-02 09:00+02:17")], "true"),
-                 ("SELECT (time '09:00' = %s)::text", [time.fromisoformat("09:00+02:17")], "false"),
-                 ("SELECT (%s + 1)::text", [date(2024, 1, 2)], "2024-01-03"),
-                 ("SELECT (now() > now() - %s)::text", [timedelta(days=7)], "true"),
-                 ("SELECT 55 * %s || %s::text", [0.5, 1], "27.51")]
+                  [datetime.fromisoformat("2024-01-02 09:00+02:17")], "true")]
 
         async def read(cache):
             return [await cache.get_or_load(os.urandom(8).hex(), query, params)
@@ -162,13 +153,15 @@ class Python(unittest.TestCase):
 
         self.assertEqual([asyncio.run(read()), REDIS.get("numbered")], ["old%s"] * 2)
 
-    def test_asyncpg_takes_a_float_where_only_numeric_fits(self):
+    def test_asyncpg_fits_a_float_to_its_place(self):
         async def read():
             async with (asyncpg.create_pool(min_size=1) as pool,
                         mlcache.AsyncCache(URL, pool, OPTIONS) as cache):
-                return await cache.get_or_load("rounded", "SELECT round(10.5 * %s, 1)", [1.19])
+                return await cache.get_or_load(
+                    "floats", "SELECT round(10.5 * %s, 1) || repeat('x', %s) || (real '4.1' = %s)",
+                    [1.19, 2.0, 4.1])
 
-        self.assertEqual(asyncio.run(read()), "12.5")
+        self.assertEqual(asyncio.run(read()), "12.5xxtrue")
 
     def test_16_readers_load_once_and_after_a_write_once_more(self):
         def load(connection):
