@@ -84,9 +84,9 @@ sub still_waits
 # ---------- another address ----------
 
 moves([ 'pod-1', '' ], [ 'pod-1', '' ]);
-nothing_waits('a standby is known by its name');
+still_waits('a name does not tell whether it is the same standby');
 moves([ 'pod-2', 'standby' ], [ 'pod-3', 'standby' ]);
-nothing_waits('...or by its slot');
+nothing_waits('a slot does');
 moves([ 'twin', 'standby' ], [ 'twin', 'other' ]);
 still_waits('one with another slot is another standby');
 leave();
@@ -95,10 +95,25 @@ is($t->sql(q{SELECT count(*) FROM mlcache.health() WHERE subject = 'twin at [loc
 
 # A limit of 1 ms would also report a standby that is connected, so it leaves first.
 moves([ 'walreceiver', '' ], [ 'walreceiver', '' ]);
-still_waits('the default name does not tell whether it is the same standby');
 leave();
 give_up();
-is($t->sql(q{SELECT subject FROM mlcache.health() WHERE subject ~ '^walreceiver'}), "walreceiver at $there", '...but only the one that nobody has followed is reported');
+is($t->sql(q{SELECT subject FROM mlcache.health() WHERE subject ~ '^walreceiver'}), "walreceiver at $there", 'only the one that nobody has followed is reported');
+
+# Two are away, and one comes from another address.
+my $second = $t->new_standby('second');
+
+$second->safe_psql('postgres', "ALTER SYSTEM SET primary_conninfo = 'host=$here port=" . $primary->port . " application_name=pair'; ALTER SYSTEM SET primary_slot_name = ''; SELECT pg_reload_conf()");
+$primary->wait_for_catchup('pair');
+let_look();
+$standby->safe_psql('postgres', "ALTER SYSTEM SET primary_conninfo = 'host=$here port=" . $primary->port . " application_name=pair'; SELECT pg_reload_conf()");
+$t->wait_for('both', sub { $t->sql('SELECT count(replay_lsn) FROM pg_stat_replication') == 2 });
+let_look();
+$second->stop;
+leave();
+join_as('pair', '', $there);
+leave();
+give_up();
+is($t->sql(q{SELECT count(*) FROM mlcache.health() WHERE subject = 'pair at [local]'}), 1, 'a newcomer stands for only one of two that are away');
 
 # A sender that is stopped stands for one whose host has vanished.
 join_as('vanished', '', $here);
@@ -119,6 +134,9 @@ leave();
 
 join_as('known', 'standby', $here);
 leave();
+
+# Release 1.8 kept them in a file that a backup has too.
+PostgreSQL::Test::Utils::append_to_file($primary->data_dir . '/pg_stat/mlcache.standbys', pack('Z132', "known at $there"));
 $primary->backup('copy');
 $standby->stop;
 $primary->stop;
@@ -144,6 +162,12 @@ $t->{node} = $primary;
 $primary->start;
 $t->wait_armed;
 still_waits('the primary itself does');
+
+$t->without_relay(sub { unlink glob $primary->data_dir . '/pg_replslot/*/mlcache_standbys_*' or die $! });
+still_waits('...also for those that 1.8 has known');
+$standby->start;
+join_as('known', '', $there);
+nothing_waits('...until they are back');
 $t->stop;
 
 done_testing();

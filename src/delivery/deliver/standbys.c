@@ -5,8 +5,8 @@
  *
  * A standby goes on answering queries while it is disconnected.  So one that leaves counts
  * for mlcache.delete_max_lag with its last position, unless it connects again.  It is known by
- * its slot, or else by its application_name.  Where others may have the same name, a newcomer at
- * another address may or may not be the same standby.  We then go on waiting, but report nothing.
+ * its slot, or else by its application_name and address.  Others may have the same name, so a newcomer
+ * at another address may or may not be the same standby.  We then go on waiting, but report nothing.
  *
  * A restart of PostgreSQL disconnects them all, so they are kept in a file.  A promoted standby or
  * a restored backup must not wait for them.  So the file lies in the slot's directory, which no
@@ -17,6 +17,7 @@
 #include "postgres.h"
 
 #include <netdb.h>
+#include <sys/stat.h>
 
 #include "access/xlog.h"
 #include "base/clock.h"
@@ -38,7 +39,8 @@
 #include "utils/memutils.h"
 
 #define ADDRESS_LEN 64
-#define DEFAULT_NAME "walreceiver"	/* of a standby without cluster_name */
+#define FILE_OF_1_8 PGSTAT_STAT_PERMANENT_DIRECTORY "/mlcache.standbys"
+#define RECORD_OF_1_8 (NAMEDATALEN + ADDRESS_LEN + 4)	/* "name at address" */
 
 /* The file is an array of these. */
 typedef struct StandbyIdentity
@@ -62,6 +64,7 @@ typedef struct Standby
 								 * here */
 	int64		goal_at;
 	bool		is_ignored;		/* its lag is beyond the limit */
+	bool		is_successor;	/* it was taken for one that is away */
 } Standby;
 
 static List *standbys = NIL;
@@ -85,6 +88,42 @@ file_path(void)
 	return psprintf("pg_replslot/%s/mlcache_standbys_%u", mlc_slot_name(MyDatabaseId), GetWALInsertionTimeLine());
 }
 
+/* A new slot has a file of its own at once.  But a promoted standby may have a copy of the slot, and of this file. */
+static bool
+owns_file_of_1_8(void)
+{
+	char	   *history = psprintf("pg_wal/%08X.history", GetWALInsertionTimeLine());
+	struct stat written;
+	struct stat promoted;
+
+	if (stat(FILE_OF_1_8, &written) != 0)
+		return false;
+	return stat(history, &promoted) != 0 || promoted.st_mtime < written.st_mtime;
+}
+
+static void
+load_standbys_of_1_8(int64 now)
+{
+	FILE	   *file = owns_file_of_1_8() ? AllocateFile(FILE_OF_1_8, PG_BINARY_R) : NULL;
+	char		record[RECORD_OF_1_8 + 1] = "";
+
+	if (file == NULL)
+		return;
+	while (fread(record, RECORD_OF_1_8, 1, file) == 1)
+	{
+		char	   *space = strrchr(record, ' ');
+		StandbyIdentity identity = {0};
+
+		if (space == NULL || space < record + strlen(" at"))
+			continue;
+		*(space - strlen(" at")) = '\0';
+		namestrcpy(&identity.name, record);
+		strlcpy(identity.address, space + 1, ADDRESS_LEN);
+		(void) add_standby(&identity, now);
+	}
+	FreeFile(file);
+}
+
 static void
 load_standbys(int64 now)
 {
@@ -92,7 +131,15 @@ load_standbys(int64 now)
 	StandbyIdentity identity;
 
 	if (file == NULL)
+	{
+		/*
+		 * The file of 1.8 stays for other databases.  Ours keeps us from
+		 * reading it again.
+		 */
+		load_standbys_of_1_8(now);
+		mlc_standbys_save();
 		return;
+	}
 	while (fread(&identity, sizeof(identity), 1, file) == 1)
 	{
 		NameStr(identity.slot)[NAMEDATALEN - 1] = NameStr(identity.name)[NAMEDATALEN - 1] = '\0';
@@ -158,27 +205,11 @@ may_be_same(const StandbyIdentity *a, const StandbyIdentity *b)
 }
 
 static bool
-has_own_name(const Standby *standby)
-{
-	const char *name = NameStr(standby->identity.name);
-
-	if (name[0] == '\0' || strcmp(name, DEFAULT_NAME) == 0)
-		return false;
-	foreach_ptr(Standby, other, standbys)
-	{
-		if (other != standby && strcmp(NameStr(other->identity.name), name) == 0)
-			return false;
-	}
-	return true;
-}
-
-static bool
 returns_as(const Standby *away, const StandbyIdentity *newcomer)
 {
 	if (away->sender != 0 || !may_be_same(&away->identity, newcomer))
 		return false;
-	return both_have_slots(&away->identity, newcomer) || has_own_name(away) ||
-		strcmp(away->identity.address, newcomer->address) == 0;
+	return both_have_slots(&away->identity, newcomer) || strcmp(away->identity.address, newcomer->address) == 0;
 }
 
 /*
@@ -211,14 +242,22 @@ standby_of(pid_t sender, int64 now)
 	return found;
 }
 
-/* Has one like it joined since its last message?  The sender of a host that is gone lasts until wal_sender_timeout. */
+/*
+ * Has one like it joined since its last message?  Each newcomer stands for only one.
+ * The sender of a host that is gone lasts until wal_sender_timeout.
+ */
 static bool
-may_have_returned(const Standby *standby)
+claim_successor(const Standby *standby)
 {
 	foreach_ptr(Standby, other, standbys)
 	{
-		if (other != standby && other->joined_at > standby->heard_at && may_be_same(&standby->identity, &other->identity))
+		if (other == standby || other->is_successor)
+			continue;
+		if (other->joined_at > standby->heard_at && may_be_same(&standby->identity, &other->identity))
+		{
+			other->is_successor = true;
 			return true;
+		}
 	}
 	return false;
 }
@@ -230,7 +269,7 @@ report_lag(const Standby *standby)
 	char	   *detail = psprintf("It has been behind or disconnected for more than %.1f s (mlcache.delete_max_lag). Keys of the action \"delete\" that are filled from it can keep old rows.",
 								  mlc_delete_max_lag / 1000.0);
 
-	if (may_have_returned(standby))
+	if (claim_successor(standby))
 		return;
 	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_STANDBY_IGNORED,
 							  psprintf("%s at %s", NameStr(standby->identity.name), standby->identity.address), detail,

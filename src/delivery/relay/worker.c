@@ -278,6 +278,7 @@ start(void)
 	mlc_slot_check_deaths();
 	if (mlc_slot_acquire(mlc_joining_note_loss_for_all))
 	{
+		mlc_standbys_save();
 		mlc_slot_wait_visible();
 		mlc_readsets_new_slot();
 	}
