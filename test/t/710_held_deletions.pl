@@ -1,12 +1,11 @@
 # A deletion that waits for a late reader costs neither the slot nor the removal of dead catalog
-# rows, and many of them do not go in one instant.
+# rows.  It goes once, when the reader is done, whatever happens meanwhile.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcKeys;
 use Test::More;
-use Time::HiRes qw(clock_gettime sleep CLOCK_MONOTONIC);
 
 my $conf = "mlcache.delete_delays = '20ms'\nmlcache.delete_max_lag = '10min'\nmlcache.redelivery_window = 0";
 my $t = MlcKeys->new('held', conf => $conf);
@@ -56,15 +55,65 @@ sub limit
 
 sub filler { return "SELECT pg_logical_emit_message(true, 'filler', repeat('x', $_[0]))" }
 
-sub goes_early
+sub wait_until_passed
+{
+	my $end = $t->sql('SELECT pg_current_wal_insert_lsn()');
+
+	$t->apply("SELECT mlcache.invalidate('fence')");
+	return $t->wait_for('the slot to pass the change', sub { $t->slot("confirmed_flush_lsn >= '$end'") eq 't' });
+}
+
+sub is_released
 {
 	my ($reader, $name) = @_;
 
-	$t->is_soon(sub { $t->present(@pages) . $t->pending }, '', "$name goes early, and lets go of the slot");
-	$t->put(@pages);
+	wait_until_passed();
+	is($t->present(@pages), join(',', @pages), "$name lets go of the slot, and still waits");
 	$reader->quit;
 	$t->quiesce;
-	return is($t->present(@pages), '', '...and goes once more when the reader is done');
+	return is($t->present(@pages), '', '...until the reader is done');
+}
+
+# The slot passes a held deletion, and then comes the fault, which may end the reader.
+# Returns which of the pages and of one unchanged page are left.
+sub left_after
+{
+	my ($change, $fault) = @_;
+	my $reader = held($change);
+
+	kill_rows(2200);
+	wait_until_passed();
+	$t->put('page:unchanged');
+	if (!$fault->($reader))
+	{
+		$t->wait_armed;
+		$t->pass_delays;
+		$t->put(@pages);
+		$reader->quit;
+	}
+	$t->quiesce;
+	return $t->present(@pages, 'page:unchanged');
+}
+
+sub reset_connections
+{
+	my $reconnects = 'SELECT sum(reconnects) FROM mlcache.stat_servers';
+	my $before = $t->sql($reconnects);
+
+	$_->command(qw(CLIENT KILL TYPE normal)) for @_;
+	$t->wait_for('a new connection', sub { $t->sql($reconnects) > $before });
+	return 0;
+}
+
+sub refuse_last_deletion
+{
+	my ($reader) = @_;
+
+	$t->redis->command(qw(ACL SETUSER default -unlink));
+	$reader->quit;
+	$t->wait_for('the refusal', sub { $t->redis->command(qw(INFO commandstats)) =~ /^cmdstat_unlink:.*rejected_calls=[1-9]/m });
+	$t->redis->command(qw(ACL SETUSER default +unlink));
+	return 1;
 }
 
 # What earlier cases have left in the slot counts no more after this.
@@ -83,10 +132,10 @@ $t->quiesce;
 my $reader = held($update);
 
 kill_rows(2200);
-goes_early($reader, 'beside dead rows, a held deletion');
+is_released($reader, 'beside dead rows, a held deletion');
 $reader = held('ALTER TABLE page ADD extra int');
 kill_rows(2200);
-goes_early($reader, 'a held purge');
+is_released($reader, 'a held purge');
 
 $reader = transaction();
 $t->delays('10min');
@@ -114,8 +163,24 @@ $earlier->quit;
 $t->wait_for('the earlier deletion', sub { !$t->present(@pages) && $t->slot("confirmed_flush_lsn >= '$between'") eq 't' });
 $t->put(@pages);
 kill_rows(1200);
-goes_early($reader, 'while the slot creeps on behind dead rows, a deletion');
-is(found(), '', 'none of that is a finding');
+is_released($reader, 'while the slot creeps on behind dead rows, a deletion');
+
+$t->delays('10min');
+$t->apply($update);
+$t->put(@pages);
+kill_rows(2200);
+wait_until_passed();
+reset_connections($t->redis);
+$t->delays('20ms');
+$t->quiesce;
+is($t->present(@pages), '', 'a long delay lets go of the slot too, and loses no deletion');
+
+# ---------- faults after the slot has passed ----------
+
+is(left_after($update, sub { reset_connections($t->redis) }), 'page:unchanged', 'a new connection loses no deletion, and costs no purge');
+is(left_after($update, \&refuse_last_deletion), 'page:unchanged', '...even if the deletion itself has failed');
+is(left_after($update, sub { $t->without_relay('SELECT'); 0 }), '', 'a new relay purges instead');
+is(left_after($update, sub { $t->apply("ALTER SERVER redis OPTIONS (ADD stream '0')"); 0 }), '', '...and so does a server with new options');
 
 # ---------- WAL ----------
 
@@ -126,12 +191,8 @@ my $import = transaction('template1');
 
 $import->query_safe(filler(4_500_000));
 $t->apply("SELECT mlcache.invalidate('fence')");
-$reader = transaction();
-$t->delays('10min');
-$t->apply($update);
-$t->put(@pages);
-$t->delays('20ms');
-goes_early($reader, 'when an import has taken the slot to half of its limit, a deletion');
+$reader = held($update);
+is_released($reader, 'when an import has taken the slot to half of its limit, a deletion');
 $import->quit;
 limit('mlcache.slot_max_retained', 'DEFAULT');
 
@@ -141,27 +202,27 @@ for my $setting ('max_slot_wal_keep_size', 'mlcache.slot_max_retained')
 	empty_slot();
 	$reader = held($update);
 	$t->apply(filler(17_000_000));
-	goes_early($reader, "at a quarter of $setting, a deletion");
+	is_released($reader, "at a quarter of $setting, a deletion");
 	limit($setting, 'DEFAULT');
 }
-like(found(), qr/a quarter of/, '...which is a finding');
+is(found(), '', 'none of that is a finding');
 
-# ---------- the pace ----------
+# ---------- a hot key ----------
 
-# The changes are a delay apart and span 4 s, so their deletions span 1 s.  A slow machine only adds to that.
-$t->delays('200ms');
 $reader = transaction();
-for (0 .. 20)
+for (1 .. 8)
 {
-	$t->apply($update);
-	sleep 0.2;
+	$t->apply("$update WHERE name = 'a'");
+	$t->pass_delays;
 }
 
-my $ended_at = clock_gettime(CLOCK_MONOTONIC);
+sub unlinks { return ($t->redis->command(qw(INFO commandstats)) =~ /^cmdstat_unlink:calls=(\d+)/m)[0] }
+
+my $before = unlinks();
 
 $reader->quit;
 $t->quiesce;
-cmp_ok(clock_gettime(CLOCK_MONOTONIC) - $ended_at, '>', 1, 'after a long transaction the held deletions go one by one');
+cmp_ok(unlinks() - $before, '<=', 2, 'the deletions that have waited for one reader go together');
 $t->stop;
 
 # ---------- a cluster ----------
@@ -175,6 +236,8 @@ $t->put(@pages);
 $reader->quit;
 $t->quiesce;
 is($t->present(@pages), '', '...and gets the last deletion');
+is(left_after($update, sub { reset_connections($t->redis->masters) }), 'page:unchanged', '...also over new connections');
+is(left_after($update, sub { $t->without_relay('SELECT'); 0 }), '', '...or a purge from a new relay');
 $t->stop;
 
 done_testing();

@@ -293,6 +293,17 @@ discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
 		return true;
 	if (from.tli == MLC_REPEAT_LOST_KEYS)
 		target->frontier->has_lost_keys = true;
+
+	/*
+	 * Where the slot has passed only repetitions, memory or a purge makes up
+	 * for them.
+	 */
+	if (from.lsn < mlc_slot_confirmed() && mlc_slot_confirmed() <= applied.lsn)
+	{
+		target->frontier->has_lost_keys |= target->state == MLC_TARGET_GIVEN_UP;
+		target->frontier->passed_pending = from.lsn;
+		from.lsn = mlc_slot_confirmed();
+	}
 	applied.lsn = Min(applied.lsn, from.lsn);
 	mlc_version_print(applied, reply->str);
 	state->applied = reply->str;

@@ -32,6 +32,8 @@ typedef struct MlcFrontier
 	XLogRecPtr	refill_held;	/* the same, of those that a refill waits for */
 	MlcVersion	began_at;		/* applied when it connected; zero once
 								 * repeat.c has seen that */
+	XLogRecPtr	passed_pending; /* its "pending", if the slot had passed that;
+								 * likewise */
 	bool		has_lost_keys;	/* that were to be deleted again (repeat.c) */
 	bool		was_outdated;	/* it came with entries too old to catch up */
 

@@ -10,8 +10,7 @@
  *
  * A standby or an older transaction can show the old row for longer than that.  So a batch
  * that has not settled (settle.c) half a delay before its last deletion is held in one more
- * queue, until the last delay after it settles.  That queue never pauses delivery.  A long
- * transaction lets many batches settle at once, so they leave it at a limited pace.
+ * queue, until the last delay after it settles.  That queue never pauses delivery.
  *
  * The queues are in memory.  The state in Redis has a position, "pending", that lies before
  * every commit with a deletion to come, and the slot does not pass it.  A target that
@@ -19,9 +18,10 @@
  * position moves only when all that was sent has been answered, and it reaches a replica
  * behind the deletions.  So keys can be passed over while their target is down.
  *
- * A held batch must cost neither the slot nor the removal of dead catalog rows.  Before it
- * would, it is sent early and released: "pending" passes it.  It is still sent once more
- * after it settles, but a relay that ends or has lost the target by then does not make up for it.
+ * A batch that waits long must cost neither the slot nor the removal of dead catalog rows.  Before
+ * it would, it is released: the slot may pass it, though "pending" does not.  Only memory has its
+ * keys then, so it stays there until Redis has a later "pending".  If a target connects with a
+ * "pending" that neither the slot nor memory reaches back to, a purge stands in.
  *
  *-------------------------------------------------------------------------
  */
@@ -49,9 +49,9 @@
 #include "utils/memutils.h"
 
 #define HELD MLC_MAX_DELAYS		/* the queue behind those of the delays */
-#define RELEASED (HELD + 1)		/* and the one behind that */
-#define HELD_PACE 4				/* held batches go this much faster than they
-								 * came */
+#define SENT (HELD + 1)			/* released batches that "pending" has yet to
+								 * pass */
+#define RELEASE_AGE 3000		/* ms; the default delays release nothing */
 #define STEP_PAUSE 10			/* ms, so that batches share commands */
 #define TELL_PAUSE 200			/* ms between two moves of "pending" */
 #define KEYS_A_STEP (4 * MLC_BATCH_EVENTS)	/* from each queue */
@@ -81,15 +81,14 @@ typedef struct ToldPending
 
 typedef struct MlcRepeats
 {
-	dlist_head	queues[RELEASED + 1];
+	dlist_head	queues[SENT + 1];
 	dlist_head	purging;		/* purges that have left the last queue */
 	MlcUnlinks	unlinks;
 	Size		bytes;			/* in the queues of the delays */
-	Size		held_bytes;		/* in HELD and RELEASED */
+	Size		held_bytes;		/* in HELD and SENT */
 	MlcVersion	timed_from;		/* what "pending" would be without HELD */
-	MlcVersion	released_from;	/* before all that were released */
-	int64		paced_sent_at;	/* of the last held batch that went on time */
-	double		paced_at;		/* when that was due */
+	MlcVersion	released_from;	/* before the released batches that are to go */
+	MlcVersion	unreleased_from;	/* and before the others */
 	int64		stepped_at;
 	int64		told_at;
 	ToldPending told[MLC_MAX_TARGETS];
@@ -109,33 +108,10 @@ earlier(MlcVersion a, MlcVersion b)
 	return both.before;
 }
 
-/* Must the head of this queue of held batches go for want of memory?  The oldest go first. */
 static bool
-must_make_room(MlcRepeats *repeats, int queue)
+must_make_room(const MlcRepeats *repeats)
 {
-	if (repeats->held_bytes <= (Size) mlc_relay_work_mem * 1024)
-		return false;
-	return queue == RELEASED || dlist_is_empty(&repeats->queues[RELEASED]);
-}
-
-/*
- * PostgreSQL keeps only one candidate for restart_lsn, which therefore trails twice as far as
- * the confirmed position.  So a quarter of the limit takes the slot to half of it.
- */
-static bool
-holds_too_much_wal(const Repetition *held)
-{
-	return mlc_intake_position().lsn > held->before.lsn + mlc_slot_retention_limit() / 4;
-}
-
-static bool
-must_release(const Repetition *held)
-{
-	if (held->before.lsn < release_to || holds_too_much_wal(held))
-		return true;
-
-	/* The window counts dead rows only from when "pending" has passed them. */
-	return mlc_slot_max_dead_rows >= 0 && mlc_slot_dead_rows() - held->dead_rows > (uint64) mlc_slot_max_dead_rows;
+	return repeats->held_bytes > (Size) mlc_relay_work_mem * 1024;
 }
 
 static int64
@@ -146,15 +122,6 @@ held_until(const Repetition *held)
 	if (held->settling.settled_at == 0)
 		return held->sent_at + mlc_delete_max_lag + mlc_delays_last();
 	return held->settling.settled_at + mlc_delays_last();
-}
-
-/* The same, or later if that is too soon after the batch before it.  A lull counts as one delay. */
-static double
-paced_until(const MlcRepeats *repeats, const Repetition *held)
-{
-	int64		gap = Min(Max(held->sent_at - repeats->paced_sent_at, 0), mlc_delays_last());
-
-	return Max((double) held_until(held), repeats->paced_at + (double) gap / HELD_PACE);
 }
 
 /* When the head of a queue is due.  The setting may have lost that queue's delay. */
@@ -170,11 +137,7 @@ due_at(MlcRepeats *repeats, int queue)
 	head = dlist_head_element(Repetition, node, &repeats->queues[queue]);
 	if (queue < HELD)
 		return head->sent_at + delay;
-	if (must_make_room(repeats, queue))
-		return repeats->stepped_at;
-	if (queue == HELD && must_release(head))
-		return repeats->stepped_at;
-	return (int64) paced_until(repeats, head);
+	return must_make_room(repeats) ? repeats->stepped_at : held_until(head);
 }
 
 static int64
@@ -182,7 +145,7 @@ next_due(MlcRepeats *repeats)
 {
 	int64		next = PG_INT64_MAX;
 
-	for (int i = 0; i <= RELEASED; i++)
+	for (int i = 0; i <= HELD; i++)
 		next = Min(next, due_at(repeats, i));
 	return next;
 }
@@ -259,37 +222,39 @@ tell(MlcRepeats *repeats, MlcTarget *target, MlcVersion pending)
 	(void) mlc_pipeline_push(target);
 }
 
-XLogRecPtr
-mlc_repeat_limit(XLogRecPtr lsn)
+/* The given position, or an earlier one before the deletions that the live targets are owed. */
+static XLogRecPtr
+limit_by_pending(XLogRecPtr lsn, bool with_released)
 {
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
-		foreach_ptr(MlcTarget, target, destination->repeats ? destination->targets : NIL)
-		{
-			XLogRecPtr	pending = told_pending(destination->repeats, target).lsn;
+		const MlcRepeats *repeats = destination->repeats;
 
-			if (mlc_target_is_live(target) && pending != InvalidXLogRecPtr)
-				lsn = Min(lsn, pending);
+		if (repeats == NULL)
+			continue;
+		foreach_ptr(MlcTarget, target, destination->targets)
+		{
+			MlcVersion	pending = told_pending(repeats, target);
+
+			if (repeats->released_from.lsn != InvalidXLogRecPtr)
+				pending = with_released ? earlier(pending, repeats->released_from) : repeats->unreleased_from;
+			if (mlc_target_is_live(target) && pending.lsn != InvalidXLogRecPtr)
+				lsn = Min(lsn, pending.lsn);
 		}
 	}
 	return lsn;
 }
 
-void
-mlc_repeat_release(XLogRecPtr lsn)
+XLogRecPtr
+mlc_repeat_limit(XLogRecPtr lsn)
 {
-	release_to = lsn;
+	return limit_by_pending(lsn, false);
 }
 
 XLogRecPtr
 mlc_repeat_settled_limit(XLogRecPtr lsn)
 {
-	foreach_ptr(MlcDestination, destination, mlc_destinations)
-	{
-		if (destination->repeats && destination->repeats->released_from.lsn != InvalidXLogRecPtr)
-			lsn = Min(lsn, destination->repeats->released_from.lsn);
-	}
-	return mlc_repeat_limit(lsn);
+	return limit_by_pending(lsn, true);
 }
 
 XLogRecPtr
@@ -302,7 +267,7 @@ mlc_repeat_timed_limit(XLogRecPtr lsn)
 		if (destination->repeats && destination->repeats->timed_from.lsn != InvalidXLogRecPtr)
 			timed = Min(timed, destination->repeats->timed_from.lsn);
 	}
-	return Max(timed, mlc_repeat_limit(lsn));
+	return Max(timed, mlc_repeat_settled_limit(lsn));
 }
 
 bool
@@ -332,7 +297,7 @@ need_repeats(MlcDestination *destination)
 	if (destination->repeats)
 		return destination->repeats;
 	destination->repeats = MemoryContextAllocZero(destination->context, sizeof(MlcRepeats));
-	for (int i = 0; i <= RELEASED; i++)
+	for (int i = 0; i <= SENT; i++)
 		dlist_init(&destination->repeats->queues[i]);
 	dlist_init(&destination->repeats->purging);
 	return destination->repeats;
@@ -357,6 +322,13 @@ enqueue(MlcDestination *destination, MlcVersion before, XLogRecPtr end, bool is_
 	dlist_push_tail(&repeats->queues[0], &repetition->node);
 	repeats->bytes += GetMemoryChunkSpace(repetition);
 	repeats->timed_from = earlier(repeats->timed_from, before);
+	repeats->unreleased_from = earlier(repeats->unreleased_from, before);
+
+	/*
+	 * A target with a new nonce has not been told of the released batches
+	 * yet.
+	 */
+	before = earlier(before, repeats->released_from);
 	foreach_ptr(MlcTarget, target, destination->targets)
 		tell(repeats, target, earlier(told_pending(repeats, target), before));
 	bring_deadline_forward(destination);
@@ -502,7 +474,7 @@ note_settled(MlcRepeats *repeats)
 {
 	dlist_iter	iter;
 
-	for (int i = 0; i <= RELEASED; i++)
+	for (int i = 0; i <= HELD; i++)
 	{
 		dlist_foreach(iter, &repeats->queues[i])
 			mlc_settle_update(&dlist_container(Repetition, node, iter.cur)->settling);
@@ -517,56 +489,158 @@ hold(MlcDestination *destination, int queue, const Repetition *done)
 
 	memcpy(copy, done, sizeof(Repetition) + done->len);
 	copy->is_only_if_late = false;
-	copy->is_released = queue == RELEASED;
 	dlist_push_tail(&destination->repeats->queues[queue], &copy->node);
 	destination->repeats->held_bytes += GetMemoryChunkSpace(copy);
 }
 
-static void
-hold_if_late(MlcDestination *destination, const Repetition *done)
+static bool
+is_late(const MlcRepeats *repeats, const Repetition *done)
 {
 	int64		settled_at = done->settling.settled_at;
 
 	if (!mlc_delays_await_readers())
-		return;
-	if (settled_at != 0 && settled_at + mlc_delays_last() / 2 <= destination->repeats->stepped_at)
-		return;
-	hold(destination, HELD, done);
+		return false;
+	return settled_at == 0 || settled_at + mlc_delays_last() / 2 > repeats->stepped_at;
+}
+
+/* The batch has left the queue of the last delay, and is about to be sent. */
+static void
+end_delays(MlcDestination *destination, Repetition *done)
+{
+	destination->repeats->bytes -= GetMemoryChunkSpace(done);
+	if (is_late(destination->repeats, done))
+		hold(destination, HELD, done);
+	else if (done->is_released && !done->is_only_if_late)
+		hold(destination, SENT, done);
+}
+
+/* The same for HELD. */
+static void
+end_hold(MlcDestination *destination, Repetition *held)
+{
+	destination->repeats->held_bytes -= GetMemoryChunkSpace(held);
+	if (held_until(held) > destination->repeats->stepped_at)
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name,
+								  "The deletions that wait for a standby or an older transaction have filled mlcache.relay_work_mem. The oldest were sent early, so their keys can keep old rows.",
+								  "Raise that setting, and call mlcache.invalidate_pattern() once the standbys have caught up.");
+	else if (held->is_released)
+		hold(destination, SENT, held);
+}
+
+/* ---- batches that the slot may pass ---- */
+
+void
+mlc_repeat_release(XLogRecPtr lsn)
+{
+	release_to = lsn;
+}
+
+static bool
+must_release(const Repetition *waiting)
+{
+	if (waiting->before.lsn < release_to)
+		return true;
+
+	/*
+	 * PostgreSQL keeps only one candidate for restart_lsn, which therefore
+	 * trails twice as far as the confirmed position.  So a quarter of the
+	 * limit takes the slot to half of it.
+	 */
+	if (mlc_intake_position().lsn > waiting->before.lsn + mlc_slot_retention_limit() / 4)
+		return true;
+
+	/* The window counts dead rows only from when they are released. */
+	return mlc_slot_max_dead_rows >= 0 && mlc_slot_dead_rows() - waiting->dead_rows > (uint64) mlc_slot_max_dead_rows;
 }
 
 static void
-report_early(const MlcDestination *destination, const char *detail)
+release_batches(MlcRepeats *repeats)
 {
-	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name, detail,
-							  "Raise that setting, and call mlcache.invalidate_pattern() once the standbys have caught up.");
+	dlist_iter	iter;
+
+	for (int i = 0; i <= HELD; i++)
+	{
+		dlist_foreach(iter, &repeats->queues[i])
+		{
+			Repetition *waiting = dlist_container(Repetition, node, iter.cur);
+
+			if (i < HELD && repeats->stepped_at < waiting->sent_at + RELEASE_AGE)
+				break;
+			waiting->is_released |= must_release(waiting);
+		}
+	}
 }
 
-/* The batch has left HELD or RELEASED, and is about to be sent. */
-static void
-end_hold(MlcDestination *destination, int queue, Repetition *held)
+/* Do all targets that the slot waits for have the "pending" that they were last told? */
+static bool
+all_have_answered(const MlcDestination *destination)
 {
-	MlcRepeats *repeats = destination->repeats;
-	double		due = paced_until(repeats, held);
-	bool		lacks_memory = must_make_room(repeats, queue);
-
-	repeats->held_bytes -= GetMemoryChunkSpace(held);
-	if ((int64) due <= repeats->stepped_at)
+	foreach_ptr(MlcTarget, target, destination->targets)
 	{
-		repeats->paced_at = due;
-		repeats->paced_sent_at = held->sent_at;
+		if (target->state == MLC_TARGET_GIVEN_UP)
+			continue;
+		if (!mlc_target_is_live(target))
+			return false;
+		if (strcmp(destination->repeats->told[target->number].nonce, target->frontier->nonce) != 0)
+			return false;
 	}
+	return true;
+}
 
-	/* One that has waited only for its turn is not early. */
-	if (held_until(held) <= repeats->stepped_at)
-		return;
-	if (lacks_memory)
+/* All have answered.  So what "pending" has yet to pass may go too, if memory is short. */
+static void
+forget_sent(MlcRepeats *repeats)
+{
+	MlcVersion	pending = earlier(repeats->released_from, repeats->unreleased_from);
+
+	while (!dlist_is_empty(&repeats->queues[SENT]))
 	{
-		report_early(destination, "The deletions that wait for a standby or an older transaction have filled mlcache.relay_work_mem. The oldest were sent early, so their keys can keep old rows.");
-		return;
+		Repetition *sent = dlist_head_element(Repetition, node, &repeats->queues[SENT]);
+		bool		is_passed = pending.lsn == InvalidXLogRecPtr || sent->before.lsn < pending.lsn;
+
+		if (!is_passed && !must_make_room(repeats))
+			return;
+		repeats->held_bytes -= GetMemoryChunkSpace(sent);
+		dlist_delete(&sent->node);
+		pfree(sent);
 	}
-	if (holds_too_much_wal(held))
-		report_early(destination, "The deletions that wait for a standby or an older transaction have held a quarter of max_slot_wal_keep_size or mlcache.slot_max_retained. The oldest were sent early, and their keys can keep old rows if the relay restarts or loses Redis before the wait is over.");
-	hold(destination, RELEASED, held);
+}
+
+/* Queues again what a target may have missed since "pending".  Returns false if memory does not reach back. */
+static bool
+requeue_sent(MlcRepeats *repeats, XLogRecPtr pending)
+{
+	MlcVersion	kept_from;
+
+	if (repeats == NULL)
+		return false;
+	kept_from = oldest_in(&repeats->queues[SENT], true, repeats->released_from);
+	if (kept_from.lsn == InvalidXLogRecPtr || kept_from.lsn > pending)
+		return false;
+	repeats->released_from = kept_from;
+	while (!dlist_is_empty(&repeats->queues[SENT]))
+	{
+		dlist_node *node = dlist_tail_node(&repeats->queues[SENT]);
+
+		dlist_delete(node);
+		dlist_push_head(&repeats->queues[HELD], node);
+	}
+	return true;
+}
+
+/* For the targets that have just connected with a "pending" that the slot has passed. */
+static void
+make_up_for_slot(MlcDestination *destination)
+{
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		MlcFrontier *frontier = target->frontier;
+
+		if (frontier->passed_pending == InvalidXLogRecPtr || !mlc_target_is_live(target))
+			continue;
+		frontier->has_lost_keys |= !requeue_sent(destination->repeats, frontier->passed_pending);
+		frontier->passed_pending = InvalidXLogRecPtr;
+	}
 }
 
 /* ---- deleting ---- */
@@ -636,17 +710,13 @@ run_queue(MlcDestination *destination, int queue, List *targets)
 		dlist_node *node = dlist_pop_head_node(&repeats->queues[queue]);
 		Repetition *due = dlist_container(Repetition, node, node);
 
-		if (!due->is_released)
-			owed.before = earlier(owed.before, due->before);
+		owed.before = earlier(owed.before, due->before);
 		for (int at = 0; !due->is_purge && at < due->len; at += (int) strlen(due->names + at) + 1)
 			keys = lappend(keys, due->names + at);
-		if (queue >= HELD)
-			end_hold(destination, queue, due);
+		if (queue == HELD)
+			end_hold(destination, due);
 		else if (is_last)
-		{
-			repeats->bytes -= GetMemoryChunkSpace(due);
-			hold_if_late(destination, due);
-		}
+			end_delays(destination, due);
 		if (is_last)
 			finished = lappend(finished, due);
 		else
@@ -666,6 +736,27 @@ run_queue(MlcDestination *destination, int queue, List *targets)
 	}
 }
 
+static void
+move_pending(MlcDestination *destination, MlcVersion missed)
+{
+	MlcRepeats *repeats = destination->repeats;
+	MlcVersion	unreleased = oldest_in(&repeats->purging, false, missed);
+	MlcVersion	released = oldest_in(&repeats->purging, true, nothing);
+
+	for (int i = 0; i <= HELD; i++)
+	{
+		if (i == HELD)
+			repeats->timed_from = earlier(released, unreleased);
+		unreleased = oldest_in(&repeats->queues[i], false, unreleased);
+		released = oldest_in(&repeats->queues[i], true, released);
+	}
+	repeats->unreleased_from = unreleased;
+	repeats->released_from = released;
+	repeats->told_at = repeats->stepped_at;
+	foreach_ptr(MlcTarget, target, destination->targets)
+		tell(repeats, target, earlier(released, unreleased));
+}
+
 /* All that was sent to the destination has been answered. */
 static void
 step(MlcDestination *destination)
@@ -673,31 +764,26 @@ step(MlcDestination *destination)
 	MlcRepeats *repeats = destination->repeats;
 	MlcOwed		missed = mlc_unlink_retry(&repeats->unlinks, destination);
 	MlcTarget  *first = linitial(destination->targets);
+	bool		is_answered = all_have_answered(destination);
 	List	   *live = NIL;
 
 	show_deadline(destination, missed.due != 0 ? missed.due : next_due(repeats));
 	forget_finished_purges(repeats, first->frontier->held);
 	repeats->stepped_at = mlc_clock_ms();
+	if (is_answered)
+		forget_sent(repeats);
 	if (repeats->stepped_at >= repeats->told_at + TELL_PAUSE)
 	{
-		MlcVersion	oldest = oldest_in(&repeats->purging, false, missed.before);
-
-		for (int i = 0; i < MLC_MAX_DELAYS; i++)
-			oldest = oldest_in(&repeats->queues[i], false, oldest);
-		repeats->timed_from = oldest;
-		oldest = oldest_in(&repeats->queues[HELD], false, oldest);
-		repeats->released_from = oldest_in(&repeats->purging, true, nothing);
-		repeats->released_from = oldest_in(&repeats->queues[RELEASED], true, repeats->released_from);
-		repeats->told_at = repeats->stepped_at;
-		foreach_ptr(MlcTarget, target, destination->targets)
-			tell(repeats, target, oldest);
+		if (is_answered)
+			release_batches(repeats);
+		move_pending(destination, missed.before);
 	}
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
 		if (mlc_target_is_live(target))
 			live = lappend(live, target);
 	}
-	for (int i = 0; i <= RELEASED; i++)
+	for (int i = 0; i <= HELD; i++)
 		run_queue(destination, i, live);
 	foreach_ptr(MlcTarget, target, live)
 		(void) mlc_pipeline_push(target);
@@ -728,6 +814,7 @@ mlc_repeat_run(void)
 
 		if (has_looked && destination->repeats)
 			note_settled(destination->repeats);
+		make_up_for_slot(destination);
 		make_up_for_lost_keys(destination);
 		note_first_purge(destination);
 		if (!may_step(destination))
