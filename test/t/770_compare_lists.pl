@@ -35,12 +35,13 @@ SQL
 like($t->messages(lists('jsonb_agg(v)')), qr/11 keys: 11 fresh\nDETAIL:  Rows that a list lacks were not looked for\.$/, 'true lists are fresh');
 $t->sql('UPDATE product SET price = 1 WHERE id IN (3, 13); UPDATE product SET shelf = 5 WHERE id = 4; DELETE FROM product WHERE id IN (7, 62)');
 
-my $stale = 'list:10 stale id, list:3 stale price, list:4 stale shelf, list:7 stale id';
+my $stale = 'list:10 stale id, list:3 stale price, list:4 differs shelf, list:7 stale id';
 
 is($t->sql(lists($_)), $stale, "the members are found in $_")
-  for 'jsonb_agg(v)', "jsonb_agg(v || jsonb_build_object('shelf', shelf))", "jsonb_build_object('value', jsonb_agg(v)::text)",
+  for 'jsonb_agg(v)', "jsonb_build_object('value', jsonb_agg(v)::text)",
   'jsonb_object_agg(id, v)', "jsonb_agg(jsonb_build_object('node', v))", 'jsonb_agg(v) || jsonb_agg(v)',
   "jsonb_build_object('id', shelf + 100, 'name', 'Shelf', 'products', jsonb_agg(v))";
+is($t->sql(lists("jsonb_agg(v || jsonb_build_object('shelf', shelf))")), $stale =~ s/differs/stale/r, 'only a field proves that a row has moved');
 like($t->messages(lists($_)), qr/11 keys: 11 not comparable/, "but not in $_")
   for "jsonb_agg(v - 'id')", "jsonb_agg(v - 'name' - 'sold')", q{jsonb_agg(v || '{"id": "x"}')}, 'jsonb_agg(id)';
 like($t->messages(lists($_, 'shelf = 1')), qr/1 not comparable/, "a list is not fresh in part: $_")
@@ -60,6 +61,46 @@ UPDATE pair SET b = 9007199254740993 WHERE n = 1;
 SELECT $lines FROM mlcache.compare('pair', 'all', (SELECT jsonb_build_object('all', jsonb_agg(jsonb_build_object('a', a, 'b', b::float8, 'n', n))) FROM pair))
 SQL
 
+# ---------- nested, shared and absent rows ----------
+
+# Each of 20 posts has a note and its reply.  Note 100 is for all posts.
+$t->sql(<<'SQL');
+CREATE TABLE note (id int PRIMARY KEY, post int, body text, likes int, former jsonb);
+INSERT INTO note SELECT g, g % 20, 'Note ' || g, g, jsonb_build_object('id', g, 'body', 'Draft', 'likes', 0) FROM generate_series(1, 40) g;
+INSERT INTO note VALUES (100, NULL, 'Be kind', 0);
+CREATE TABLE thread AS SELECT a.post, to_jsonb(a) AS a, to_jsonb(b) AS b, to_jsonb(c) AS shared FROM note a JOIN note b ON b.id = a.id + 20 JOIN note c ON c.id = 100
+SQL
+
+sub threads
+{
+	my ($value, $change) = @_;
+
+	return $t->messages("BEGIN; ${\ ($change // '')}; SELECT mlcache.compare('note', 't:{post}', (SELECT jsonb_object_agg('t:' || post, $value) FROM thread))");
+}
+
+my $nested = "jsonb_build_array(a || jsonb_build_object('replies', jsonb_build_array(b)))";
+my $author = "jsonb_build_object('id', post + 1, 'body', 'About Ann', 'likes', -1)";
+
+for my $case (
+	[ 'true replies', $nested, '', '20 fresh' ],
+	[ 'an edited and a deleted reply', $nested, "UPDATE note SET body = '' WHERE id = 21; DELETE FROM note WHERE id = 22", '18 fresh, 2 stale' ],
+	[ 'children of another key', $nested =~ s/\(b\)/(shared - 'post')/r, '', '20 fresh' ],
+	[ 'abridged replies', $nested =~ s/\(b\)/(b - 'likes')/r, '', '20 not comparable' ],
+	[ 'a small association', "jsonb_build_array(a || jsonb_build_object('author', $author - 'likes'))", '', '20 fresh' ],
+	[ 'an association that looks like a row', "jsonb_build_array(a || jsonb_build_object('author', $author))", '', '20 not comparable' ],
+	[ '...beside the only row', "jsonb_build_object('note', a, 'author', $author)", 'DELETE FROM note WHERE id > 20', '20 not comparable' ],
+	[ 'rows by name', "jsonb_build_object('a' || post, a, 'b' || post, b)", 'DELETE FROM note WHERE id IN (1, 22)', '18 fresh, 1 differs, 1 not comparable' ],
+	[ 'a shared row', 'jsonb_build_array(a, shared)', '', '20 fresh' ],
+	[ "...without the key's column", "jsonb_build_array(a - 'post', b - 'post', shared - 'post')", '', '20 differs' ],
+	[ '...and no other', 'jsonb_build_array(shared)', 'DELETE FROM note WHERE post = 1', '20 fresh' ],
+	[ 'an empty list', "'[]'::jsonb", 'DELETE FROM note', '20 fresh' ],
+	[ 'the owner of one', "jsonb_build_object('id', post, 'body', 'A post', 'notes', '[]'::jsonb)", 'DELETE FROM note', '20 not comparable' ],
+	map { [ "lost rows in $_", $_, 'DELETE FROM note', '20 orphan' ] }
+	  $nested, 'a', "a - 'id' - 'likes' - 'former'", "jsonb_build_array(a -> 'id')", "'pickled'::text")
+{
+	like(threads($case->[1], $case->[2]), qr/20 keys: $case->[3]$/m, "$case->[0]: $case->[3]");
+}
+
 # ---------- the rows of other tables ----------
 
 my $review = "jsonb_build_object('id', id, 'name', 'Reviewer', 'sold', id = 5, 'stars', 3)";
@@ -72,11 +113,11 @@ like($t->messages("SELECT mlcache.compare('product', 'p:{id}', jsonb_object_agg(
 # ---------- privileges ----------
 
 for my $case (
-	[ 'GRANT SELECT ON product TO app', qr/7 fresh, 4 stale/ ],
+	[ 'GRANT SELECT ON product TO app', qr/7 fresh, 3 stale, 1 differs/ ],
 	[ 'GRANT SELECT (shelf, name, price, sold) ON product TO app', qr/11 not comparable/ ],
-	[ 'GRANT SELECT (id, shelf, name, sold) ON product TO app', qr/3 stale, 8 not comparable\n.*never compared: price/ ],
+	[ 'GRANT SELECT (id, shelf, name, sold) ON product TO app', qr/2 stale, 1 differs, 8 not comparable\n.*never compared: price/ ],
 	[ 'GRANT SELECT ON product TO app; ALTER TABLE product ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON product USING (id NOT IN (3, 13))',
-		qr/7 fresh, 1 stale, 3 not comparable/ ])
+		qr/7 fresh, 1 differs, 3 not comparable/ ])
 {
 	like($t->messages("BEGIN; $case->[0]; SET ROLE app; " . lists('jsonb_agg(v)')), $case->[1], "rights after '$case->[0]'");
 }
@@ -89,7 +130,7 @@ my $audit = "SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlca
 $t->apply("SELECT mlcache.attach('product', 'list:{shelf}', action => 'delete'), mlcache.attach('pair', 'pair:{b}')");
 $t->redis->command('HSET', split /\|/) for split /\n/, $t->sql("SELECT 'list:' || shelf, v ->> 'name', v FROM cached");
 is($t->sql($in_redis), $stale, 'the values of a hash are members');
-is($t->sql($audit), $stale =~ s/stale \w+/stale/gr, 'an audit finds the same');
+is($t->sql($audit), 'list:10 stale, list:3 stale, list:7 stale', 'an audit finds the same');
 $t->quiesce;
 is($t->present(map { "list:$_" } 2 .. 5), 'list:2,list:5', '...and repairs it');
 $t->apply("SELECT mlcache.detach('product')");
@@ -104,7 +145,7 @@ $t->wait_held('compare-second-look');
 $t->redis->command('DEL', 'list:10');
 $t->sql('UPDATE product SET price = 2 WHERE id = 3; UPDATE product SET price = price WHERE id = 17');
 $hold->quit;
-is($session->ask(q{SELECT :'string_agg';}), 'list:3 differs price, list:4 stale shelf, list:7 stale id',
+is($session->ask(q{SELECT :'string_agg';}), 'list:3 differs price, list:4 differs shelf, list:7 stale id',
 	'a member that is written between the looks is not stale, and hides no other');
 $session->quit;
 
@@ -142,6 +183,13 @@ for my $call ("audit('part')", "compare('part', 'part:{id}')")
 	like($said, qr/: 2000 fresh/, "$call of partitions");
 	cmp_ok(scalar(() = $said =~ /PLANNER STATISTICS/g), '<=', 4, '...plans once, not for each page');
 }
+is($t->sql(<<'SQL'), 't', 'the members of several lists are looked up together');
+CREATE TABLE unshelved AS SELECT id, id / 2 AS shelf, n FROM part WHERE id < 120; ALTER TABLE unshelved ADD PRIMARY KEY (id); ANALYZE unshelved;
+CREATE TABLE shelved AS SELECT jsonb_object_agg('l:' || shelf, l) AS v FROM (SELECT shelf, jsonb_agg(u) AS l FROM unshelved u GROUP BY shelf) s;
+BEGIN; SET LOCAL enable_nestloop = off; SELECT pg_stat_get_xact_numscans('unshelved'::regclass) AS scans \gset
+SELECT FROM shelved, mlcache.compare('unshelved', 'l:{shelf}', v);
+SELECT pg_stat_get_xact_numscans('unshelved'::regclass) - :scans BETWEEN 1 AND 3
+SQL
 $t->enlarge;
 $t->sql('CREATE TABLE unindexed AS SELECT * FROM part WHERE id <= 100');
 $t->redis->command('MSET', map { ("few:$_", '') } 1 .. 100);

@@ -72,8 +72,8 @@ mlc_columns_of(const MlcRule *rule, MlcRows *rows)
 }
 
 /* A column whose exact name is in the object takes only that field, as "id" does beside "_id". */
-static MlcRowColumn *
-column_of(const MlcRowColumns *columns, JsonbContainer *object, const JsonbValue *name)
+MlcRowColumn *
+mlc_columns_named(const MlcRowColumns *columns, JsonbContainer *object, const JsonbValue *name)
 {
 	MlcRowColumn sought = {.folded = fold(name->val.string.val, name->val.string.len)};
 	MlcRowColumn *column = bsearch(&sought, columns->sorted, columns->count, sizeof(MlcRowColumn), by_folded_name);
@@ -110,7 +110,7 @@ mlc_columns_fields(const MlcRowColumns *columns, JsonbContainer *object)
 	(void) JsonbIteratorNext(&iterator, &name, true);
 	while (JsonbIteratorNext(&iterator, &name, true) == WJB_KEY)
 	{
-		MlcNamedField field = {.column = column_of(columns, object, &name)};
+		MlcNamedField field = {.column = mlc_columns_named(columns, object, &name)};
 
 		(void) JsonbIteratorNext(&iterator, &field.value, true);
 		if (field.column == NULL || bms_is_member((int) (field.column - columns->sorted), named))

@@ -55,6 +55,9 @@ typedef struct MlcNamedField
 /* Of the rule's table, whose rows are open. */
 extern MlcRowColumns *mlc_columns_of(const MlcRule *rule, MlcRows *rows);
 
+/* Returns the column that a name in an object stands for, or NULL. */
+extern MlcRowColumn *mlc_columns_named(const MlcRowColumns *columns, JsonbContainer *object, const JsonbValue *name);
+
 /* Returns an MlcNamedField for each column that an object names, and NIL for an array. */
 extern List *mlc_columns_fields(const MlcRowColumns *columns, JsonbContainer *object);
 

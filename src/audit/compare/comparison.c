@@ -45,6 +45,9 @@ typedef struct ValueSuspect
 typedef struct ValueLook
 {
 	MlcOutcome	outcome;
+	Jsonb	   *value;			/* NULL: not read */
+	Jsonb	   *row;			/* the key's only one, or NULL */
+	MlcMemberList *list;		/* NULL: the value is not taken for one */
 	MlcRowObject object;
 	MlcVerdict	plain;			/* by fields.c */
 	uint64		row_digest;
@@ -106,69 +109,135 @@ value_of(const MlcComparison *comparison, const MlcCopy *copy)
 	return value.type == jbvBinary && value.val.binary.len <= MLC_VALUE_MAX_BYTES ? JsonbValueToJsonb(&value) : NULL;
 }
 
-/* Takes the value for a list if it has members. */
 static bool
-compare_members(const MlcComparison *comparison, ValueLook *look, MlcValuePart *root, bool is_first)
+is_hash(const MlcCopy *copy)
 {
-	MlcRowObject list;
-	uint64		row_digest;
+	return copy->type && strcmp(copy->type, "hash") == 0;
+}
 
+static bool
+may_be_list(const MlcComparison *comparison, const MlcRow *row)
+{
+	if (comparison->members == NULL)
+		return false;
+	return row->state == MLC_ROW_FOUND || row->state == MLC_ROW_MANY || (row->state == MLC_ROW_NONE && !row->misspelled);
+}
+
+/* Compares the value with the key's only row, and finds its members. */
+static ValueLook
+begin_look(const MlcComparison *comparison, const MlcCopy *copy)
+{
+	ValueLook	look = {.outcome.copy = copy,.plain = MLC_VERDICT_NOTHING};
+	bool		seeks_members = may_be_list(comparison, &copy->row);
+	MlcValuePart *root;
+	bool		is_only_row;
+
+	look.object = mlc_object_begin(comparison->columns);
+	look.row_digest = mlc_row_digest(&copy->row);
+	look.value = copy->row.state == MLC_ROW_FOUND || seeks_members ? value_of(comparison, copy) : NULL;
+	if (look.value == NULL)
+		return look;
+	look.row = copy->row.state == MLC_ROW_FOUND ? mlc_nested_parse(copy->row.payload, copy->row.len) : NULL;
+	if (look.row && !JB_ROOT_IS_OBJECT(look.row))
+		look.row = NULL;
+	root = mlc_parts_root(look.value, seeks_members && is_hash(copy));
+	if (look.row && comparison->by_vote)
+		look.object = mlc_object_compare(comparison->columns, root, look.row);
+	if (!seeks_members)
+		return look;
+	look.list = mlc_members_of_value(comparison->members, copy, root);
+
+	/* If the value is the key's only row, its lists are associations. */
+	is_only_row = look.object.is_whole && !look.object.in_list;
+	if (is_only_row && !(look.object.is_wrapped && look.list->has_several))
+		look.list = NULL;
+	return look;
+}
+
+/*
+ * A query costs as much as its table has partitions, so the members of several keys share theirs.
+ * Begins the looks at as many keys as fit into work_mem, in key_context, and returns their number.
+ */
+static int
+begin_looks(const MlcComparison *comparison, const MlcCopy *copies, int n, bool is_first, ValueLook *looks)
+{
+	List	   *lists = NIL;
+	int			count = 0;
+
+	do
+	{
+		looks[count] = begin_look(comparison, &copies[count]);
+		if (looks[count].list)
+			lists = lappend(lists, looks[count].list);
+		count++;
+	} while (count < n && lists != NIL && MemoryContextMemAllocated(comparison->key_context, true) / 1024 < (Size) work_mem);
+	if (lists == NIL)
+		return count;
 	if (comparison->given == NULL)
 		mlc_copy_push_snapshot();
-	list = mlc_members_compare(comparison->members, look->outcome.copy, root, is_first ? comparison->votes : NULL, &row_digest);
+	mlc_members_compare(comparison->members, lists, is_first ? comparison->votes : NULL);
 	if (comparison->given == NULL)
 		PopActiveSnapshot();
-	if (list.matches == NIL)
+	return count;
+}
+
+/* Takes the value for a list if it has members. */
+static bool
+take_members(ValueLook *look)
+{
+	const MlcRowObject *members = &look->list->object;
+
+	if (members->matches == NIL)
 	{
 		/*
 		 * The key's only row is in a list whose other objects may have lost
 		 * theirs.
 		 */
-		look->object.is_incomplete |= look->object.in_list && list.is_incomplete;
+		look->object.is_incomplete |= look->object.in_list && members->is_incomplete;
 		return false;
 	}
 
 	/* A single object is better compared with the key's only row. */
-	if (!list.in_list && look->object.matches != NIL)
+	if (!members->in_list && look->object.matches != NIL && !(look->object.is_whole && look->list->has_several))
 		return false;
-	look->object = list;
-	look->row_digest = row_digest;
+	look->object = *members;
+	look->row_digest = look->list->row_digest;
 	return true;
 }
 
 static void
-compare_value(const MlcComparison *comparison, ValueLook *look, bool is_first)
+finish_look(const MlcComparison *comparison, ValueLook *look)
 {
-	const MlcCopy *copy = look->outcome.copy;
-	bool		may_be_list = comparison->members && (copy->row.state == MLC_ROW_FOUND || copy->row.state == MLC_ROW_MANY);
-	bool		is_hash = copy->type && strcmp(copy->type, "hash") == 0;
-	Jsonb	   *value = copy->row.state == MLC_ROW_FOUND || may_be_list ? value_of(comparison, copy) : NULL;
-	Jsonb	   *row = value && copy->row.state == MLC_ROW_FOUND ? mlc_nested_parse(copy->row.payload, copy->row.len) : NULL;
-	bool		has_row = row && JB_ROOT_IS_OBJECT(row);
-	MlcValuePart *root;
-
-	if (value == NULL)
-		return;
-	root = mlc_parts_root(value, may_be_list && is_hash);
-	if (has_row && comparison->by_vote)
-		look->object = mlc_object_compare(comparison->columns, root, row);
-
-	/* If the value is the key's only row, its lists are associations. */
-	if (look->object.is_whole && !look->object.in_list)
-		may_be_list = false;
-	if (may_be_list && compare_members(comparison, look, root, is_first))
+	if (look->list && take_members(look))
 		return;
 
 	/* The "status" or "version" of an envelope is not the row's. */
-	if (!has_row || comparison->plain_fields == NIL || look->object.is_wrapped)
+	if (look->row == NULL || comparison->plain_fields == NIL || look->object.is_wrapped)
 		return;
-	look->plain = mlc_fields_compare(comparison->plain_fields, value, row, &look->outcome.stale_field);
+	look->plain = mlc_fields_compare(comparison->plain_fields, look->value, look->row, &look->outcome.stale_field);
 	if (look->object.matches == NIL)
 	{
-		MlcRowObject top = mlc_object_mark_top_level(comparison->columns, value, row, look->plain == MLC_VERDICT_FRESH);
+		MlcRowObject top = mlc_object_mark_top_level(comparison->columns, look->value, look->row, look->plain == MLC_VERDICT_FRESH);
 
 		mlc_object_merge(comparison->columns, &look->object, &top);
 	}
+}
+
+/* For a key without rows.  Where it could have several, it is right to have none. */
+static bool
+is_orphan(const ValueLook *look)
+{
+	if (look->list == NULL)
+		return true;
+
+	/* It may hold only rows that all keys share. */
+	if (look->list->object.matches != NIL)
+		return mlc_object_has_difference(&look->list->object);
+
+	/* What an array or a hash lists may be the ids of rows. */
+	if (is_hash(look->outcome.copy) || (JB_ROOT_IS_ARRAY(look->value) && JB_ROOT_COUNT(look->value) > 0))
+		return true;
+	return look->list->may_hold_rows;
 }
 
 static void
@@ -225,29 +294,29 @@ class_of(const MlcComparison *comparison, ValueLook *look, bool is_first)
 }
 
 /* The first look casts the votes. */
-static ValueLook
-judge(const MlcComparison *comparison, const MlcCopy *copy, bool is_first)
+static void
+judge(const MlcComparison *comparison, ValueLook *look, bool is_first)
 {
-	ValueLook	look = {.outcome.copy = copy,.plain = MLC_VERDICT_NOTHING};
+	const MlcCopy *copy = look->outcome.copy;
+	bool		has_no_row = mlc_row_is_absent(&copy->row);
 
-	look.object = mlc_object_begin(comparison->columns);
-	look.row_digest = mlc_row_digest(&copy->row);
 	if (copy->type && strcmp(copy->type, "none") == 0)
-		look.outcome.class = MLC_VALUE_CHANGED;
-	else if (mlc_row_is_absent(&copy->row))
-		look.outcome.class = MLC_VALUE_ORPHAN;
+		look->outcome.class = MLC_VALUE_CHANGED;
+	else if (has_no_row && is_orphan(look))
+		look->outcome.class = MLC_VALUE_ORPHAN;
+	else if (has_no_row && JB_ROOT_IS_ARRAY(look->value) && JB_ROOT_COUNT(look->value) == 0)
+		look->outcome.class = MLC_VALUE_FRESH;
 	else
 	{
-		compare_value(comparison, &look, is_first);
-		look.outcome.class = class_of(comparison, &look, is_first);
+		finish_look(comparison, look);
+		look->outcome.class = class_of(comparison, look, is_first);
 	}
 	if (!is_first)
-		return look;
-	foreach_ptr(MlcFieldMatch, match, look.object.matches)
+		return;
+	foreach_ptr(MlcFieldMatch, match, look->object.matches)
 		mlc_vote_cast(comparison->votes, match);
 	for (int i = 0; i < comparison->columns->count; i++)
-		comparison->columns->sorted[i].marks |= look.object.marks[i];
-	return look;
+		comparison->columns->sorted[i].marks |= look->object.marks[i];
 }
 
 static bool
@@ -308,25 +377,34 @@ next_note(Tuplestorestate *notes, TupleTableSlot *slot)
 	return note;
 }
 
+static void
+report_or_note(MlcComparison *comparison, MlcRemote *remote, ValueLook *look)
+{
+	judge(comparison, look, true);
+	if (is_suspect(look->outcome.class))
+		put_note(comparison, comparison->suspects, make_note(comparison, remote, look));
+	else if (lacks_a_column(comparison, look))
+		put_note(comparison, comparison->undecided, make_note(comparison, remote, look));
+	else
+		comparison->report(comparison->arg, &look->outcome);
+}
+
 void
 mlc_comparison_look(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copies, int n)
 {
+	ValueLook  *looks;
 	MemoryContext old;
 
 	if (n == 0)
 		return;
+	looks = palloc(sizeof(ValueLook) * n);
 	read_page(comparison, remote, copies, n);
 	old = MemoryContextSwitchTo(comparison->key_context);
-	for (int i = 0; i < n; i++)
+	for (int from = 0, count; from < n; from += count)
 	{
-		ValueLook	look = judge(comparison, &copies[i], true);
-
-		if (is_suspect(look.outcome.class))
-			put_note(comparison, comparison->suspects, make_note(comparison, remote, &look));
-		else if (lacks_a_column(comparison, &look))
-			put_note(comparison, comparison->undecided, make_note(comparison, remote, &look));
-		else
-			comparison->report(comparison->arg, &look.outcome);
+		count = begin_looks(comparison, copies + from, n - from, true, looks);
+		for (int i = 0; i < count; i++)
+			report_or_note(comparison, remote, &looks[i]);
 		MemoryContextReset(comparison->key_context);
 	}
 	MemoryContextSwitchTo(old);
@@ -359,18 +437,19 @@ mlc_comparison_end_look(MlcComparison *comparison)
 }
 
 static void
-settle(MlcComparison *comparison, const ValueSuspect *before, const MlcCopy *copy)
+settle(MlcComparison *comparison, const ValueSuspect *before, ValueLook *look)
 {
-	ValueLook	look = judge(comparison, copy, false);
-	MlcOutcome *outcome = &look.outcome;
+	MlcOutcome *outcome = &look->outcome;
+
+	judge(comparison, look, false);
 
 	/*
 	 * If either side has changed since, the deletion for that may be on its
 	 * way.
 	 */
-	if (is_suspect(outcome->class) && before->value_digest != mlc_copy_digest(copy))
+	if (is_suspect(outcome->class) && before->value_digest != mlc_copy_digest(outcome->copy))
 		outcome->class = MLC_VALUE_CHANGED;
-	else if (is_suspect(outcome->class) && before->row_digest != look.row_digest)
+	else if (is_suspect(outcome->class) && before->row_digest != look->row_digest)
 		outcome->class = outcome->class == MLC_VALUE_ORPHAN ? MLC_VALUE_CHANGED : MLC_VALUE_DIFFERS;
 	if (outcome->class == MLC_VALUE_CHANGED)
 		outcome->differences = NIL;
@@ -382,15 +461,18 @@ static void
 settle_page(MlcComparison *comparison, ValueSuspect **suspects, int n)
 {
 	MlcCopy    *copies = palloc(sizeof(MlcCopy) * n);
+	ValueLook  *looks = palloc(sizeof(ValueLook) * n);
 	MemoryContext old;
 
 	for (int i = 0; i < n; i++)
 		mlc_copy_key(&copies[i], suspects[i]->key, suspects[i]->keylen);
 	read_page(comparison, suspects[0]->remote, copies, n);
 	old = MemoryContextSwitchTo(comparison->key_context);
-	for (int i = 0; i < n; i++)
+	for (int from = 0, count; from < n; from += count)
 	{
-		settle(comparison, suspects[i], &copies[i]);
+		count = begin_looks(comparison, copies + from, n - from, false, looks);
+		for (int i = 0; i < count; i++)
+			settle(comparison, suspects[from + i], &looks[i]);
 		MemoryContextReset(comparison->key_context);
 	}
 	MemoryContextSwitchTo(old);

@@ -4,8 +4,8 @@
  *	  Compares a cached value that holds several rows, each with the row of its primary key.
  *
  * A member is an object with the primary key and more than half of the columns.  It may lie in
- * an array, in an object by id, in a Redis hash, or alone.  Rows that a value lacks are not
- * looked for, since the application may have filtered or limited them.
+ * an array, in an object by id, in a Redis hash, inside another member, or alone.  Rows that a
+ * value lacks are not looked for, since the application may have filtered or limited them.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,6 +33,7 @@ struct MlcMembers
 
 typedef struct ListMember
 {
+	MlcMemberList *list;
 	MlcValuePart *part;
 	List	   *fields;
 	char	  **id;				/* the texts of its primary key */
@@ -122,15 +123,64 @@ is_repeated(const MlcMembers *members, HTAB *met, const ListMember *member, MlcR
 	return found;
 }
 
-/* An object outside lists may be their owner, such as the category of products, so the search goes on inside. */
+static int
+count_key_fields(List *fields)
+{
+	int			count = 0;
+
+	foreach_ptr(MlcNamedField, field, fields)
+		count += field->column->in_template;
+	return count;
+}
+
+static bool
+is_same_row(const MlcMembers *members, const ListMember *a, const ListMember *b)
+{
+	for (int i = 0; i < members->columns->nprimary; i++)
+	{
+		if (strcmp(a->id[i], b->id[i]) != 0)
+			return false;
+	}
+	return true;
+}
+
+/* Appends the parts inside a member, such as a comment's replies. */
 static List *
-find_members(const MlcMembers *members, MlcValuePart *root, MlcRowObject *result)
+append_associations(const MlcMembers *members, List *queue, const MlcValuePart *member)
+{
+	foreach_ptr(MlcValuePart, inner, mlc_parts_append_inner(NIL, member))
+	{
+		/* A column is compared as a whole, and may hold a former row. */
+		if (mlc_columns_named(members->columns, member->container, &inner->name))
+			continue;
+		inner->in_member = true;
+		inner->in_list_member |= member->in_list;
+		queue = lappend(queue, inner);
+	}
+	return queue;
+}
+
+/* For a part that is no member. */
+static void
+note_partial_row(const MlcMembers *members, MlcMemberList *list, const MlcValuePart *part, List *fields)
+{
+	/* A member's associations often have an id and a name too. */
+	if (list_length(fields) < MLC_OBJECT_LEAST_FIELDS || part->in_list_member)
+		return;
+	list->object.is_incomplete |= part->in_list;
+	list->may_hold_rows |= part->in_list || count_key_fields(fields) > 0 || mlc_columns_are_most(members->columns, fields);
+}
+
+MlcMemberList *
+mlc_members_of_value(const MlcMembers *members, const MlcCopy *copy, MlcValuePart *root)
 {
 	HASHCTL		control = {.keysize = sizeof(uint64),.entrysize = sizeof(MetMember),.hcxt = CurrentMemoryContext};
 	HTAB	   *met = hash_create("mlcache members", MEMBERS_AT_ONCE, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	MlcMemberList *list = palloc0(sizeof(MlcMemberList));
 	List	   *queue = list_make1(root);
-	List	   *found = NIL;
 
+	list->copy = copy;
+	list->object = mlc_object_begin(members->columns);
 	for (int i = 0; i < list_length(queue); i++)
 	{
 		MlcValuePart *part = list_nth(queue, i);
@@ -139,19 +189,37 @@ find_members(const MlcMembers *members, MlcValuePart *root, MlcRowObject *result
 
 		CHECK_FOR_INTERRUPTS();
 		mlc_object_place_by_id(part, fields);
-		if (member && !is_repeated(members, met, member, result))
-			found = lappend(found, member);
-		if (member == NULL && part->in_list && list_length(fields) >= MLC_OBJECT_LEAST_FIELDS)
-			result->is_incomplete = true;
-		if (member == NULL || !part->in_list)
+		if (member == NULL)
+		{
+			note_partial_row(members, list, part, fields);
 			queue = mlc_parts_append_inner(queue, part);
+			continue;
+		}
+		queue = append_associations(members, queue, part);
+		if (is_repeated(members, met, member, &list->object))
+			continue;
+		member->list = list;
+		list->found = lappend(list->found, member);
+		list->may_hold_rows = true;
+		list->has_several |= !part->in_member && !is_same_row(members, member, linitial(list->found));
 	}
-	return found;
+	hash_destroy(met);
+	return list;
 }
 
 /* ---- comparing ---- */
 
-/* A row that has moved to another key shows that in no field, if the members lack the key's columns. */
+/* Would no field show that the member's row has moved to another key? */
+static bool
+hides_a_move(const MlcMembers *members, const ListMember *member)
+{
+	/* The children in a tree have other keys than their parents. */
+	if (member->part->in_list_member)
+		return false;
+	return members->checks_key && count_key_fields(member->fields) < members->template->ncolumns;
+}
+
+/* Another key does not prove the value stale, since a list may hold rows that all keys share. */
 static MlcFieldMatch *
 match_key(const MlcMembers *members, const MlcCopy *copy, Jsonb *row, uint64 list)
 {
@@ -165,13 +233,24 @@ match_key(const MlcMembers *members, const MlcCopy *copy, Jsonb *row, uint64 lis
 		texts[i] = mlc_columns_value(members->in_key[i], row, &stored) && stored.type != jbvNull ? mlc_scalar_text(&stored) : NULL;
 	}
 	match->is_equal = mlc_key_renders(members->template, texts, copy->key, copy->keylen);
-	match->may_be_stale = !match->is_equal;
 	return match;
+}
+
+/* An object that may be of another table, or an abridged association, says nothing of what members should hold. */
+static void
+forget_shape(const MlcRowColumns *columns, MlcRowObject *object, MlcLikeness likeness)
+{
+	for (int i = 0; i < columns->count; i++)
+	{
+		if (likeness != MLC_LIKENESS_NONE && (object->marks[i] & MLC_MARK_LACKING))
+			object->marks[i] |= MLC_MARK_UNREAD;
+		object->marks[i] &= MLC_MARK_COMPARED | MLC_MARK_UNREAD;
+	}
 }
 
 /* Whether the member has a row counts as a match of its primary key. */
 static MlcRowObject
-compare_member(const MlcMembers *members, const MlcCopy *copy, const ListMember *member, const MlcRow *found, HTAB *votes)
+compare_member(const MlcMembers *members, const ListMember *member, const MlcRow *found, HTAB *votes)
 {
 	const MlcRowColumns *columns = members->columns;
 	uint64		list = mlc_vote_list_ballot(member->part->place);
@@ -188,12 +267,14 @@ compare_member(const MlcMembers *members, const MlcCopy *copy, const ListMember 
 	if (row)
 	{
 		object = mlc_object_compare_member(columns, member->part, member->fields, row, &likeness);
+		if (likeness == MLC_LIKENESS_NONE || member->part->in_list_member)
+			forget_shape(columns, &object, likeness);
 		if (votes)
 			mlc_vote_cast_member(votes, list, likeness);
 	}
-	if (row && members->checks_key)
+	if (row && hides_a_move(members, member))
 	{
-		object.matches = lappend(object.matches, match_key(members, copy, row, list));
+		object.matches = lappend(object.matches, match_key(members, member->list->copy, row, list));
 		for (int i = 0; i < members->template->ncolumns; i++)
 			object.marks[members->in_key[i] - columns->sorted] |= MLC_MARK_COMPARED;
 	}
@@ -205,27 +286,16 @@ compare_member(const MlcMembers *members, const MlcCopy *copy, const ListMember 
 	return object;
 }
 
-static bool
-has_difference(const MlcRowObject *object)
-{
-	foreach_ptr(MlcFieldMatch, match, object->matches)
-	{
-		if (!match->is_equal)
-			return true;
-	}
-	return false;
-}
-
-MlcRowObject
-mlc_members_compare(MlcMembers *members, const MlcCopy *copy, MlcValuePart *root, HTAB *votes, uint64 *row_digest)
+void
+mlc_members_compare(MlcMembers *members, List *lists, HTAB *votes)
 {
 	MemoryContext context = CurrentMemoryContext;
 	MemoryContext scratch = AllocSetContextCreate(context, "mlcache member", ALLOCSET_DEFAULT_SIZES);
-	MlcRowObject result = mlc_object_begin(members->columns);
 	MlcCopy    *rows = palloc(sizeof(MlcCopy) * MEMBERS_AT_ONCE);
-	List	   *found = find_members(members, root, &result);
+	List	   *found = NIL;
 
-	*row_digest = 0;
+	foreach_ptr(MlcMemberList, list, lists)
+		found = list_concat(found, list->found);
 	for (int from = 0; from < list_length(found); from += MEMBERS_AT_ONCE)
 	{
 		int			n = Min(MEMBERS_AT_ONCE, list_length(found) - from);
@@ -237,20 +307,20 @@ mlc_members_compare(MlcMembers *members, const MlcCopy *copy, MlcValuePart *root
 		for (int i = 0; i < n; i++)
 		{
 			ListMember *member = list_nth(found, from + i);
+			MlcMemberList *list = member->list;
 			MlcRowObject object;
 
 			CHECK_FOR_INTERRUPTS();
 			MemoryContextSwitchTo(scratch);
-			object = compare_member(members, copy, member, &rows[i].row, votes);
+			object = compare_member(members, member, &rows[i].row, votes);
 			MemoryContextSwitchTo(context);
-			mlc_object_merge(members->columns, &result, &object);
-			if (has_difference(&object))
-				*row_digest = hash_combine64(*row_digest, mlc_row_digest(&rows[i].row));
-			result.in_list |= member->part->in_list;
+			mlc_object_merge(members->columns, &list->object, &object);
+			if (mlc_object_has_difference(&object))
+				list->row_digest = hash_combine64(list->row_digest, mlc_row_digest(&rows[i].row));
+			list->object.in_list |= member->part->in_list;
+			members->columns->had_members |= member->part->in_list;
 			MemoryContextReset(scratch);
 		}
 	}
 	MemoryContextDelete(scratch);
-	members->columns->had_members |= result.in_list;
-	return result;
 }

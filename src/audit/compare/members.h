@@ -15,17 +15,33 @@
 
 typedef struct MlcMembers MlcMembers;
 
+/* The members of one value. */
+typedef struct MlcMemberList
+{
+	const MlcCopy *copy;
+	List	   *found;
+	bool		has_several;	/* of different rows, and not inside each
+								 * other */
+	bool		may_hold_rows;	/* it has a member, or a part of a row */
+
+	/* complete after mlc_members_compare() */
+	MlcRowObject object;		/* has no matches without members */
+	uint64		row_digest;		/* of the members that are not equal */
+} MlcMemberList;
+
 /*
  * In the current context.  It lasts as long as the rule's rows, and reads as they do.  Returns
  * NULL if a key has one row at most, or if rows cannot be looked up by a primary key.
  */
 extern MlcMembers *mlc_members_open(const MlcRule *rule, MlcRows *rows, MlcRowColumns *columns);
 
+/* In the current context.  It reads no rows. */
+extern MlcMemberList *mlc_members_of_value(const MlcMembers *members, const MlcCopy *copy, MlcValuePart *root);
+
 /*
- * Reads the members' rows with the active snapshot.  The result has no matches if the value has
- * no members.  The likeness of each goes into votes, unless that is NULL.  *row_digest covers
- * the rows of those members that are not equal.
+ * Reads the rows for several MlcMemberList together, with the active snapshot.  The likeness of
+ * each member goes into votes, unless that is NULL.
  */
-extern MlcRowObject mlc_members_compare(MlcMembers *members, const MlcCopy *copy, MlcValuePart *root, HTAB *votes, uint64 *row_digest);
+extern void mlc_members_compare(MlcMembers *members, List *lists, HTAB *votes);
 
 #endif							/* MLC_AUDIT_MEMBERS_H */

@@ -50,6 +50,17 @@ mlc_object_merge(const MlcRowColumns *columns, MlcRowObject *into, const MlcRowO
 		into->marks[i] |= from->marks[i];
 }
 
+bool
+mlc_object_has_difference(const MlcRowObject *object)
+{
+	foreach_ptr(MlcFieldMatch, match, object->matches)
+	{
+		if (!match->is_equal)
+			return true;
+	}
+	return false;
+}
+
 MlcFieldMatch *
 mlc_object_new_match(MlcRowColumn *column, uint64 place)
 {

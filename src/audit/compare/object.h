@@ -51,6 +51,8 @@ extern MlcRowObject mlc_object_begin(const MlcRowColumns *columns);
 /* Adds what from has, as a copy in the current context. */
 extern void mlc_object_merge(const MlcRowColumns *columns, MlcRowObject *into, const MlcRowObject *from);
 
+extern bool mlc_object_has_difference(const MlcRowObject *object);
+
 /* A match that is not equal, and cannot be stale. */
 extern MlcFieldMatch *mlc_object_new_match(MlcRowColumn *column, uint64 place);
 

@@ -78,6 +78,8 @@ mlc_parts_append_inner(List *queue, const MlcValuePart *outer)
 		part->level = outer->level + 1;
 		part->in_list = outer->in_list || is_member;
 		part->has_siblings = outer->has_siblings;
+		part->in_member = outer->in_member;
+		part->in_list_member = outer->in_list_member;
 		if (is_member && first_member)
 			part->has_siblings = first_member->has_siblings = true;
 		else if (is_member)

@@ -26,6 +26,8 @@ typedef struct MlcValuePart
 	int			level;
 	bool		in_list;		/* itself, or a part around it */
 	bool		has_siblings;	/* in such a list */
+	bool		in_member;		/* inside an object that members.c has found */
+	bool		in_list_member; /* ...in a list */
 	bool		is_list;		/* an object whose names are known to be data */
 } MlcValuePart;
 
