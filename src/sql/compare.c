@@ -97,13 +97,22 @@ check_server(const MlcRule *rule, const ForeignServer *server)
 
 /* ---- the result ---- */
 
+/* The sidecar sums up by field, and a stale key may have other fields that only differ. */
+static MlcValueClass
+class_of_row(const CompareCall *call, const MlcOutcome *outcome, const MlcFieldMatch *match)
+{
+	if (!call->is_sidecar || outcome->class != MLC_VALUE_STALE)
+		return outcome->class;
+	return mlc_vote_stale_field(call->comparison.votes, list_make1(unconstify(MlcFieldMatch *, match))) ? MLC_VALUE_STALE : MLC_VALUE_DIFFERS;
+}
+
 static void
 put_row(const CompareCall *call, const MlcOutcome *outcome, const MlcFieldMatch *match)
 {
 	Datum		values[COMPARE_COLUMNS] = {
 		DirectFunctionCall1(namein, CStringGetDatum(call->server ? call->server : "")),
 		PointerGetDatum(cstring_to_text_with_len(outcome->copy->key, (int) outcome->copy->keylen)),
-		CStringGetTextDatum(class_names[outcome->class])
+		CStringGetTextDatum(class_names[class_of_row(call, outcome, match)])
 	};
 	bool		nulls[COMPARE_COLUMNS] = {call->server == NULL, false, false, match == NULL, match == NULL, match == NULL};
 

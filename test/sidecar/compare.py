@@ -171,10 +171,11 @@ class Compare(unittest.TestCase):
         )
         store("hall:{hall}", "SELECT hall, json_agg(seat) AS seats FROM seat GROUP BY hall")
         store("seats", "SELECT json_agg(seat) AS data FROM seat")
-        primary.sql("UPDATE seat SET price = 0 WHERE id = 13")
+        primary.sql("UPDATE seat SET price = 0, name = upper(name) WHERE id = 13")
         status, report = compare("seat hall:{hall}\nseat seats")
         self.assertEqual(status, 1)
         self.assertRegex(report, r"(?s)9 fresh, 1 stale.*as hall:3\n.*0 fresh, 1 stale.*as seats\n")
+        self.assertRegex(report, r"stale in price: 1 .*\n  differs in name: 1 ")
 
     def decode(self, before_second_look, **options):
         self.plant(count=20)
