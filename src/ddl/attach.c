@@ -474,10 +474,13 @@ attach_rule(void *arg)
 	 * A filter has spared events by what the former loader of its keys read
 	 * (commit/filter.c).
 	 */
-	foreach_ptr(MlcRule, other, rule->loader ? mlc_rule_near(rule->key) : NIL)
+	if (rule->loader)
 	{
-		if (other->filter && mlc_keytype_overlap(other->template, rule->template))
-			mlc_open_writers_note(other);
+		foreach_ptr(MlcRule, other, mlc_rule_near(rule->key))
+		{
+			if (other->filter && mlc_keytype_overlap(other->template, rule->template))
+				mlc_open_writers_note(other);
+		}
 	}
 
 	/* The rest of the calling statement is to know the rule. */

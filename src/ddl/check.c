@@ -444,7 +444,9 @@ check_one_loader(MlcRule *rule)
 	MlcRule    *oldest = NULL;
 	ListCell   *lc;
 
-	foreach(lc, rule->loader || rule->action == MLC_OP_REFRESH ? mlc_rule_near(rule->key) : NIL)
+	if (rule->loader == NULL && rule->action != MLC_OP_REFRESH)
+		return;
+	foreach(lc, mlc_rule_near(rule->key))
 	{
 		MlcRule    *other = lfirst(lc);
 		bool		both_reload = rule->action == MLC_OP_REFRESH && other->action == MLC_OP_REFRESH;

@@ -299,12 +299,10 @@ warn_of_hidden_lists(const MlcRule *rule, const MlcAltered *table)
 	}
 }
 
-void
-mlc_columns_follow(const MlcAltered *table)
+static void
+follow_columns(const MlcAltered *table)
 {
-	if (!table->rows)
-		return;
-	foreach_ptr(MlcRule, rule, mlc_renamed_is_stored() ? mlc_rule_of_table(table->relid) : NIL)
+	foreach_ptr(MlcRule, rule, mlc_rule_of_table(table->relid))
 	{
 		Rewrite		rewrite = {.rule = rule,.key = rule->key};
 
@@ -320,5 +318,14 @@ mlc_columns_follow(const MlcAltered *table)
 		if (rewrite.changed)
 			store(&rewrite);
 	}
+}
+
+void
+mlc_columns_follow(const MlcAltered *table)
+{
+	if (!table->rows)
+		return;
+	if (mlc_renamed_is_stored())
+		follow_columns(table);
 	follow_texts(table);
 }

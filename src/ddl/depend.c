@@ -348,10 +348,13 @@ purge_dependents(void)
 		renamed = list_append_unique_oid(renamed, walk.origin->classid);
 		visit_bodies(&walk, walk.origin->by_name ? walk.origin->old_name : NULL);
 	}
-	foreach(lc, renamed ? mlc_rule_every() : NIL)
+	if (renamed != NIL)
 	{
-		if (rule_shows_names(lfirst(lc), renamed))
-			values_changed(&walk, lfirst(lc));
+		foreach(lc, mlc_rule_every())
+		{
+			if (rule_shows_names(lfirst(lc), renamed))
+				values_changed(&walk, lfirst(lc));
+		}
 	}
 	list_sort(walk.outdated, by_id);
 	foreach(lc, walk.outdated)

@@ -761,7 +761,9 @@ mlc_document_repair(bool one_table)
 	foreach_ptr(MlcRule, rule, mlc_rule_documents())
 		put_off += mlc_written_is_put_off(rule->id);
 	follow_change(&change);
-	foreach_ptr(MlcRule, rule, one_table ? mlc_rule_documents() : NIL)
+	if (!one_table)
+		return put_off;
+	foreach_ptr(MlcRule, rule, mlc_rule_documents())
 	{
 		if (mlc_written_is_put_off(rule->id))
 			ereport(WARNING,

@@ -39,7 +39,7 @@ mlc_tier_first() { echo isolation regress:{a-l,m-z} lua tap:{039,050,060,030,001
 # The linters, and every other feature with its commonest faults, on the first tier's build.
 mlc_tier_features()
 {
-	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,rubocop,phpcs,actionlint}
+	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,rubocop,phpcs,loops,actionlint}
 	echo queue model-rechecks format unit tree layering build-switches systems
 	echo docs http image tap:{040,090,103,070}
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,vary}
