@@ -8,6 +8,9 @@
 #   make installcheck    sql/ and test/isolation/ against a running server, with
 #                        a private Redis; with REGRESS=get or ISOLATION=deadlock,
 #                        only the tests that are named
+#   make prove_installcheck
+#                        TAP files against the installed library; with
+#                        PROVE_TESTS='test/t/030*', only those that are named
 #   make check-regress   the same against a private server and a private Redis
 #   test/check           the first tier; "quick" and "all" run fewer and more tests
 
@@ -158,10 +161,13 @@ src/audit/report_text.c: $(call mlc_path,src/audit/report.html)
 
 -include $(wildcard $(OBJS:.o=.d))
 
-.PHONY: check-regress check-installed
+.PHONY: check-regress check-installed prove_installcheck
 installcheck: check-installed
 check-installed:
 	PG_CONFIG=$(PG_CONFIG) REGRESS='$(REGRESS)' ISOLATION='$(ISOLATION)' $(srcdir)/test/installcheck
+
+prove_installcheck:
+	PG_CONFIG=$(PG_CONFIG) $(srcdir)/test/prove $(PROVE_TESTS)
 
 check-regress:
 	PG_CONFIG=$(PG_CONFIG) $(srcdir)/test/check regress isolation
