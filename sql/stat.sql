@@ -149,9 +149,9 @@ SELECT count(*) FROM mlcache.stat_rules;
 SELECT mlcache.reset_stats();
 RESET ROLE;
 
--- beside L1 and the read sets, little is taken of PostgreSQL's segment
+-- beside L1, little is taken of PostgreSQL's segment
 SELECT sum(allocated_size) < 3 * 1024 * 1024 AS small FROM pg_shmem_allocations
-WHERE name LIKE 'mlcache%' AND name NOT IN ('mlcache L1', 'mlcache read sets');
+WHERE name LIKE 'mlcache%' AND name <> 'mlcache L1';
 
 DROP VIEW seen, rules;
 DROP TABLE p, account;

@@ -93,9 +93,6 @@ attach(void *memory, bool found, LWLockPadded *locks)
 	Size		ring = size / RING_SHARE;
 
 	directory = memory;
-	if (found)
-		return;
-	memset(directory, 0, sizeof(Directory));
 	directory->lock = &locks->lock;
 	directory->named = 1;
 	directory->nnames = ring / sizeof(MlcReadTag);
@@ -108,11 +105,11 @@ attach(void *memory, bool found, LWLockPadded *locks)
 void
 mlc_directory_init(void)
 {
-	static const MlcArea area = {
-		.name = "mlcache read sets",.size = directory_size,.tranche = "mlcache_read_sets",.attach = attach
-	};
+	static MlcArea area = {.name = "mlcache read sets",.tranche = "mlcache_read_sets",.attach = attach};
 
-	mlc_area_want(&area);
+	area.on_demand = directory_size();
+	if (area.on_demand > 0)
+		mlc_area_want(&area);
 }
 
 /* Takes the lock, unless there is no directory or no relay. */

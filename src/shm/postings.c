@@ -32,7 +32,6 @@ mlc_postings_init(MlcIndex *index, char *memory, Size size)
 	index->by_tag = (uint32 *) memory;
 	index->by_key = index->by_tag + buckets;
 	index->cells = (MlcIndexCell *) (index->by_key + buckets);
-	memset(memory, 0, 2 * sizeof(uint32) * buckets);
 }
 
 static uint32

@@ -88,7 +88,7 @@ typedef struct MlcIndex
 /* And the most that its text takes. */
 #define MLC_INDEX_TEXT_CELLS(len) (((uint32) (len) + MLC_INDEX_TEXT - 1) / MLC_INDEX_TEXT)
 
-/* Only the buckets are written now, so memory that is never needed is never touched. */
+/* The memory must be all zeros.  It is not touched before it is needed. */
 extern void mlc_postings_init(MlcIndex *index, char *memory, Size size);
 
 /* Adds the newest entry of a queue.  The caller has seen to it that there is room. */

@@ -261,7 +261,7 @@ def memory(db: Database) -> None:
         refused, evicted = db.row(
             "SELECT not_cached, evicted FROM mlcache.stat_queries WHERE query = 'memory'")
         shared = db.value(
-            "SELECT size FROM pg_shmem_allocations WHERE name = 'mlcache read sets'") / 2**20
+            "SELECT pg_size_bytes(current_setting('mlcache.read_set_size'))") / 2**20
         print(f'| {total - refused:,} | {refused:,} | {evicted:,} | {shared:.1f} '
               f'| {own_memory(db.relay_pid()):.1f} '
               f'| {own_memory(db.conn.get_backend_pid()):.1f} |', flush=True)
