@@ -58,26 +58,9 @@ sub vcl_backend_fetch {
 
     # A page that was purged softly must be made again.  With a 304 the application
     # would not record what it reads, nor send the keys that it has now.
-    if ((bereq.http.mlcache-has-keys || bereq.retries > 0) &&
-        !bereq.uncacheable && var.global_get("mlcache_soft") ~ ".") {
+    if (!bereq.uncacheable && var.global_get("mlcache_soft") ~ ".") {
         unset bereq.http.If-None-Match;
         unset bereq.http.If-Modified-Since;
-    }
-    unset bereq.http.mlcache-has-keys;
-}
-
-sub vcl_hit {
-    if (obj.http.xkey && obj.ttl <= 0s) {
-        set req.http.mlcache-has-keys = "1";
-    }
-}
-
-# Past its grace, only the 304 shows that the old object has keys.  The rollback undoes
-# the site's vcl_backend_fetch, which runs again.
-sub vcl_backend_response {
-    if (beresp.was_304 && beresp.http.xkey && var.global_get("mlcache_soft") ~ ".") {
-        std.rollback(bereq);
-        return (retry);
     }
 }
 

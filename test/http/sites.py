@@ -146,22 +146,15 @@ class Varnish(Site):
         until("the refresh", lambda: varnish.ask(page.path) and page.made + page.revalidated > 1)
         self.assertEqual(page.revalidated, 0)
 
-    def test_after_a_soft_purge_only_what_has_no_keys_is_revalidated(self):
+    def test_a_soft_purge_is_no_failure_of_the_backend(self):
         varnish = self.gateway("varnish", lambda text: text + """
-            sub vcl_backend_fetch { set bereq.http.Runs = bereq.http.Runs + "x"; }
-            sub vcl_backend_response {
-                set beresp.http.Runs = bereq.http.Runs;
-                set beresp.grace = 0s; set beresp.keep = 1h;
-                if (!beresp.http.xkey) { set beresp.ttl = 1ms; }
-            }""")
+            sub vcl_backend_fetch { if (bereq.retries > 0) { return (abandon); } }
+            sub vcl_backend_response { set beresp.grace = 0s; set beresp.keep = 1h; }""")
         self.define(varnish, soft=True)
-        page, picture = Page(("Surrogate-Key", "a"), body="same"), Page(body="picture")
+        page = Page(("Surrogate-Key", "a"), body="same")
         varnish.ask(page.path)
         applied(invalidate("a"))
-        answer = varnish.ask(page.path)
-        self.assertEqual((answer.text, answer.headers["Runs"], page.made), ("same", "x", 2))
-        until("a revalidation", lambda: varnish.ask(picture.path) and picture.revalidated)
-        self.assertEqual(picture.made, 1)
+        self.assertEqual((varnish.ask(page.path).status, page.made, page.revalidated), (200, 2, 0))
 
 
 class Nginx(Site):
