@@ -25,6 +25,7 @@ local purges = assert(ngx.shared.mlcache_purges, "lua_shared_dict mlcache_purges
 -- A place takes 128 bytes, so the dictionary never fills and evicts nothing.
 local PLACES = math.floor(purges:capacity() / 256)
 local KEY = "[^%s,]+"
+local ARGUMENT = "[^&?]+"   -- A rewrite may put a whole URL among the arguments.
 local COPY = "\0"   -- In "pages", this, the epoch and a key name its copy of the time.
 local LOCK = "\1"   -- This and a page name the lock of its entry.
 local EPOCH = "\2"  -- In both dictionaries, this names the epoch.
@@ -145,11 +146,16 @@ end
 
 -- The site's key says which of the visitor's own arguments count, so they are left out.
 local function redirected_to()
-    local to, own = target(), ngx.var.request_uri:match("%?(.+)")
-    if own and to:sub(-#own) == own then
-        return to:sub(1, -#own - 1)
+    local own, to = {}, {ngx.var.uri .. "\n"}
+    for argument in (ngx.var.request_uri:match("%?(.+)") or ""):gmatch(ARGUMENT) do
+        own[argument] = true
     end
-    return to
+    for argument in (ngx.var.args or ""):gmatch(ARGUMENT) do
+        if not own[argument] then
+            to[#to + 1] = argument
+        end
+    end
+    return table.concat(to, "&")
 end
 
 -- In a fragment of SSI, $request_uri is that of the page around it.
@@ -201,7 +207,8 @@ function M.cache_key(page)
     if not edition or is_purged(COPY .. current, keys, tonumber(since)) then
         edition, since, keys = new_name(), clock(), nil
     end
-    local asked = {page = page, edition = edition, since = since, keys = keys}
+    local asked = {page = page, edition = edition, since = since, keys = keys,
+                   upstreams = ngx.var.upstream_addr}
     ngx.ctx.mlcache, family.last = asked, asked
     if not ngx.is_subrequest then
         family.main = asked
@@ -272,6 +279,20 @@ local function check_page(family, status)
     end
 end
 
+-- Can a background update follow this response, and does it need $page?
+local function may_update(family, asked, status)
+    if not asked or status ~= "STALE" then
+        return false
+    end
+    -- The upstream was asked just now, and has failed.
+    if ngx.var.upstream_addr ~= asked.upstreams then
+        return false
+    end
+    -- A subrequest with a variable of its own has left $page to the main request.
+    local main = family.main
+    return not (main and main ~= asked and family.last == asked and ngx.var.page == main.edition)
+end
+
 -- "updated" is what this request has asked for, if a background update may follow.
 local function pass_page_on(family, updated)
     local main_waits = family.main and not family.answered
@@ -305,7 +326,7 @@ function M.remember()
         -- This is a background update or a slice.
         add_keys(family.served[target()], keys_of_response())
     end
-    pass_page_on(family, status == "STALE" and asked)
+    pass_page_on(family, may_update(family, asked, status) and asked)
     local shown = has_cache_in_front()
     for _, header in ipairs(HEADERS) do
         if not shown then

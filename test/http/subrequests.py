@@ -96,9 +96,12 @@ class AnyLines:
         self.lines = lambda text, lines=self.lines: lines(text).replace(
             "ngx.var.request_uri", 'ngx.var.request_uri:match("[^?]*")')
         nginx = self.nginx({}, f"""location /same {{ try_files /none {page.path}?$args; }}
-            location /more {{ try_files /none {page.path}?q=$http_q&$args; }}""")
-        for made, (path, q) in enumerate(
-                ((page.path, ""), ("/same", ""), ("/more", "1"), ("/more", "2")), 1):
+            location /more {{ try_files /none {page.path}?q=$http_q&$args; }}
+            location /first {{ try_files /none {page.path}?$args&q=$http_q; }}
+            location /twice {{ rewrite ^ {page.path}?q=$http_q&$args last; }}
+            location /whole {{ try_files /none {page.path}?q=$http_q$request_uri; }}""")
+        cases = [(path, q) for path in ("/more", "/first", "/twice", "/whole") for q in "12"]
+        for made, (path, q) in enumerate([(page.path, ""), ("/same", ""), *cases], 1):
             for visitor in range(3):
                 self.assertEqual(nginx.ask(f"{path}?from={visitor}", headers={"Q": q}).text, "a")
             self.assertEqual(page.made, made)
@@ -136,6 +139,29 @@ class AnyLines:
             return answer.status == 401
 
         until("the refusal", is_refused)
+
+    def test_a_stale_verdict_in_an_outage(self):
+        who, page = keyed("who", max_age=1), keyed("a")
+        nginx = self.nginx({page.path: f"auth_request {who.path};"},
+                           "proxy_cache_use_stale http_503;")
+        self.assertEqual(nginx.ask(page.path).text, "a")
+        who.status = page.status = lambda request: 503
+
+        def has_failed_twice():
+            self.assertEqual(nginx.ask(page.path).status, 200)
+            return who.made > 2
+
+        until("the stale verdict", has_failed_twice)
+
+    def test_a_verdict_with_its_own_variable_is_updated_beside_the_page(self):
+        who, page = keyed("who", max_age=1), keyed("a")
+        self.lines = lambda text, lines=self.lines: re.sub(
+            rf"(?s)location {who.path} .*?proxy_pass",
+            lambda block: re.sub(r"(\$|var\.)page", r"\1verdict", block[0]), lines(text))
+        nginx = self.nginx({page.path: f"auth_request {who.path};", who.path: ""},
+                           "proxy_cache_background_update on; proxy_cache_use_stale updating;")
+        until("an update", lambda: nginx.ask(page.path) and who.made > 1)
+        self.assertEqual((nginx.ask(page.path).text, page.made), ("a", 1))
 
     def test_a_mirror_and_a_background_update(self):
         copy, page = keyed("copy"), keyed("old", max_age=1)
