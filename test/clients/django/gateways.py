@@ -13,6 +13,7 @@ if True:    # models can be imported only now
     from asgiref.sync import sync_to_async
     from blog.models import Draft
     from django.conf import settings
+    from django.contrib.auth.models import User
     from django.core.exceptions import PermissionDenied
     from django.http import Http404, HttpResponse
     from django.test import AsyncClient, Client, override_settings
@@ -141,6 +142,54 @@ class Gateways(Case):
                 self.assert_kept(response, "^own$")
             for response in get(cached, unwatched) + get(flat, vary=lambda: "tenant"):
                 self.assert_private(response)
+
+    def test_what_middleware_finds_for_a_404_needs_keys_of_its_own(self):
+        for view in answering(200, read=missing), answering(404):
+            for status in 200, 301:
+                def found(_, status=status):
+                    return HttpResponse(status=status, headers=SHARED)
+
+                self.assert_withheld(Client().get(url_of(falling_back(view, found))))
+
+    def test_a_404_is_withheld_if_a_new_redirect_or_flatpage_would_replace_it(self):
+        client = Client()
+        client.handler.load_middleware()    # the project has not the tables of these two
+        for name in "redirects.middleware.Redirect", "flatpages.middleware.Flatpage":
+            with override_settings(MIDDLEWARE=[f"django.contrib.{name}FallbackMiddleware"]):
+                self.assert_withheld(client.get(url_of(answering(200, read=missing))))
+                self.assert_private(client.get(url_of(answering(404, SHARED))))
+                self.assert_kept(client.get(url_of(answering(410, SHARED))), "#p")
+
+    def test_keys_from_a_decorator_keep_a_page_that_never_has_ours(self):
+        own = {**LIFETIMES, "Surrogate-Key": "own"}
+        for status in 200, 302:
+            url = url_of(sending(own, answering(status, read=lambda: Draft.objects.count())))
+            for _ in range(2):
+                self.assert_kept(Client().get(url), "^own$")
+
+    def test_keys_from_a_decorator_do_not_replace_ours(self):
+        url = url_of(sending({"Surrogate-Key": "all", "Cache-Tag": "all"}, answering(200, SHARED)))
+        for response in Client().get(url), Client().get(url):
+            self.assert_kept(response, "^all #p:[0-9a-f]{32} #p$")
+            self.assertRegex(response["Cache-Tag"], "^all,#p:[0-9a-f]{32},#p$")
+
+    def test_a_scope_of_the_user_varies_by_the_token(self):
+        view = cache_view(vary=(), scope=lambda request: {"app.tenant": request.user.username})(
+            lambda _: HttpResponse(Product.objects.count(), headers=LIFETIMES))
+
+        def by_token(request):
+            request.user = User(username=request.headers["Authorization"])
+            return view(request)
+
+        for own, vary in (({}, "Authorization"), ({"Vary": "Authorization"}, "Authorization"),
+                          ({"Vary": "Origin, Cookie"}, "Origin, Cookie, Authorization"),
+                          ({"Vary": "X-Tenant"}, "X-Tenant"), ({"Cache-Control": "public"}, "")):
+            url = url_of(sending(own, by_token))
+            for _ in range(2):
+                response = Client().get(url, HTTP_AUTHORIZATION="acme")
+                self.assert_kept(response, "#p")
+                named = [name for name in response["Vary"].split(", ") if name != "Accept-Language"]
+                self.assertEqual(", ".join(named), vary)
 
     def test_own_keys_share_no_private_page(self):
         own = {**LIFETIMES, "Surrogate-Key": "own"}

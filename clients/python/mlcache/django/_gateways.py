@@ -3,12 +3,15 @@ import re
 import weakref
 from typing import Any, Callable
 
+from django.conf import settings
 from django.utils.cache import patch_cache_control, patch_vary_headers
 
 from ._settings import say_once
 
 KEY_HEADERS = ("Surrogate-Key", "Cache-Tag", "xkey")
 SHARING = {"public", "s-maxage"}    # directives of Cache-Control
+NO_TENANT = re.compile("accept.*|cookie|origin|user-agent", re.I)   # usual in Vary, on any site
+FALLBACKS = ("FlatpageFallbackMiddleware", "RedirectFallbackMiddleware")
 
 # By request: one for each cached view that it has reached, such as a second in handler404.
 _verdicts: "weakref.WeakKeyDictionary[Any, list[Verdict]]" = weakref.WeakKeyDictionary()
@@ -26,9 +29,12 @@ def _name_of(directive: str) -> str:
     return directive.partition("=")[0].lower()
 
 
-def has_own_keys(response: Any) -> bool:
-    return any(key.partition(":")[0] != "#p"
-               for header in KEY_HEADERS for key in _keys_in(response, header))
+def _has_own_keys(response: Any) -> bool:
+    return any(key.partition(":")[0] != "#p" for key in _all_keys(response))
+
+
+def _all_keys(response: Any) -> set[str]:
+    return {key for header in KEY_HEADERS for key in _keys_in(response, header)}
 
 
 def _keys_in(response: Any, header: str) -> list[str]:
@@ -44,6 +50,7 @@ class Verdict:
 
     def __init__(self, request: Any, label: str) -> None:
         self.label = label
+        self.is_by_user = False     # has the view's scope read the user?
         self.last_step: Callable[[Any], None] = _forbid
         _verdicts.setdefault(request, []).append(self)
 
@@ -57,8 +64,12 @@ class Verdict:
         """
         _add_keys(response, keys)
         pass_on, label = _heritage(response, keys), self.label
+        was_missing = response.status_code == 404
 
         def last_step(final: Any) -> None:
+            if was_missing and _is_looked_up(final) and _all_keys(final) <= set(keys):
+                _forbid(final)
+                return
             pass_on(final)
             if "private" in directives(final):
                 _keep_private(final, label)
@@ -73,7 +84,7 @@ class Verdict:
 
         def last_step(final: Any) -> None:
             pass_on(final)
-            if final.status_code != 304 and not has_own_keys(final):
+            if final.status_code != 304 and not _has_own_keys(final):
                 _forbid(final)
             elif "private" in directives(final):
                 _keep_private(final, label)
@@ -89,7 +100,25 @@ def conclude(request: Any, response: Any) -> Any:
     """Takes the response after all middleware, and returns it."""
     for verdict in _verdicts.pop(request, ()):
         verdict.last_step(response)
+        if verdict.is_by_user:
+            _vary_by_token(response)
     return response
+
+
+def _is_looked_up(final: Any) -> bool:
+    """Does the answer to a view's 404 depend on what middleware has read?  That is not recorded."""
+    if final.status_code == 404:    # a new row of theirs would replace it
+        return any(name.endswith(FALLBACKS) for name in settings.MIDDLEWARE)
+    return bool(final.status_code != 304)
+
+
+def _vary_by_token(final: Any) -> None:
+    """For a session, Django adds Cookie.  "private" would cost such a site its hits."""
+    vary = words(final, "Vary")
+    if "public" in directives(final) or not all(map(NO_TENANT.fullmatch, vary)):
+        return      # the site tells its visitors apart
+    if vary or final.status_code != 304:    # a 304 without Vary leaves that of the stored page
+        patch_vary_headers(final, ["Authorization"])
 
 
 def _add_keys(response: Any, keys: list[str]) -> None:
@@ -99,15 +128,20 @@ def _add_keys(response: Any, keys: list[str]) -> None:
 
 
 def _heritage(response: Any, keys: list[str]) -> Callable[[Any], None]:
-    """Returns a function that gives the keys, Vary and "private" to a replacement."""
+    """Returns a function that gives the keys to the final response.
+
+    If that is a replacement, it gets Vary and "private" too.
+    """
     original = weakref.ref(response)    # a response may hold its request
     vary, is_private = words(response, "Vary"), "private" in directives(response)
 
     def pass_on(final: Any) -> None:
         # The headers of a 304 would replace those of the stored page.
-        if final is original() or final.status_code == 304:
+        if final.status_code == 304:
             return
-        _add_keys(final, keys)
+        _add_keys(final, keys)      # the site may have assigned its own to the header
+        if final is original():
+            return
         if vary:
             patch_vary_headers(final, vary)
         if is_private and "public" not in directives(final):
