@@ -3,6 +3,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use Encode qw(decode encode);
 use File::Basename qw(dirname);
 use File::Path qw(make_path);
 use IPC::Run;
@@ -16,6 +17,7 @@ my $dir = PostgreSQL::Test::Utils::tempdir_short();
 my $table = 'CREATE TABLE fare (id int PRIMARY KEY, price int)';
 my @django = ($ENV{MLC_PYTHON} // '/usr/bin/python3', qw(-m django migrate --settings settings));
 my ($rules) = $guide =~ /rules.json <<'END'\n(.*?)^END/ms;
+my $output;    # of the last tool
 
 sub save
 {
@@ -30,7 +32,6 @@ sub save
 sub run_tool
 {
 	my ($command, $file) = @_;
-	my $output;
 
 	save('rules.json', $file);
 	{
@@ -46,6 +47,7 @@ save('lib/tasks/mlcache.rake', $guide =~ /^```ruby\n(.*?)^```/ms);
 save('config/database.yml', "production: {adapter: postgresql, database: postgres}\n");
 save('config/environment.rb', "Rails.application.initialize!\n");
 save('db/migrate/1_fares.rb', "class Fares < ActiveRecord::Migration[6.1]\n def up() execute('$table') end\nend\n");
+save('db/migrate/3_later.rb', "class Later < ActiveRecord::Migration[6.1]\nend\n");
 save('Rakefile', <<'RUBY');
 ENV["RAILS_ENV"] = "production"
 require "logger"
@@ -73,6 +75,20 @@ PYTHON
 
 $t->sql('CREATE ROLE app LOGIN; GRANT CREATE ON SCHEMA public TO app; GRANT USAGE ON FOREIGN SERVER redis TO app');
 
+# A migration that the code lacks: the latest, one of another branch or app, and one that was deleted long ago.
+my %histories = (
+	Rails => [
+		'INSERT INTO schema_migrations VALUES (4)',
+		"UPDATE schema_migrations SET version = 2 WHERE version = '4'",
+		"UPDATE schema_migrations SET version = 0 WHERE version = '2'"
+	],
+	Django => [
+		"INSERT INTO django_migrations (app, name, applied) VALUES ('shop', '2', now())",
+		"UPDATE django_migrations SET app = 'blog' WHERE name = '2'",
+		"UPDATE django_migrations SET id = 0 WHERE name = '2'"
+	]);
+my $advice = qr/only new keys.*psql -f deploy\.sql/s;
+
 # Characters that a tool might take for its own.
 $rules =~ s/priced:/pric\xc3\xa9d's%s?:/;
 for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f deploy.sql) ],
@@ -88,15 +104,24 @@ for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f de
 	like(run_tool(\@command, $rules =~ s/5 min/soon/r), qr/entry 1.*field "ttl"/, '...and fails on a bad file');
 	if ($tool ne 'psql')
 	{
-		my ($history, $row) = $tool eq 'Django' ? ('django_migrations (app, name, applied)', "'shop', '%d', now()") : ('schema_migrations', '%d');
+		my ($newer, $other, $deleted) = @{ $histories{ $tool =~ s/ .*//r } };
 		my $altered = $rules =~ s/5 min/6 min/r;
+		my $added = ', {"relation": "fare", "key": "new:{id}"}, {"relation": "fare", "tag": "fares"}]';
 
 		is(run_tool(\@command, '[]'), $first, '...never prunes');
-		$t->sql(sprintf "INSERT INTO $history VALUES ($row)", 2);
-		is(run_tool(\@command, $altered), $first, '...and changes nothing after the migration of a newer release');
+		unlike($output, $advice, '...and has no advice while it knows all migrations');
 
-		# A migration that was deleted from the code long ago.
-		$t->sql($tool eq 'Django' ? "UPDATE django_migrations SET id = 0 WHERE name = '2'" : "UPDATE schema_migrations SET version = 0 WHERE version = '2'");
+		# An old container, or a release after a rollback.
+		$t->sql($newer);
+		like(run_tool(\@command, encode('UTF-16', decode('UTF-8', $altered =~ s/\]$/$added/r))),
+			qr/^\Q$first\E new:\{id\} \d+ +\d+$/, '...adds only the new key and tag beside a migration that it lacks');
+		like($output, $advice, '...and says how to deploy the rest');
+		my $extended = run_tool(\@command, $rules =~ s/\{p\}/{price}/gr);
+		like($extended, qr/^\Q$first\E/, '...takes no renamed parameter for a new key');
+		$t->sql($other);
+		is(run_tool(\@command, $altered), $extended, '...alters nothing beside an earlier timestamp or an unknown app');
+
+		$t->sql($deleted);
 		run_tool(\@command, $altered);
 		is($t->sql('SELECT max(ttl) FROM mlcache.rules'), '00:06:00', '...but is not stopped by an old one');
 	}
@@ -105,7 +130,19 @@ for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f de
 
 is(run_tool($_, $rules), '', "no rules without all migrations: @$_") for [qw(rake db:migrate VERSION=0)], [ @django, qw(shop zero --fake) ];
 
-run_tool([ qw(psql -X -c), $table, qw(-f deploy.sql) ], $rules);
+# A test database with MIGRATE set to False.  The signal is sent alone, since migrate creates its table before Django 4.1.
+$t->sql("DROP TABLE django_migrations; SET ROLE app; $table");
+append_to_file("$dir/settings.py", "MIGRATION_MODULES = {'shop': None}\n");
+my $signal = 'import shop.management, django.core.management.sql as sql; sql.emit_post_migrate_signal(0, False, "default")';
+like(run_tool([ $django[0], qw(-m django shell --settings settings -c), $signal ], $rules),
+	qr/^fare:\{id\} \d+ pric/, 'Django attaches in a database without migrations');
+
+my ($export) = $guide =~ /`(psql [^`]*export_rules[^`]*)`/;
+run_tool([ 'sh', '-c', $export ], '');
+my $exported = slurp_file("$dir/rules.json");
+$t->sql("SELECT mlcache.apply_rules('[]', prune => true)");
+like(run_tool([qw(psql -X -f deploy.sql)], $exported), qr/^fare:\{id\} \d+ pric/, 'the exported file can be deployed');
+
 my ($dump) = $guide =~ /^(pg_dump .*) shop/m;
 my ($schema) = run_command([ 'sh', '-c', qq{$dump "\$0"}, $t->node->connstr('postgres') ]);
 like($schema, qr/CREATE TABLE public.fare/, 'the dump for CI has the table');
