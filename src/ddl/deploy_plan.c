@@ -348,6 +348,7 @@ match_stored(List *listed, bool prune)
 {
 	List	   *sorted = sort_steps(listed);
 	Bitmapset  *renamed = mlc_renamed_rules();
+	Bitmapset  *moved = mlc_ended_with_former_names();
 	List	   *ended = mlc_ended_rules();
 	List	   *unlisted = NIL;
 	int			age = 0;
@@ -355,16 +356,15 @@ match_stored(List *listed, bool prune)
 	foreach_ptr(MlcFileEntry, stored, stored_entries())
 	{
 		MlcDeployStep *step = find_step(sorted, stored->identity);
-		const char *new_key = replaced_key(stored, renamed);
 
 		age++;
 		if (step)
 		{
 			compare_with_stored(step, stored, age);
-			step->keeps_column = new_key != NULL;
+			step->has_former_names = bms_is_member(stored->rule, renamed) || bms_is_member(stored->rule, moved);
 			continue;
 		}
-		step = new_step(prune || is_superseded(stored, new_key, ended, sorted) ? MLC_DEPLOY_DETACH : MLC_DEPLOY_EXTRA, stored);
+		step = new_step(prune || is_superseded(stored, replaced_key(stored, renamed), ended, sorted) ? MLC_DEPLOY_DETACH : MLC_DEPLOY_EXTRA, stored);
 		step->age = age;
 		unlisted = lappend(unlisted, step);
 	}
@@ -422,7 +422,7 @@ mlc_deploy_groups(List *steps)
 	list_sort(sorted, compare_patterns);
 	foreach_ptr(MlcDeployStep, step, sorted)
 	{
-		if (!mlc_deploy_step_changes(step) && !step->keeps_column)
+		if (!mlc_deploy_step_changes(step) && !step->has_former_names)
 			continue;
 		if (pattern == NULL || strcmp(pattern, step->entry->pattern) != 0)
 			groups = lappend(groups, NIL);

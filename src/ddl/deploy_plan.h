@@ -32,8 +32,8 @@ typedef struct MlcDeployStep
 	Bitmapset  *differing;		/* its fields */
 	ErrorData  *unfit;			/* why a kept loader or filter cannot be
 								 * parsed any more, or NULL */
-	bool		keeps_column;	/* the entry names a renamed column, although
-								 * a new one has its old name */
+	bool		has_former_names;	/* of its table or columns, which the
+									 * entry no longer uses */
 } MlcDeployStep;
 
 /*

@@ -4,6 +4,7 @@
  *	  The names that the columns of a rule had when it was attached.
  *
  * ddl/columns.c notes them in mlcache.rule_column when a column is renamed or dropped.
+ * A deploy of an entry with the present names removes them.
  *
  *-------------------------------------------------------------------------
  */
@@ -123,10 +124,9 @@ mlc_renamed_replaced_key(const MlcRule *rule)
 }
 
 void
-mlc_renamed_keep_key(const MlcRule *rule)
+mlc_renamed_forget_all(const MlcRule *rule)
 {
-	foreach_ptr(MlcRenamed, row, set_aside(rule))
-		mlc_renamed_forget(rule, row->written);
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.rule_column WHERE rule = %d", rule->id));
 	mlc_carrier_note(rule->id);
 }
 
@@ -137,7 +137,7 @@ mlc_renamed_rules(void)
 
 	if (!mlc_renamed_is_stored())
 		return NULL;
-	foreach_ptr(void, row, mlc_spi_run("SELECT rule FROM mlcache.rule_column WHERE present IS NOT NULL"))
+	foreach_ptr(void, row, mlc_spi_run("SELECT rule FROM mlcache.rule_column"))
 		ids = bms_add_member(ids, pg_strtoint32(((char **) row)[0]));
 	return ids;
 }

@@ -38,12 +38,14 @@ extern char *mlc_renamed_written_key(const MlcRule *rule);
 
 /*
  * If a column of the key or tag was renamed, and a new one has its name, returns the key or tag that
- * names the new one.  Otherwise NULL.  The second has the rule stay with the renamed column for good.
+ * names the new one.  Otherwise NULL.
  */
 extern char *mlc_renamed_replaced_key(const MlcRule *rule);
-extern void mlc_renamed_keep_key(const MlcRule *rule);
 
-/* The ids of the rules that have followed a renamed column. */
+/* Has the rule stay with its present columns, whichever get their former names. */
+extern void mlc_renamed_forget_all(const MlcRule *rule);
+
+/* The ids of the rules that have followed a renamed or dropped column. */
 extern Bitmapset *mlc_renamed_rules(void);
 
 #endif							/* MLC_DDL_RENAMED_H */

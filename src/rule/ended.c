@@ -8,7 +8,7 @@
  * tell too.  A query whose view is dropped is kept in mlcache.dropped_query.
  *
  * For the rules of tables, mlcache.attached_table has every name that the table has had.  Only
- * detach(), pruning and a successor remove those rows.  So however DDL takes a rule away, they are
+ * detach(), a deploy and a successor remove those rows.  So however DDL takes a rule away, they are
  * left without their rule, or with a name that another table has now.
  *
  * A rule with another action gets a row only when its table leaves a name, and takes its rows
@@ -30,6 +30,11 @@
 #define IS_GONE "NOT EXISTS (SELECT FROM mlcache.rule WHERE id = a.rule)"
 #define WITH_NAMESAKE " LEFT JOIN (pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace)" \
 	" ON (n.nspname, c.relname) = (a.schema_name, a.table_name) AND c.relkind IN ('r', 'p', 'f')"
+
+/* The rule of the row "a" exists, and its table has another name now. */
+#define IS_FORMER_NAME "EXISTS (SELECT FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation" \
+	" JOIN pg_namespace n ON n.oid = c.relnamespace" \
+	" WHERE r.id = a.rule AND (n.nspname, c.relname) <> (a.schema_name, a.table_name))"
 
 /* Pairs of a rule "a" and a later one "b" that has had its template on a table of the same name. */
 #define SUCCESSIONS "mlcache.attached_table a JOIN mlcache.attached_table b" \
@@ -139,6 +144,25 @@ mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table)
 		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT %d, %s, %s::name, %s::name"
 									" EXCEPT SELECT rule, key, schema_name, table_name FROM mlcache.attached_table",
 									rule->id, mlc_spi_text(rule->key), mlc_spi_text(schema), mlc_spi_text(table)));
+}
+
+Bitmapset *
+mlc_ended_with_former_names(void)
+{
+	Bitmapset  *ids = NULL;
+
+	if (!has_table("attached_table"))
+		return NULL;
+	foreach_ptr(void, row, mlc_spi_run("SELECT a.rule FROM mlcache.attached_table a WHERE " IS_FORMER_NAME))
+		ids = bms_add_member(ids, pg_strtoint32(((char **) row)[0]));
+	return ids;
+}
+
+void
+mlc_ended_forget_former_names(const MlcRule *rule)
+{
+	if (has_table("attached_table"))
+		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table a WHERE a.rule = %d AND " IS_FORMER_NAME, rule->id));
 }
 
 static void

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "model/rule.h"
+#include "nodes/bitmapset.h"
 #include "nodes/pg_list.h"
 
 #define MLC_ENDED_BROKEN "Until then, a change whose keys cannot be found deletes all keys of the template."
@@ -22,6 +23,10 @@ extern void mlc_ended_query(const MlcRule *rule);
 
 /* The table of a rule with any action has had this name until now. */
 extern void mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table);
+
+/* The ids of the rules whose tables have had other names.  The second forgets those names. */
+extern Bitmapset *mlc_ended_with_former_names(void);
+extern void mlc_ended_forget_former_names(const MlcRule *rule);
 
 /* The row of a rule is deleted, for whatever reason. */
 extern void mlc_ended_removed(const MlcRule *rule);

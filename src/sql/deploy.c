@@ -128,6 +128,19 @@ alter(const MlcDeployStep *step, bool is_query)
 					  is_query ? "reads" : "columns,loader,filter"));
 }
 
+/* The file names the rule as it is, so what takes one of its former names is something else. */
+static void
+forget_former_names(const MlcDeployStep *step)
+{
+	MlcRule    *rule = mlc_rule_read(step->stored->rule);
+
+	/* A migration may have changed the rule since the plan was made. */
+	if (rule == NULL || strcmp(rule->key, mlc_rule_file_name(step->entry)) != 0)
+		return;
+	mlc_renamed_forget_all(rule);
+	mlc_ended_forget_former_names(rule);
+}
+
 static void
 take_step(void *arg)
 {
@@ -140,13 +153,8 @@ take_step(void *arg)
 		call(is_query ? "detach_query" : "detach", arguments_of(step));
 	else if (step->change == MLC_DEPLOY_ALTER)
 		alter(step, is_query);
-	if (step->keeps_column)
-	{
-		MlcRule    *rule = mlc_rule_read(step->stored->rule);
-
-		if (rule)
-			mlc_renamed_keep_key(rule);
-	}
+	if (step->has_former_names)
+		forget_former_names(step);
 }
 
 /* The turn is a lock on a part of apply_rules(), which no statement can take. */
