@@ -410,7 +410,7 @@ mlc_rule_ddl_after(const MlcStatement *statement, bool toplevel, bool outermost)
 			mlc_ended_left_name(rule, statement->old_schema, statement->old_name);
 	}
 	if (IsA(node, RenameStmt) && ((RenameStmt *) node)->renameType == OBJECT_SCHEMA && mlc_rule_any())
-		mlc_ended_record_all();
+		mlc_ended_left_schema(((RenameStmt *) node)->subname, ((RenameStmt *) node)->newname);
 	if (IsA(node, AlterDatabaseSetStmt))
 		mlc_document_after_setting((AlterDatabaseSetStmt *) node);
 	if (IsA(node, RefreshMatViewStmt))

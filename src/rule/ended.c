@@ -64,13 +64,6 @@ mlc_ended_record(const MlcRule *rule)
 		add_names(psprintf("r.id = %d", rule->id));
 }
 
-void
-mlc_ended_record_all(void)
-{
-	if (has_table("attached_table"))
-		add_names("true");
-}
-
 static void
 record_table(Oid relid)
 {
@@ -144,6 +137,19 @@ mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table)
 		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT %d, %s, %s::name, %s::name"
 									" EXCEPT SELECT rule, key, schema_name, table_name FROM mlcache.attached_table",
 									rule->id, mlc_spi_text(rule->key), mlc_spi_text(schema), mlc_spi_text(table)));
+}
+
+void
+mlc_ended_left_schema(const char *was, const char *present)
+{
+	if (!has_table("attached_table"))
+		return;
+	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT r.id, coalesce(r.key, r.tag), %s::name, c.relname"
+								" FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation JOIN pg_namespace n ON n.oid = c.relnamespace"
+								" WHERE n.nspname = %s AND coalesce(r.loader, '') !~ '^" MLC_RULE_DOCUMENT "[0-9]+$'"
+								" EXCEPT SELECT rule, key, schema_name, table_name FROM mlcache.attached_table",
+								mlc_spi_text(was), mlc_spi_text(present)));
+	add_names("true");
 }
 
 Bitmapset *

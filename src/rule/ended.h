@@ -24,6 +24,9 @@ extern void mlc_ended_query(const MlcRule *rule);
 /* The table of a rule with any action has had this name until now. */
 extern void mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table);
 
+/* The same for all tables of a schema that has been renamed. */
+extern void mlc_ended_left_schema(const char *was, const char *present);
+
 /* The ids of the rules whose tables have had other names.  The second forgets those names. */
 extern Bitmapset *mlc_ended_with_former_names(void);
 extern void mlc_ended_forget_former_names(const MlcRule *rule);
@@ -31,9 +34,8 @@ extern void mlc_ended_forget_former_names(const MlcRule *rule);
 /* The row of a rule is deleted, for whatever reason. */
 extern void mlc_ended_removed(const MlcRule *rule);
 
-/* Record the current name of a restored rule's table, or those of all, if the rule deletes. */
+/* Records the current name of a restored rule's table, if the rule deletes. */
 extern void mlc_ended_record(const MlcRule *rule);
-extern void mlc_ended_record_all(void);
 
 /* A user has attached this template or altered its rule, or has detached these rules. */
 extern void mlc_ended_attached(const MlcRule *rule);
