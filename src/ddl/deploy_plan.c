@@ -193,20 +193,36 @@ has_older_sharer(const MlcDeployStep *extra, List *listed)
 	return false;
 }
 
-/* The oldest rule of a key loads it, and that must be one of the file. */
+/* Can the entry take over the keys of this rule, which the file lacks? */
+static bool
+can_replace(const MlcFileEntry *entry, const MlcFileEntry *extra)
+{
+	/* A release that is still running may store these keys itself. */
+	if (mlc_template_is_verbatim(extra->values[MLC_ENTRY_ACTION]))
+		return false;
+
+	/* Writes to these keys must go on working. */
+	return extra->values[MLC_ENTRY_MERGE] == NULL || entry->values[MLC_ENTRY_MERGE] != NULL;
+}
+
+/* The oldest rule of a key loads it, and that must be one of the file.  Another is detached or refused. */
 static void
-check_not_shadowed(const MlcFileEntry *entry, List *listed, List *unlisted)
+remove_shadows(const MlcFileEntry *entry, List *listed, List *unlisted, bool moves_keys)
 {
 	const char *key = entry->values[MLC_ENTRY_KEY];
 
 	CHECK_FOR_INTERRUPTS();
-	if (key == NULL || mlc_template_is_verbatim(entry->values[MLC_ENTRY_ACTION]))
+	if (key == NULL)
 		return;
 	foreach_ptr(MlcDeployStep, extra, unlisted)
 	{
 		if (extra->change != MLC_DEPLOY_EXTRA || strcmp(entry->pattern, extra->entry->pattern) != 0)
 			continue;
-		if (!has_older_sharer(extra, listed))
+		if (has_older_sharer(extra, listed))
+			continue;
+		if (moves_keys && can_replace(entry, extra->entry))
+			extra->change = MLC_DEPLOY_DETACH;
+		else if (!mlc_template_is_verbatim(entry->values[MLC_ENTRY_ACTION]))
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("entry %d, field \"key\": a rule that is not in the file would load '%s' from \"%s\"",
@@ -373,7 +389,7 @@ match_stored(List *listed, bool prune)
 
 /* Rules that the file lacks come first, since detaching frees their templates. */
 List *
-mlc_deploy_plan(Jsonb *file, bool prune)
+mlc_deploy_plan(Jsonb *file, bool prune, bool moves_keys)
 {
 	List	   *listed = NIL;
 	List	   *unlisted;
@@ -393,7 +409,7 @@ mlc_deploy_plan(Jsonb *file, bool prune)
 	foreach_ptr(MlcDeployStep, step, listed)
 	{
 		if (step->stored == NULL)
-			check_not_shadowed(step->entry, listed, unlisted);
+			remove_shadows(step->entry, listed, unlisted, moves_keys);
 	}
 	steps = list_concat(list_concat(unlisted, renewed), listed);
 	check_steps(steps);

@@ -39,8 +39,9 @@ typedef struct MlcDeployStep
 /*
  * Returns a step for each entry of the file, and for each other rule of the current role, in the order
  * in which they are to be taken.  Raises an error for a mistake in the file.  Keeps no lock on a table.
+ * With moves_keys, a new entry replaces a rule that the file lacks and that would load its keys.
  */
-extern List *mlc_deploy_plan(Jsonb *file, bool prune);
+extern List *mlc_deploy_plan(Jsonb *file, bool prune, bool moves_keys);
 
 /* Does the step change a rule? */
 static inline bool

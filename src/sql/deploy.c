@@ -182,7 +182,7 @@ plan_and_apply(void *arg)
 {
 	Deploy	   *deploy = arg;
 
-	deploy->steps = mlc_deploy_plan(deploy->file, deploy->prune);
+	deploy->steps = mlc_deploy_plan(deploy->file, deploy->prune, false);
 	foreach_ptr(MlcDeployStep, step, deploy->steps)
 		mlc_rule_file_run(step->entry, take_step, step);
 	if (deploy->prune)
@@ -249,7 +249,7 @@ mlc_sql_apply_rules(PG_FUNCTION_ARGS)
 	deploy.file = PG_ARGISNULL(0) ? NULL : PG_GETARG_JSONB_P(0);
 	deploy.prune = PG_GETARG_BOOL(1);
 	if (PG_GETARG_BOOL(2))
-		deploy.steps = mlc_deploy_plan(deploy.file, deploy.prune);
+		deploy.steps = mlc_deploy_plan(deploy.file, deploy.prune, false);
 	else
 		apply_in_turn(&deploy);
 	mlc_deploy_warn(deploy.steps);
@@ -399,7 +399,7 @@ mlc_sql_deploy_rules(PG_FUNCTION_ARGS)
 	deploy.prune = PG_GETARG_BOOL(1);
 	commit();
 	take_turn(&turn, true);
-	deploy.steps = mlc_deploy_plan(deploy.file, deploy.prune);
+	deploy.steps = mlc_deploy_plan(deploy.file, deploy.prune, true);
 	mlc_deploy_warn(deploy.steps);
 	commit();
 	deploy_steps(&deploy);
