@@ -147,6 +147,9 @@ take_step(void *arg)
 	const MlcDeployStep *step = arg;
 	bool		is_query = step->entry->values[MLC_ENTRY_QUERY] != NULL;
 
+	/* A migration can make two rules equal, and then one call detaches both. */
+	if (step->change == MLC_DEPLOY_DETACH && !mlc_rule_exists(step->entry->rule))
+		return;
 	if (step->change == MLC_DEPLOY_ATTACH)
 		call(is_query ? "attach_query" : "attach", arguments_of(step));
 	else if (step->change == MLC_DEPLOY_DETACH)
