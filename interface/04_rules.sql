@@ -37,6 +37,9 @@ SELECT id, relation, key, action, consistency, capture,
 FROM mlcache.rule
 WHERE id OPERATOR(pg_catalog.>) 0
 	AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document)
+	-- A query that is left to the monitor has a temporary source, which source_rules lacks.
+	AND (key OPERATOR(pg_catalog.=) '#' AND loader OPERATOR(pg_catalog.~) '^-- document [0-9]+$'
+		AND id OPERATOR(pg_catalog.<>) ALL (SELECT rule FROM mlcache.document)) IS NOT TRUE
 	AND ((SELECT mlcache.shows_all('rules'))
 		OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
 			WHERE oid OPERATOR(pg_catalog.=) relation::oid));

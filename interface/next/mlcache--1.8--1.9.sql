@@ -41,6 +41,22 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.wait_applied(text, interval)
 IS 'waits until every commit up to the version, by default this session''s last, has reached all servers. Returns false on a timeout. A NULL timeout means no limit';
 
+CREATE OR REPLACE VIEW mlcache.rules WITH (security_barrier) AS
+SELECT id, relation, key, action, consistency, capture,
+	   ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl,
+	   negative_ttl OPERATOR(pg_catalog.*) interval '1 ms' AS negative_ttl,
+	   columns, loader, filter, on_unreachable, servers, tag,
+	   stale OPERATOR(pg_catalog.*) interval '1 ms' AS stale
+FROM mlcache.rule
+WHERE id OPERATOR(pg_catalog.>) 0
+	AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document)
+	-- A query that is left to the monitor has a temporary source, which source_rules lacks.
+	AND (key OPERATOR(pg_catalog.=) '#' AND loader OPERATOR(pg_catalog.~) '^-- document [0-9]+$'
+		AND id OPERATOR(pg_catalog.<>) ALL (SELECT rule FROM mlcache.document)) IS NOT TRUE
+	AND ((SELECT mlcache.shows_all('rules'))
+		OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
+			WHERE oid OPERATOR(pg_catalog.=) relation::oid));
+
 CREATE OR REPLACE VIEW mlcache.rule_entries WITH (security_barrier) AS
 SELECT r.id, r.relation, pg_catalog.jsonb_strip_nulls(pg_catalog.jsonb_build_object(
 		'relation', CASE WHEN d.rule IS NULL THEN r.relation END,
