@@ -326,11 +326,16 @@ suggest_delete(const TakeoverSample *sample)
 static void
 hold(const MlcRule *rule, const TakeoverSample *sample)
 {
+	char	   *detail = mlc_unconfirmed_detail(sample->reason);
+
+	mlc_lineage_load();
+	if (mlc_lineage_is_for_tests() && has_text(sample))
+		detail = psprintf("%s In a test database all purges of this rule are held back, so its keys stay after TRUNCATE.", sample->reason);
 	mlc_unconfirmed_set(rule->id, sample->server->servername, sample->reason);
 	ereport(WARNING,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("%s", sample->message),
-			 errdetail("%s", mlc_unconfirmed_detail(sample->reason)),
+			 errdetail("%s", detail),
 			 errhint("%s", mlc_unconfirmed_advice(rule->key))));
 }
 

@@ -41,6 +41,7 @@
 #include "redis/calls_deliver.h"
 #include "redis/calls_state.h"
 #include "redis/cluster.h"
+#include "redis/lineage.h"
 #include "utils/memutils.h"
 
 #define KEYS_A_CALL 500			/* of mlc_remove */
@@ -247,6 +248,16 @@ remember(MlcTarget *target, List *rules, bool only)
 	return mlc_target_call(target, mlc_call_templates(target->server->ns, only, false, templates)) != NULL;
 }
 
+/*
+ * A test database holds a template with a text where any other database refuses it.  The keys may be
+ * those of a database that has no rules yet, and so no claim.
+ */
+static bool
+holds_every_purge(const MlcRelayRule *rule)
+{
+	return mlc_lineage_is_for_tests() && rule->template && mlc_keytype_has_text(rule->template);
+}
+
 /* A server remembers no rule that is held, so that leaving it takes none of those keys. */
 static List *
 rules_with_keys(const MlcTarget *target, bool spares_held)
@@ -258,7 +269,7 @@ rules_with_keys(const MlcTarget *target, bool spares_held)
 		/* On a server that it does not name, such keys are somebody else's. */
 		if (mlc_rulebook_deletes(rule) && !mlc_rulebook_names(rule, target->server->serverid))
 			continue;
-		if (spares_held && mlc_rulebook_is_held(rule, target->server->serverid))
+		if ((spares_held || holds_every_purge(rule)) && mlc_rulebook_is_held(rule, target->server->serverid))
 			continue;
 		if (rule->template && !rule->gone)
 			rules = lappend(rules, rule);
@@ -405,7 +416,7 @@ mlc_purge_is_held(const MlcBatchEvent *purge, Oid server)
 	bool		is_unchecked;
 	bool		entered;
 
-	if (!mlc_rulebook_deletes(rule) || !(is_early || is_first_or_last))
+	if (!mlc_rulebook_deletes(rule) || !(is_early || is_first_or_last || holds_every_purge(rule)))
 		return false;
 	entered = mlc_catalogs_enter();
 	mlc_rulebook_read_holds(rule);

@@ -40,7 +40,7 @@ extern bool mlc_purge_all(MlcTarget *target, bool spares_held);
 
 /*
  * Is it the first or last purge of a rule that is not confirmed on this server, or one from before
- * the rule had the server?  Reads the catalogs.
+ * the rule had the server?  A test database holds any purge of such a rule with a text.  Reads the catalogs.
  */
 extern bool mlc_purge_is_held(const MlcBatchEvent *purge, Oid server);
 
