@@ -219,6 +219,75 @@ $writer->run('ALTER FUNCTION f RENAME TO h; COMMIT');
 is($t->sql($drifted), 'l:{id} l:{id}', 'it reports a text that no longer fits');
 like($t->messages(deploy(\@file)), qr/^[^\n]*WARNING:  entry 1 .* does not fit the schema(?!.*ERROR)/s, '...which a deploy keeps, with a warning');
 
+$app->run('CREATE SCHEMA live CREATE TABLE d (id int PRIMARY KEY, n int); CREATE SCHEMA next CREATE TABLE d (LIKE live.d INCLUDING ALL)');
+@file = map { +{ relation => 'live.d', $_ => 'd:{id}' } } qw(key tag);
+$app->run($_) for deploy(\@file, 'prune'), 'INSERT INTO next.d VALUES (1, 8); ALTER SCHEMA live RENAME TO former';
+is($t->sql($drifted), '', 'a renamed schema is no finding');
+$app->run('ALTER SCHEMA next RENAME TO live');
+is($t->sql($drifted), 'd:{id} d:{id}', '...but a swapped one is');
+is($app->error_of(deploy(\@file)) . $t->sql($drifted) . read_key('d:1'), '{"id":1,"n":8}', '...and the same file mends it');
+
+# ---------- names that the file has given up ----------
+
+my $findings = "SELECT count(*) FROM mlcache.health() WHERE finding ~ '^rule'";
+
+for ([ invalidate => 'CALL mlcache.deploy_rules' ], [ delete => 'SELECT mlcache.apply_rules' ])
+{
+	my ($action, $call) = @$_;
+	my $edited = encode_json([ { relation => 'person', key => 'u:{login}', action => $action } ]);
+
+	$app->run('CREATE TABLE account (name int PRIMARY KEY, nick int)');
+	$app->run(deploy([ { relation => 'account', key => 'u:{name}', action => $action } ], 'prune'));
+	$app->run($_) for 'ALTER TABLE account RENAME name TO login; ALTER TABLE account RENAME TO person', "$call('$edited')";
+	$app->run('ALTER TABLE person RENAME nick TO name; CREATE TABLE account ()');
+	is($t->sql($rules), 'u:{login}', "$action: a key stays with the column that the file names");
+	is($t->sql($findings), 0, "...and the table's former name is free");
+	$app->run('DROP TABLE account; ALTER TABLE person RENAME TO account; CREATE TABLE person ()');
+	is($t->sql($findings), 1, '...but its present one is not');
+	$app->run($_) for deploy([], 'prune'), 'DROP TABLE account, person';
+}
+
+# ---------- a key gets another source ----------
+
+my %moved = (key => 'm:{id}', shape => 'value');
+my $deleting = { relation => 'c', key => 'm:{n}', action => 'delete' };
+
+$app->run(deploy([ $on_a, { relation => 'a', key => 'm:{id}' } ]));
+for ([ 'a query', { %moved, query => 'SELECT 11 FROM a WHERE id = {id}' }, 11 ],
+	[ 'another parameter', { %moved, key => 'm:{i}', query => 'SELECT 12 FROM a WHERE id = {i}' }, 12 ],
+	[ 'a table', { relation => 'c', key => 'm:{id}', loader => 'SELECT $1 + 12' }, 13 ],
+	[ 'another column', { relation => 'c', key => 'm:{n}', loader => 'SELECT $1 + 13' }, 14 ])
+{
+	my ($what, $entry, $value) = @$_;
+
+	is($app->error_of(deploy([$entry])) . read_key('m:1') . $t->sql($rules), "${value}a:{id} $entry->{key}", "a key moves to $what without prune");
+}
+is($app->error_of(deploy([ +{ %$deleting, relation => 'a' } ])), '', '...or to a rule that deletes');
+$app->run(deploy([ $deleting ], 'prune'));
+like($app->error_of(deploy([ { relation => 'a', key => 'm:{id}' } ])), qr/not in the file/, 'a rule that deletes is not replaced');
+
+my $merging = { relation => 'c', key => 'm:{id}', merge => { n => 'sum' } };
+
+$app->run(deploy([$merging], 'prune'));
+like($app->error_of(deploy([ { relation => 'a', key => 'm:{id}' } ])), qr/not in the file/, 'nor is one that merges');
+$app->run('DROP TABLE old_c; ' . swap('c', 6));
+is($app->error_of(deploy([$merging])) . $t->sql($drifted), '', '...unless the entry merges too');
+
+# ---------- rules that the file never had ----------
+
+$app->run('CREATE TABLE e (slug int, slug2 int)');
+$app->run(deploy([ map { +{ relation => 'e', key => "e:{$_}", action => 'delete' } } qw(slug slug2) ], 'prune'));
+$app->run('ALTER TABLE e DROP slug; ALTER TABLE e RENAME slug2 TO slug');
+is($app->error_of(deploy([], 'prune')) . $t->sql($rules), '', 'prune detaches two rules that a migration has made equal');
+$app->run('DROP TABLE e');
+
+$app->run($_) for 'CREATE VIEW v AS SELECT id, n FROM a', deploy([ { key => 'v:{id}', query => 'SELECT n FROM v WHERE id = {id}' } ]);
+$writer->run('BEGIN; UPDATE b SET n = n');
+$app->run('CREATE OR REPLACE VIEW v AS SELECT id, n FROM b');
+is($t->sql("SELECT count(*) FROM mlcache.rule WHERE key = '#'"), 1, 'a query is left to the monitor');
+is($t->sql($rules), 'v:{id}', '...and its temporary source is no rule');
+$writer->run('COMMIT');
+
 # ---------- a test database ----------
 
 my $hook = { relation => 'hook', key => 'hook:{path}', action => 'delete' };
@@ -240,6 +309,23 @@ is($ci->error_of(deploy([$hook])), '', 'a test database takes the rule');
 $ci->run("INSERT INTO hook VALUES ('a')");
 is($ci->run('SELECT mlcache.wait_applied(timeout => $$60 s$$)'), 't', 'wait_applied() needs no version');
 is($t->present(@cached), join(',', @cached), "...and the other's keys stay");
+
+# No database has a rule for these keys yet.
+@cached = map { "early:$_" } qw(a b c d);
+$app->run(deploy([], 'prune'));
+$ci->run($_) for deploy([], 'prune'), 'DELETE FROM hook';
+$t->put(@cached);
+$ci->run(deploy([ +{ %$hook, key => 'early:{path}' } ]));
+$t->wait_for('the test database to delete a key', sub {
+	$t->put('early:own');
+	$ci->run($_) for "INSERT INTO hook VALUES ('own'); DELETE FROM hook", 'SELECT mlcache.wait_applied()';
+	return $t->present('early:own') eq '';
+});
+$ci->run($_) for 'TRUNCATE hook', 'SELECT mlcache.wait_applied(timeout => $$60 s$$)';
+is($t->present(@cached), join(',', @cached), 'TRUNCATE in a test database spares the keys of an unconfirmed text template');
+$ci->run("SELECT mlcache.confirm('early:{path}')");
+$ci->run('SELECT mlcache.wait_applied(timeout => $$60 s$$)');
+is($t->present(@cached), '', '...until it is confirmed');
 
 $t->stop;
 done_testing();
