@@ -16,6 +16,11 @@
 #error "mlcache needs PostgreSQL 15 or later"
 #endif
 
+/* Internals that have changed may still compile, and then make a cache stale. */
+#if PG_VERSION_NUM >= 200000 && !defined(MLC_PORTING)
+#error "mlcache supports PostgreSQL 15 to 19. To port it, check the internals that src/README.md lists, and build with COPT=-DMLC_PORTING"
+#endif
+
 #include "catalog/pg_class.h"
 #include "catalog/pg_foreign_server.h"
 #include "catalog/pg_namespace.h"
