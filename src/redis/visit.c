@@ -142,6 +142,9 @@ store(const MlcServer *server, const MlcVisit *visit, MlcVisitNote kind, const c
 	StringInfo	content = makeStringInfo();
 	ListCell   *lc;
 
+	/* take_over() writes a server's record while the relay writes others. */
+	char	   *temporary = psprintf(MLC_DATA_DIRECTORY "/%u-%u.tmp", MyDatabaseId, server->serverid);
+
 	add_text(content, server->name);
 	foreach(lc, server->settings)
 	{
@@ -160,7 +163,7 @@ store(const MlcServer *server, const MlcVisit *visit, MlcVisitNote kind, const c
 		add_text(content, text);
 	}
 	if (old->len != content->len || memcmp(old->data, content->data, old->len) != 0)
-		mlc_datafile_write(path_of(visit), psprintf(MLC_DATA_DIRECTORY "/%u.tmp", MyDatabaseId), content);
+		mlc_datafile_write(path_of(visit), temporary, content);
 }
 
 void

@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #include "commit/xact.h"
+#include "delivery/deliver/joining.h"
 #include "fmgr.h"
 #include "foreign/foreign.h"
 #include "http/listing.h"
@@ -67,8 +68,10 @@ adopt_cluster(const MlcServer *server, char **error)
 
 	any.members_key = 0;
 	map = mlc_cluster_ask(&any, NULL, NULL, error, NULL);
-	if (map)
-		mlc_cluster_adopt(&server->options, map);
+	if (map == NULL)
+		return NULL;
+	mlc_joining_note_loss(server);
+	mlc_cluster_adopt(&server->options, map);
 	return map;
 }
 

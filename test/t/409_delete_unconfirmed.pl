@@ -54,6 +54,9 @@ $t->wait_for('the pause', sub { $t->sql('SELECT state FROM mlcache.stat_servers'
 lose_state(2);
 $t->sql("SELECT mlcache.resume('redis')");
 is(logins() . $t->present('session:2'), $all, 'a lost state costs only the keys of changed rows');
+$t->put('session:2');
+lose_state(20);
+is(logins() . $t->present('session:2'), $all, '...among them those that were delivered within the redelivery window');
 $t->without_relay(sub { lose_state(3) });
 is(logins() . $t->present('session:3'), $all, '...also under a new relay');
 $t->without_relay(sub { lose_state(4); $t->sql('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots') });
@@ -99,6 +102,46 @@ is(lose_changes(6, \&give_up), '', '...or has given the server up');
 $t->put(@logins);
 $t->without_relay(sub { lose_state(7) });
 is(logins() . $t->present('session:7'), $all, 'a loss costs them only once');
+
+# Another process may have been in use for longer than the slot reaches back.
+$redis->command(qw(ACL SETUSER default -fcall));
+$redis->command('DEL', 'mlc:state:' . $t->ns);
+$redis->command('SAVE');
+$redis->stop;
+$redis->start;
+$t->wait_for('a state', \&has_state);
+is(logins(), '', 'another Redis without a state loses them');
+
+# The purge after a lost state fails until this has happened.
+sub cut_off_purge
+{
+	my ($id, $meanwhile) = @_;
+	my $position = $t->log_position;
+
+	$t->put(@logins);
+	$redis->command(qw(ACL SETUSER default -scan));
+	lose_state($id);
+	$t->wait_for('a second attempt', sub { $t->count_log(qr/is purged/, $position) > 1 });
+	$meanwhile->();
+	$redis->command(qw(ACL SETUSER default +scan));
+	$t->wait_armed('redis');
+	return logins() . $t->present("session:$id");
+}
+
+sub give_up_at_once
+{
+	my $position = $t->log_position;
+
+	$t->set_conf('mlcache.slot_max_retained = 0');
+	$t->wait_for('the warning', sub { $t->count_log(qr/is given up/, $position) });
+	$t->set_conf('mlcache.slot_max_retained = -1');
+	return;
+}
+
+is(cut_off_purge(8, sub { }), $all, 'a purge that is cut off still spares them');
+is(cut_off_purge(9, \&give_up_at_once), '', '...unless the server is given up meanwhile');
+is(cut_off_purge(10, sub { $t->sql('TRUNCATE session') }), '', '...or the table is truncated');
+$t->put(@logins);
 $t->sql('ALTER SERVER redis RENAME TO cache');
 is(findings(), 1, 'the hold follows a rename');
 $t->sql('ALTER SERVER cache RENAME TO redis');

@@ -65,7 +65,7 @@ struct MlcArming
 	int64		requested_at;
 	bool		copies_overdue;
 	MlcWithholding withholding;
-	MlcPurgeKind purge_kind;	/* of the last purge that was begun */
+	MlcPurgeKind purge_kind;	/* of the purge that was begun and is not over */
 	bool		was_slow;		/* it was dropped for that, and has not been
 								 * live since */
 };
@@ -100,14 +100,16 @@ empty_and_begin(MlcTarget *target, MlcVersion applied)
 {
 	/* The masters of a cluster go live in one turn (delivery/relay/upkeep.c). */
 	bool		awaits_others = target->server->options.nseeds > 0 && mlc_arming_is_scanning(target);
+	bool		spares_held = target->arming->purge_kind != MLC_PURGED_AGAIN;
 
 	if (!MLC_FAULT_SKIP("relay-purge") &&
-		(!mlc_purge_all(target, mlc_joining_is_pending(target, false)) || awaits_others))
+		(!mlc_purge_all(target, spares_held) || awaits_others))
 		return false;
 	memset(&target->emptying, 0, sizeof(MlcEmptying));
 	if (!begin(target, mlc_frontier_new_nonce(), applied))
 		return false;
 	mlc_joining_end(target);
+	target->arming->purge_kind = MLC_NOT_PURGED;
 	target->stat->purges++;
 	return true;
 }
@@ -121,7 +123,7 @@ start_over(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKi
 			(errmsg("mlcache: server \"%s\" is purged", target->label),
 			 errdetail("%s", reason)));
 	target->arming->purge_kind = kind;
-	if (kind != MLC_PURGED_AGAIN)
+	if (kind == MLC_PURGED_FIRST)
 		mlc_joining_begin(target);
 	mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
 	if (!mlc_target_call(target, mlc_call_disarm(target->server->ns, nonce, system_identifier())) ||
@@ -425,8 +427,11 @@ is_too_slow_to_catch_up(const MlcTarget *target, MlcVersion applied)
  * known to be lost, since they cannot be decoded again.
  */
 static bool
-find_undelivered(MlcTarget *target, MlcStateAnswer *state, bool is_resumed, MlcVersion *from)
+find_undelivered(MlcTarget *target, MlcStateAnswer *state, bool is_first, MlcVersion *from)
 {
+	bool		was_in_doubt = target->arming->purge_kind == MLC_PURGED_IN_DOUBT;
+	bool		is_resumed = is_first || (was_in_doubt && state->applied[0] == '\0');
+
 	if (gap(state, from) == NULL)
 		return true;
 
@@ -438,15 +443,12 @@ find_undelivered(MlcTarget *target, MlcStateAnswer *state, bool is_resumed, MlcV
 		return false;
 	if (target->state == MLC_TARGET_GIVEN_UP)
 		return false;
-	if (target->frontier->applied.lsn != InvalidXLogRecPtr)
-	{
-		*from = target->frontier->applied;
-		return from->lsn >= mlc_slot_confirmed();
-	}
 
 	/* A slot that came along at a promotion gives nothing from before it. */
 	if (mlc_slot_confirmed() < mlc_decode_timeline_begin())
 		return false;
+
+	/* The frontier may tell of another Redis than this one. */
 	from->tli = mlc_intake_position().tli;
 	from->lsn = mlc_slot_confirmed();
 	return mlc_joining_slot_has_all(target->server);

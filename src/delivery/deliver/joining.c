@@ -5,8 +5,7 @@
  *
  * A first purge follows no change of rows, so it spares the rules that are not confirmed
  * (rule/unconfirmed.c).  One that stands in for lost changes spares nothing.  Redis cannot tell
- * the two apart, since it has no state in either case.  A later purge without a known loss is
- * noted as a first one, so that it still spares those rules after it was cut off.
+ * the two apart, since it has no state in either case.
  *
  * The fact is the note in the record of the server (redis/visit.c): the end of WAL at the server's
  * first purge, and then each target's address behind a '+' if its own is over, or a '-' if not.

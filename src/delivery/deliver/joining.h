@@ -25,7 +25,10 @@ extern void mlc_joining_end(MlcTarget *target);
 /* Is the slot known to have all changes that any target of the server lacks? */
 extern bool mlc_joining_slot_has_all(const MlcServer *server);
 
-/* That ends.  Call it before the slot moves on without a target, or is made anew. */
+/*
+ * That ends.  Call it before the slot moves on without a target, or is made anew.  Call it also
+ * before another Redis takes the server's place, since that may have been in use beside the old one.
+ */
 extern void mlc_joining_note_loss(const MlcServer *server);
 extern void mlc_joining_note_loss_for_all(void);
 

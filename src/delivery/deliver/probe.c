@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "delivery/deliver/joining.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/probe.h"
 #include "delivery/deliver/tenure.h"
@@ -55,6 +56,8 @@ mlc_probe_identify(MlcTarget *target)
 	if ((reply = mlc_target_call(target, mlc_endpoint_question())) == NULL)
 		return false;
 	process = mlc_endpoint_answer(reply);
+	if (target->stat->process != 0 && target->stat->process != process)
+		mlc_joining_note_loss(target->server);
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	target->stat->process = process;
 	LWLockRelease(mlc_shared->lock);
