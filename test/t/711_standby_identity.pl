@@ -168,6 +168,18 @@ still_waits('...also for those that 1.8 has known');
 $standby->start;
 join_as('known', '', $there);
 nothing_waits('...until they are back');
+
+leave();
+$t->without_relay(
+	sub {
+		$t->sql('ALTER SYSTEM SET max_slot_wal_keep_size = 0; SELECT pg_reload_conf()');
+		$t->wait_for('the loss of the slot', sub {
+			$t->sql("SELECT pg_logical_emit_message(true, 'filler', ''); SELECT pg_switch_wal(); CHECKPOINT");
+			return $t->sql("SELECT wal_status FROM pg_replication_slots WHERE slot_type = 'logical'") eq 'lost';
+		});
+		$t->sql('ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf()');
+	});
+still_waits('a slot that is made anew does not forget a standby that is away');
 $t->stop;
 
 done_testing();

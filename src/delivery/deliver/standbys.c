@@ -17,8 +17,8 @@
 #include "postgres.h"
 
 #include <netdb.h>
-#include <sys/stat.h>
 
+#include "access/timeline.h"
 #include "access/xlog.h"
 #include "base/clock.h"
 #include "base/compat.h"
@@ -68,6 +68,7 @@ typedef struct Standby
 } Standby;
 
 static List *standbys = NIL;
+static bool has_file = false;
 
 static Standby *
 add_standby(const StandbyIdentity *identity, int64 now)
@@ -92,13 +93,9 @@ file_path(void)
 static bool
 owns_file_of_1_8(void)
 {
-	char	   *history = psprintf("pg_wal/%08X.history", GetWALInsertionTimeLine());
-	struct stat written;
-	struct stat promoted;
+	TimeLineID	present = GetWALInsertionTimeLine();
 
-	if (stat(FILE_OF_1_8, &written) != 0)
-		return false;
-	return stat(history, &promoted) != 0 || promoted.st_mtime < written.st_mtime;
+	return tliOfPointInHistory(mlc_slot_confirmed(), readTimeLineHistory(present)) == present;
 }
 
 static void
@@ -124,27 +121,20 @@ load_standbys_of_1_8(int64 now)
 	FreeFile(file);
 }
 
-static void
-load_standbys(int64 now)
+void
+mlc_standbys_load(void)
 {
 	FILE	   *file = AllocateFile(file_path(), PG_BINARY_R);
 	StandbyIdentity identity;
 
 	if (file == NULL)
-	{
-		/*
-		 * The file of 1.8 stays for other databases.  Ours keeps us from
-		 * reading it again.
-		 */
-		load_standbys_of_1_8(now);
-		mlc_standbys_save();
 		return;
-	}
+	has_file = true;
 	while (fread(&identity, sizeof(identity), 1, file) == 1)
 	{
 		NameStr(identity.slot)[NAMEDATALEN - 1] = NameStr(identity.name)[NAMEDATALEN - 1] = '\0';
 		identity.address[ADDRESS_LEN - 1] = '\0';
-		(void) add_standby(&identity, now);
+		(void) add_standby(&identity, 0);
 	}
 	FreeFile(file);
 }
@@ -161,6 +151,21 @@ mlc_standbys_save(void)
 		is_written = is_written && fwrite(&standby->identity, sizeof(StandbyIdentity), 1, file) == 1;
 	if (file == NULL || FreeFile(file) != 0 || !is_written || rename(temporary, path) != 0)
 		ereport(LOG, (errcode_for_file_access(), errmsg("mlcache: could not write file \"%s\": %m", path)));
+	has_file = true;
+}
+
+/* The stored standbys count as having just left. */
+static void
+begin_looking(int64 now)
+{
+	foreach_ptr(Standby, standby, standbys)
+		standby->joined_at = standby->seen_at = standby->goal_at = now;
+	if (has_file)
+		return;
+
+	/* The file of 1.8 stays for other databases.  Ours marks it as read. */
+	load_standbys_of_1_8(now);
+	mlc_standbys_save();
 }
 
 /* Returns false if the sender has ended. */
@@ -323,13 +328,13 @@ measure_lag(Standby *standby, XLogRecPtr decoded, int64 now)
 XLogRecPtr
 mlc_standbys_replayed(XLogRecPtr decoded)
 {
-	static bool is_loaded = false;
+	static bool has_looked = false;
 	int64		now = mlc_clock_ms();
 	XLogRecPtr	lowest = PG_UINT64_MAX;
 
-	if (!is_loaded)
-		load_standbys(now);
-	is_loaded = true;
+	if (!has_looked)
+		begin_looking(now);
+	has_looked = true;
 	note_departures(decoded, now);
 	for (int i = 0; i < max_wal_senders; i++)
 	{

@@ -19,6 +19,9 @@
  */
 extern XLogRecPtr mlc_standbys_replayed(XLogRecPtr decoded);
 
+/* Reads the standbys from the slot's directory.  Call it once, before a lost slot is dropped. */
+extern void mlc_standbys_load(void);
+
 /* Writes the standbys that we know into the slot's directory.  Call it when the slot was made anew. */
 extern void mlc_standbys_save(void);
 

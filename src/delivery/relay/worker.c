@@ -276,6 +276,7 @@ start(void)
 
 	MLC_FAULT("relay-before-slot");
 	mlc_slot_check_deaths();
+	mlc_standbys_load();
 	if (mlc_slot_acquire(mlc_joining_note_loss_for_all))
 	{
 		mlc_standbys_save();
