@@ -1,5 +1,5 @@
 # A deletion that waits for a late reader costs neither the slot nor the removal of dead catalog
-# rows.  It goes once, when the reader is done, whatever happens meanwhile.
+# rows.  It goes once, when the reader is done.  A relay that has lost it says so, and purges nothing.
 use strict;
 use warnings;
 use FindBin;
@@ -167,20 +167,19 @@ is_released($reader, 'while the slot creeps on behind dead rows, a deletion');
 
 $t->delays('10min');
 $t->apply($update);
-$t->put(@pages);
 kill_rows(2200);
-wait_until_passed();
-reset_connections($t->redis);
+$t->put('page:unchanged');
+$t->without_relay('SELECT');
+$t->wait_armed;
+$t->put(@pages);
 $t->delays('20ms');
 $t->quiesce;
-is($t->present(@pages), '', 'a long delay lets go of the slot too, and loses no deletion');
+is($t->present(@pages, 'page:unchanged'), 'page:unchanged', 'a deletion that waits only for its delay survives the relay');
 
 # ---------- faults after the slot has passed ----------
 
 is(left_after($update, sub { reset_connections($t->redis) }), 'page:unchanged', 'a new connection loses no deletion, and costs no purge');
 is(left_after($update, \&refuse_last_deletion), 'page:unchanged', '...even if the deletion itself has failed');
-is(left_after($update, sub { $t->without_relay('SELECT'); 0 }), '', 'a new relay purges instead');
-is(left_after($update, sub { $t->apply("ALTER SERVER redis OPTIONS (ADD stream '0')"); 0 }), '', '...and so does a server with new options');
 
 # ---------- WAL ----------
 
@@ -206,6 +205,8 @@ for my $setting ('max_slot_wal_keep_size', 'mlcache.slot_max_retained')
 	limit($setting, 'DEFAULT');
 }
 is(found(), '', 'none of that is a finding');
+like(left_after($update, sub { $t->apply("ALTER SERVER redis OPTIONS (ADD stream '0')"); 0 }), qr/page:unchanged/, 'new options purge nothing');
+like(found(), qr/have been dropped/, '...and health() tells of the deletions that they have cost');
 
 # ---------- a hot key ----------
 
@@ -237,7 +238,8 @@ $reader->quit;
 $t->quiesce;
 is($t->present(@pages), '', '...and gets the last deletion');
 is(left_after($update, sub { reset_connections($t->redis->masters) }), 'page:unchanged', '...also over new connections');
-is(left_after($update, sub { $t->without_relay('SELECT'); 0 }), '', '...or a purge from a new relay');
+like(left_after($update, sub { $t->without_relay('SELECT'); 0 }), qr/page:unchanged/, 'a new relay purges nothing');
+like(found(), qr/have been dropped/, '...and tells of the deletions that it lacks');
 $t->stop;
 
 done_testing();

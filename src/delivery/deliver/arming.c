@@ -296,10 +296,7 @@ discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
 	if (from.tli == MLC_REPEAT_LOST_KEYS)
 		target->frontier->has_lost_keys = true;
 
-	/*
-	 * Where the slot has passed only repetitions, memory or a purge makes up
-	 * for them.
-	 */
+	/* Where the slot has passed only held deletions, memory may have them. */
 	if (from.lsn < mlc_slot_confirmed() && mlc_slot_confirmed() <= applied.lsn)
 	{
 		target->frontier->has_lost_keys |= target->state == MLC_TARGET_GIVEN_UP;

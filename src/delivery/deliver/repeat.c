@@ -18,10 +18,11 @@
  * position moves only when all that was sent has been answered, and it reaches a replica
  * behind the deletions.  So keys can be passed over while their target is down.
  *
- * A batch that waits long must cost neither the slot nor the removal of dead catalog rows.  Before
+ * A held batch must cost neither the slot nor the removal of dead catalog rows.  Before
  * it would, it is released: the slot may pass it, though "pending" does not.  Only memory has its
  * keys then, so it stays there until Redis has a later "pending".  If a target connects with a
- * "pending" that neither the slot nor memory reaches back to, a purge stands in.
+ * "pending" that neither the slot nor memory reaches back to, the timed deletions were the last, and
+ * health() says so.  A purge in their place would empty the cache at an ordinary restart.
  *
  *-------------------------------------------------------------------------
  */
@@ -51,7 +52,6 @@
 #define HELD MLC_MAX_DELAYS		/* the queue behind those of the delays */
 #define SENT (HELD + 1)			/* released batches that "pending" has yet to
 								 * pass */
-#define RELEASE_AGE 3000		/* ms; the default delays release nothing */
 #define STEP_PAUSE 10			/* ms, so that batches share commands */
 #define TELL_PAUSE 200			/* ms between two moves of "pending" */
 #define KEYS_A_STEP (4 * MLC_BATCH_EVENTS)	/* from each queue */
@@ -510,8 +510,6 @@ end_delays(MlcDestination *destination, Repetition *done)
 	destination->repeats->bytes -= GetMemoryChunkSpace(done);
 	if (is_late(destination->repeats, done))
 		hold(destination, HELD, done);
-	else if (done->is_released && !done->is_only_if_late)
-		hold(destination, SENT, done);
 }
 
 /* The same for HELD. */
@@ -558,16 +556,11 @@ release_batches(MlcRepeats *repeats)
 {
 	dlist_iter	iter;
 
-	for (int i = 0; i <= HELD; i++)
+	dlist_foreach(iter, &repeats->queues[HELD])
 	{
-		dlist_foreach(iter, &repeats->queues[i])
-		{
-			Repetition *waiting = dlist_container(Repetition, node, iter.cur);
+		Repetition *held = dlist_container(Repetition, node, iter.cur);
 
-			if (i < HELD && repeats->stepped_at < waiting->sent_at + RELEASE_AGE)
-				break;
-			waiting->is_released |= must_release(waiting);
-		}
+		held->is_released |= must_release(held);
 	}
 }
 
@@ -610,11 +603,8 @@ forget_sent(MlcRepeats *repeats)
 static bool
 requeue_sent(MlcRepeats *repeats, XLogRecPtr pending)
 {
-	MlcVersion	kept_from;
+	MlcVersion	kept_from = oldest_in(&repeats->queues[SENT], true, repeats->released_from);
 
-	if (repeats == NULL)
-		return false;
-	kept_from = oldest_in(&repeats->queues[SENT], true, repeats->released_from);
 	if (kept_from.lsn == InvalidXLogRecPtr || kept_from.lsn > pending)
 		return false;
 	repeats->released_from = kept_from;
@@ -638,7 +628,10 @@ make_up_for_slot(MlcDestination *destination)
 
 		if (frontier->passed_pending == InvalidXLogRecPtr || !mlc_target_is_live(target))
 			continue;
-		frontier->has_lost_keys |= !requeue_sent(destination->repeats, frontier->passed_pending);
+		if (!requeue_sent(need_repeats(destination), frontier->passed_pending) && !frontier->has_lost_keys)
+			(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name,
+									  "Deletions that waited for a standby or an older transaction have been dropped by a restart or new options, after the slot had let go of them. Their keys can keep old rows.",
+									  "Call mlcache.invalidate_pattern() once the standbys have caught up.");
 		frontier->passed_pending = InvalidXLogRecPtr;
 	}
 }
@@ -743,13 +736,11 @@ move_pending(MlcDestination *destination, MlcVersion missed)
 	MlcVersion	unreleased = oldest_in(&repeats->purging, false, missed);
 	MlcVersion	released = oldest_in(&repeats->purging, true, nothing);
 
-	for (int i = 0; i <= HELD; i++)
-	{
-		if (i == HELD)
-			repeats->timed_from = earlier(released, unreleased);
+	for (int i = 0; i < HELD; i++)
 		unreleased = oldest_in(&repeats->queues[i], false, unreleased);
-		released = oldest_in(&repeats->queues[i], true, released);
-	}
+	repeats->timed_from = earlier(released, unreleased);
+	unreleased = oldest_in(&repeats->queues[HELD], false, unreleased);
+	released = oldest_in(&repeats->queues[HELD], true, released);
 	repeats->unreleased_from = unreleased;
 	repeats->released_from = released;
 	repeats->told_at = repeats->stepped_at;

@@ -27,7 +27,7 @@ extern bool mlc_repeat_is_full(void);
 /* The given position, or an earlier one that the slot must not pass yet. */
 extern XLogRecPtr mlc_repeat_limit(XLogRecPtr lsn);
 
-/* Lets the slot pass the commits up to this position whose deletions wait long. */
+/* Lets the slot pass the commits up to this position whose deletions are held. */
 extern void mlc_repeat_release(XLogRecPtr lsn);
 
 /* The given position, or an earlier one before all deletions to come, even those that were released. */
