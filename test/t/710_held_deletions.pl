@@ -208,6 +208,17 @@ is(found(), '', 'none of that is a finding');
 like(left_after($update, sub { $t->apply("ALTER SERVER redis OPTIONS (ADD stream '0')"); 0 }), qr/page:unchanged/, 'new options purge nothing');
 like(found(), qr/have been dropped/, '...and health() tells of the deletions that they have cost');
 
+# ---------- Redis loses its state as well, beside an unconfirmed rule ----------
+
+my @logins = map { "user:$_" } 1000 .. 1299;
+
+$t->put(@logins);
+$t->apply("CREATE TABLE member (id int PRIMARY KEY); INSERT INTO member VALUES (1); SELECT mlcache.attach('member', 'user:{id}', action => 'delete')");
+$t->quiesce;
+is(left_after($update, sub { $t->without_relay(sub { $t->redis->command('DEL', 'mlc:state:' . $t->ns) }); 0 }),
+	'', 'a purge that spares the unconfirmed rule waits for the reader too');
+is($t->present(@logins), join(',', @logins), '...and leaves the logins');
+
 # ---------- a hot key ----------
 
 $reader = transaction();

@@ -535,6 +535,7 @@ mlc_arming_connect(MlcTarget *target, const char *purge_reason, MlcPurgeKind *pu
 
 	/* Such a purge stands in for lost commits, and is repeated like them. */
 	target->frontier->has_lost_keys |= *purged == MLC_PURGED_AGAIN;
+	target->frontier->may_lack_held |= *purged == MLC_PURGED_IN_DOUBT;
 	target->frontier->was_outdated = reason == too_old || reason == too_slow;
 	if (reason && may_purge_in_slices(target))
 		begin_slices(target, applied);

@@ -35,6 +35,7 @@ typedef struct MlcFrontier
 	XLogRecPtr	passed_pending; /* its "pending", if the slot had passed that;
 								 * likewise */
 	bool		has_lost_keys;	/* that were to be deleted again (repeat.c) */
+	bool		may_lack_held;	/* deletions, after a purge in doubt */
 	bool		was_outdated;	/* it came with entries too old to catch up */
 
 	/* For read sets.  Times are those of mlc_clock_ms(). */

@@ -370,6 +370,27 @@ make_up_for_lost_keys(MlcDestination *destination)
 	}
 }
 
+/* A lost "pending" may have lain before released batches.  So a purge in doubt follows late readers. */
+static void
+make_up_for_lost_pending(MlcDestination *destination)
+{
+	Oid			server = destination->server->serverid;
+
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		MlcVersion	before = target->frontier->applied;
+
+		if (!target->frontier->may_lack_held || !mlc_target_is_live(target))
+			continue;
+		target->frontier->may_lack_held = false;
+		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(server))
+		{
+			if (!mlc_rulebook_is_held(rule, server))
+				enqueue_purge(destination, before, before.lsn, rule, NULL)->is_only_if_late = true;
+		}
+	}
+}
+
 /* mlcache.invalidate() names such a key under no rule, and its event replaces the rule's. */
 static bool
 deletes_key(const MlcBatchEvent *event, List *deleting)
@@ -807,6 +828,7 @@ mlc_repeat_run(void)
 			note_settled(destination->repeats);
 		make_up_for_slot(destination);
 		make_up_for_lost_keys(destination);
+		make_up_for_lost_pending(destination);
 		note_first_purge(destination);
 		if (!may_step(destination))
 		{
