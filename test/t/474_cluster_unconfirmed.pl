@@ -91,5 +91,26 @@ $t->wait_for('the new address', sub { !grep { $_->command('CLUSTER', 'NODES') !~
 $t->sql("SELECT mlcache.resume('redis')");
 is(logins(), 30, 'a loss that has had its purge does not count against a master at a new address');
 
+# A master is forgotten and replaced.  No repeated deletion makes up for what the new one misses.
+$t->wait_for_record;
+$t->sql("ALTER SYSTEM SET mlcache.delete_delays = ''; SELECT pg_reload_conf()");
+$added->{gone} = 1;
+$added->kill9;
+$_->command('CLUSTER', 'FORGET', $added->{id}) for $cluster->running;
+$t->wait_for('the relay to forget it', sub { $t->count_log(qr/:$added->{port}" is no master any more/, $position) });
+
+my $successor = $cluster->start_node;
+
+$successor->command(qw(ACL SETUSER default -fcall));
+$successor->command('CLUSTER', 'ADDSLOTS', $cluster->slot('session:102'));
+$cluster->meet($successor);
+$cluster->wait_ok(0);
+$t->wait_for('the relay to know it', sub { $t->count_log(qr/:$successor->{port}"/, $position) });
+$t->put('session:102');
+$t->sql('INSERT INTO session VALUES (101), (102)');
+$t->wait_for('the others to get the change', sub { $t->present('session:101') eq '' });
+$successor->command(qw(ACL SETUSER default +fcall));
+is(logins() . $t->present('session:102'), 28, 'its successor gets the changes from before the relay reached it');
+
 $t->stop;
 done_testing();

@@ -400,10 +400,11 @@ disarm_if_redelivery_shows(List *masters)
 /*
  * A master has joined.  What is not applied comes again, even if that master was purged: the stream has
  * waited for it, and only its listing may have named an index.  An added one goes back to where the
- * others stand, since it goes on getting their keys.
+ * others stand, since it goes on getting their keys.  So does newcomer, which may be NULL: its first purge
+ * has spared keys whose changes it was not sent.
  */
 static void
-align_masters(MlcGroup *group)
+align_masters(MlcGroup *group, const MlcTarget *newcomer)
 {
 	List	   *masters = group->destination.targets;
 	MlcVersion	lowest = {PG_UINT32_MAX, PG_UINT64_MAX};
@@ -417,8 +418,9 @@ align_masters(MlcGroup *group)
 	}
 	foreach_ptr(MlcTarget, target, masters)
 	{
-		if (mlc_master(target)->standing == MLC_MASTER_ADDED && mlc_target_is_live(target) &&
-			mlc_version_compare(lowest, target->frontier->applied) < 0)
+		bool		is_new = target == newcomer || mlc_master(target)->standing == MLC_MASTER_ADDED;
+
+		if (is_new && mlc_target_is_live(target) && mlc_version_compare(lowest, target->frontier->applied) < 0)
 			mlc_arming_go_back(target, lowest);
 	}
 	if (mlc_version_compare(lowest, group->owed.sent) < 0 && !MLC_FAULT_SKIP("listing-aside"))
@@ -476,7 +478,7 @@ connect_master(MlcDestination *destination, MlcTarget *target)
 	master->live_process = master->status.process;
 	mlc_record_join(master, purged);
 	master->is_added = false;
-	align_masters(master->group);
+	align_masters(master->group, purged == MLC_PURGED_FIRST ? target : NULL);
 	return mlc_target_is_live(target);
 }
 
