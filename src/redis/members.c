@@ -18,6 +18,7 @@
 
 #include "access/xlog.h"
 #include "base/list.h"
+#include "base/strings.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
 #include "redis/datafile.h"
@@ -60,12 +61,6 @@ add_line(List *lines, const MlcReply *node, const char *asked)
 	return lappend(lines, psprintf("%s %s %d", id->str, mlc_members_host(node, asked), (int) node->elements[1]->integer));
 }
 
-static int
-compare_lines(const ListCell *a, const ListCell *b)
-{
-	return strcmp(lfirst(a), lfirst(b));
-}
-
 char *
 mlc_members_read(const MlcReply *slots, const char *asked)
 {
@@ -81,7 +76,7 @@ mlc_members_read(const MlcReply *slots, const char *asked)
 	}
 
 	/* Nodes list replicas in different orders, which must not cost a write. */
-	list_sort(lines, compare_lines);
+	mlc_strings_sort(lines);
 	foreach_ptr(char, line, lines)
 		appendStringInfo(members, "\n%s", line);
 	return members->data;

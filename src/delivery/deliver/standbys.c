@@ -18,7 +18,6 @@
 
 #include <netdb.h>
 
-#include "access/timeline.h"
 #include "access/xlog.h"
 #include "base/clock.h"
 #include "base/compat.h"
@@ -26,6 +25,7 @@
 #include "base/list.h"
 #include "common/ip.h"
 #include "delivery/decode/rulebook.h"
+#include "delivery/decode/plugin.h"
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/standbys.h"
 #include "miscadmin.h"
@@ -93,9 +93,7 @@ file_path(void)
 static bool
 owns_file_of_1_8(void)
 {
-	TimeLineID	present = GetWALInsertionTimeLine();
-
-	return tliOfPointInHistory(mlc_slot_confirmed(), readTimeLineHistory(present)) == present;
+	return mlc_slot_confirmed() >= mlc_decode_timeline_begin();
 }
 
 static void
