@@ -32,12 +32,14 @@ mlc_set_servers(const char *key, Oid relid, int32 id, char **servers, int nserve
 	mlc_takeover_after(meetings);
 	foreach_ptr(MlcRule, rule, mlc_rule_near(key))
 	{
-		MlcAttach	attach = mlc_attach_describe(rule);
+		MlcAttach	attach;
 
 		if (strcmp(rule->key, key) != 0 || (id != 0 && rule->id != id))
 			continue;
-		if (!OidIsValid(relid) || rule->relid == relid)
-			mlc_eviction_warn(&attach);
+		if (OidIsValid(relid) && rule->relid != relid)
+			continue;
+		attach = mlc_attach_describe(rule);
+		mlc_eviction_warn(&attach);
 	}
 	return count;
 }
