@@ -147,6 +147,9 @@ is_taken_up('an empty one is taken up by itself');
 $other->command('SET', $_, 'ours') for @sessions;
 like($t->messages("ALTER SERVER redis OPTIONS (SET url 'redis://127.0.0.1:$port,localhost:$port')"), qr/held back/, 'the rule stays held');
 $t->wait_for('the old url to be forgotten', sub { 1 == (() = glob $t->node->data_dir . '/mlcache/*.nodes') && $t->record =~ /localhost/ });
+
+# A cluster that came before the new url has served would get a first purge, which spares the rule.
+$t->wait_applied;
 $other->kill9;
 start_other($port, @pages, @sessions);
 is_taken_up('and so is one that has all addresses of a longer url');
