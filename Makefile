@@ -33,7 +33,7 @@ mlc_interface := $(sort $(wildcard $(mlc_top)/interface/*.sql))
 DATA_built = mlcache--$(mlc_version).sql
 
 # The generated texts may lie in src/ already.
-OBJS := $(sort $(patsubst %.c,%.o,$(foreach depth,* */* */*/*,$(call mlc_path,src/$(depth).c))) \
+OBJS := $(sort $(patsubst %.c,%.o,$(foreach depth,* */* */*/* */*/*/*,$(call mlc_path,src/$(depth).c))) \
 	src/redis/script_text.o src/audit/report_text.o)
 mlc_lua := $(sort $(call mlc_path,src/redis/lua/*.lua))
 

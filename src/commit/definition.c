@@ -27,7 +27,7 @@
 #include "catalog/pg_trigger.h"
 #include "catalog/pg_type.h"
 #include "commit/definition.h"
-#include "rule/watched.h"
+#include "queries/shared/watched.h"
 #include "utils/acl.h"
 #include "utils/array.h"
 #include "utils/datum.h"

@@ -30,7 +30,6 @@
 #include "ddl/attach.h"
 #include "ddl/capacity.h"
 #include "ddl/carrier.h"
-#include "ddl/declare.h"
 #include "ddl/firing.h"
 #include "ddl/holder.h"
 #include "ddl/locks.h"
@@ -61,6 +60,7 @@
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
+#include "writeback/ddl/declare.h"
 
 #define SLOT_TIMEOUT 3000		/* ms that attach() waits for the slot */
 #define FLUSH_PATIENCE 3000		/* ms that detach() waits for a stuck writer */

@@ -3,7 +3,7 @@
  * ddl/privileges.c
  *	  Notes the schemas and functions whose privileges a statement will change.
  *
- * PostgreSQL calls no hook for these.  Without their Oids, commit/objects.c would read all of
+ * PostgreSQL calls no hook for these.  Without their Oids, queries/watch/objects.c would read all of
  * pg_namespace or pg_proc to find them.  So an object that is missed here only costs time.
  *
  *-------------------------------------------------------------------------
@@ -17,10 +17,10 @@
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_shdepend.h"
-#include "commit/objects.h"
 #include "ddl/privileges.h"
 #include "miscadmin.h"
 #include "parser/parse_func.h"
+#include "queries/watch/objects.h"
 #include "utils/acl.h"
 #include "utils/fmgroids.h"
 

@@ -3,7 +3,7 @@
  * ddl/rule_ddl.c
  *	  What a DDL statement means for loaders, filters and cached documents.
  *
- * ddl/hooks.c reports each statement before and after it runs, and the objects that
+ * ddl_hooks.c reports each statement before and after it runs, and the objects that
  * it touches in between.  Every change to a table's catalog rows invalidates its
  * relcache entry, so the invalidations name the tables to look at.  The work is
  * left to ddl/table_ddl.c, ddl/holder.c, ddl/depend.c and
@@ -45,11 +45,11 @@
 #include "ddl/obstacles.h"
 #include "ddl/rule_ddl.h"
 #include "ddl/table_ddl.h"
-#include "ddl/watch.h"
 #include "miscadmin.h"
+#include "queries/shared/watched.h"
+#include "queries/watch/watch.h"
 #include "rule/ended.h"
 #include "rule/rule.h"
-#include "rule/watched.h"
 #include "rule/written.h"
 #include "storage/lmgr.h"
 #include "utils/lsyscache.h"

@@ -23,7 +23,6 @@
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
 #include "ddl/check.h"
-#include "ddl/declare.h"
 #include "ddl/document.h"
 #include "ddl/rule_file.h"
 #include "document/view.h"
@@ -39,6 +38,7 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/timestamp.h"
+#include "writeback/ddl/declare.h"
 
 typedef enum EntryFieldScope
 {

@@ -14,7 +14,7 @@
 
 typedef struct MlcStatement
 {
-	/* set by ddl/hooks.c */
+	/* set by ddl_hooks.c */
 	Node	   *node;
 	AlterTableStmt *alter;		/* the same if it is one, or NULL */
 	PartitionCmd *attach;		/* of ATTACH PARTITION, or NULL */
@@ -35,7 +35,7 @@ typedef struct MlcStatement
 	List	   *documents;		/* MlcViewAside, likewise */
 	List	   *dropped;		/* of MlcHolder */
 
-	/* by ddl/merge_ddl.c */
+	/* by writeback/ddl/merge_ddl.c */
 	List	   *columns;		/* those that had merge rules */
 	List	   *truncated;		/* Oids of tables */
 

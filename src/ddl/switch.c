@@ -27,7 +27,7 @@
 #include "commit/xact.h"
 #include "ddl/switch.h"
 #include "miscadmin.h"
-#include "resultcache/invalidate/writes.h"
+#include "queries/resultcache/invalidate/writes.h"
 #include "rule/disabled.h"
 #include "rule/subscription.h"
 #include "session/link.h"

@@ -11,7 +11,7 @@
 
 #include "ddl/table_ddl.h"
 #include "ddl/unseen.h"
-#include "ddl/watch_ddl.h"
+#include "queries/watch/watch_ddl.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
 

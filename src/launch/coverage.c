@@ -25,7 +25,7 @@
 #include "launch/coverage.h"
 #include "launch/primary.h"
 #include "miscadmin.h"
-#include "resultcache/invalidate/config.h"
+#include "queries/resultcache/invalidate/config.h"
 #include "rule/subscription.h"
 #include "storage/fd.h"
 #include "utils/builtins.h"

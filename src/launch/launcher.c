@@ -13,7 +13,6 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
-#include "audit/health/sampler.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
@@ -24,6 +23,7 @@
 #include "launch/supervisor.h"
 #include "miscadmin.h"
 #include "near/grace.h"
+#include "queries/audit/sampler.h"
 #include "shm/segment.h"
 #include "storage/ipc.h"
 #include "utils/memutils.h"

@@ -35,11 +35,11 @@
 #include "lock/servers.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
+#include "queries/shared/watched.h"
 #include "redis/calls_state.h"
 #include "redis/claim.h"
 #include "redis/index.h"
 #include "rule/match.h"
-#include "rule/watched.h"
 #include "session/link.h"
 #include "shm/delivery.h"
 

@@ -73,7 +73,7 @@ mlc_readtag_rows(uint64 relation)
 	return mlc_readtag_value(relation, 0, 0);
 }
 
-/* For stamps, in place of that: the name of the rows that recording/recheck/log.c has taken. */
+/* For stamps, in place of that: the name of the rows that queries/recording/recheck/log.c has taken. */
 static inline uint64
 mlc_readtag_logged(uint64 relation)
 {
@@ -81,7 +81,7 @@ mlc_readtag_logged(uint64 relation)
 }
 
 /*
- * A name with all these bits has a hint (resultcache/invalidate/column_hints.c).  One that has
+ * A name with all these bits has a hint (queries/resultcache/invalidate/column_hints.c).  One that has
  * them by chance does no harm.
  */
 #define MLC_READTAG_HINTED (UINT64CONST(0xfffff) << 32)

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "read/readset.h"
+#include "queries/read/readset.h"
 #include "rule/rule.h"
 
 typedef enum MlcLoad

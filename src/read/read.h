@@ -87,7 +87,7 @@ typedef struct MlcRead
 	bool		impatient;		/* do not wait for another session's lease */
 	MlcReadLease lease;
 
-	/* where rule is NULL, for the result of a query (read/result.h) */
+	/* where rule is NULL, for the result of a query (queries/read/result.h) */
 	int64		ttl;			/* ms; 0: none */
 	uint32		query;			/* a hash of its text */
 

@@ -22,10 +22,9 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "parser/parse_coerce.h"
+#include "queries/read/query.h"
 #include "read/get.h"
 #include "read/load.h"
-#include "read/pending.h"
-#include "read/query.h"
 #include "read/row.h"
 #include "rule/disguise.h"
 #include "rule/equal.h"
@@ -36,6 +35,7 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 #include "utils/typcache.h"
+#include "writeback/read/pending.h"
 
 #define KNOWN_TABLES 64
 

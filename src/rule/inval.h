@@ -22,11 +22,11 @@ extern uint64 mlc_inval_changes;
 
 /*
  * Moves when a query may mean something else although its relations are unchanged.  Only
- * while tables are watched, since it relies on commit/objects.c.
+ * while tables are watched, since it relies on queries/watch/objects.c.
  */
 extern uint64 mlc_inval_meanings;
 
-/* Moves when a plan that PostgreSQL keeps may differ from a new one.  Relies on commit/objects.c too. */
+/* Moves when a plan that PostgreSQL keeps may differ from a new one.  Relies on queries/watch/objects.c too. */
 extern uint64 mlc_inval_plans;
 
 /* Move when roles or databases, servers or their mappings, or subscribed tables may have changed. */

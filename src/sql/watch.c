@@ -7,10 +7,10 @@
  */
 #include "postgres.h"
 
-#include "ddl/watch.h"
-#include "ddl/watch_schema.h"
 #include "fmgr.h"
 #include "miscadmin.h"
+#include "queries/watch/watch.h"
+#include "queries/watch/watch_schema.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_watch);
 PG_FUNCTION_INFO_V1(mlc_sql_unwatch);

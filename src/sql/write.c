@@ -12,7 +12,7 @@
 #include "catalog/pg_type.h"
 #include "commit/write.h"
 #include "fmgr.h"
-#include "read/fetch.h"
+#include "queries/read/fetch.h"
 #include "shm/segment.h"
 #include "sql/arguments.h"
 #include "utils/array.h"

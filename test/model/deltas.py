@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Explores every order of the steps of src/resultcache/incremental/refresh.c and changes.c.
+"""Explores every order of the steps of src/queries/resultcache/incremental/refresh.c and changes.c.
 
 One transaction inserts a row into a counted table.  It commits, fails at the last moment, or
 commits without logging the row.  Another only moves the clock.  A count that is maintained

@@ -331,7 +331,7 @@ $t->advice_ends($_) for 'result cache cannot work', 'too few workers';
 
 # Advice that only shows more, also that of findings which other files provoke.
 my %queries = map { $_ => 1 }
-  map { slurp_file($_) =~ /(?:" ?|: )(SELECT (?:\*|\w+,[\w, ]+) FROM [^"%;]+;)/g } glob "$FindBin::RealBin/../../src/{*,*/*}/*.c";
+  map { slurp_file($_) =~ /(?:" ?|: )(SELECT (?:\*|\w+,[\w, ]+) FROM [^"%;]+;)/g } glob "$FindBin::RealBin/../../src/{*,*/*,*/*/*}/*.c";
 
 cmp_ok(scalar keys %queries, '>', 10, 'the source advises queries');
 is((MlcNode::run_script($t->node, 'postgres', $_))[2], '', "it runs: $_") for sort keys %queries;

@@ -12,7 +12,7 @@ my ($include) = run_command([ $ENV{PG_CONFIG} // 'pg_config', '--includedir-serv
 command_ok(
 	[
 		$ENV{CC} // 'cc', '-I', "$top/src", '-I', $include, '-o', $program,
-		"$FindBin::RealBin/lib/admission_test.c", "$top/src/resultcache/stats/admission.c"
+		"$FindBin::RealBin/lib/admission_test.c", "$top/src/queries/resultcache/stats/admission.c"
 	],
 	'admission compiles alone');
 

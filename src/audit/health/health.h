@@ -34,7 +34,7 @@ extern List *mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
  */
 extern List *mlc_health_check_all(void);
 
-/* What audit/health/sampler.c raises alerts for.  Reads only shared memory. */
+/* What queries/audit/sampler.c raises alerts for.  Reads only shared memory. */
 extern List *mlc_health_check_sampled(MlcHistory *history);
 
 /* Is Redis an application's own cache, in which we only delete?  This waits for no lock. */

@@ -5,7 +5,7 @@
  *	  minutes and one a minute for a day; what it saw on each Redis; which
  *	  alerts are raised.
  *
- * The monitor writes, or without a relay audit/health/sampler.c, under the lock of the
+ * The monitor writes, or without a relay queries/audit/sampler.c, under the lock of the
  * history.  Whoever reads takes it in share mode: a leaf.
  *
  *-------------------------------------------------------------------------

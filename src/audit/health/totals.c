@@ -10,7 +10,7 @@
 #include "audit/consistency.h"
 #include "audit/health/totals.h"
 #include "l1/l1.h"
-#include "resultcache/stats/shapes.h"
+#include "queries/resultcache/stats/shapes.h"
 #include "rule/rule.h"
 
 void

@@ -4,7 +4,7 @@
  *	  run, of later plain ones and of loads.  One load in HIT_EVERY gets a hit, or with 0 none.
  *	  A hit costs DELTA ms.
  */
-#include "resultcache/stats/admission.h"
+#include "queries/resultcache/stats/admission.h"
 
 #undef printf
 
