@@ -162,7 +162,10 @@ my %outs = (
 	});
 for my $safeguard (MlcTest::LONG ? sort keys %outs : ())
 {
+	# The crash during a move may have left stray keys.  With those, each move purges all masters.
 	$t->restart_relay;
+	$_->command('FLUSHALL') for $cluster->masters;
+	$t->wait_recorded;
 	$t->apply('UPDATE doc SET ver = ver + 1');
 	$t->wait_for('documents in Redis', sub { $t->sql('SELECT document(g) FROM generate_series(0, 3) g'); documents() >= 3 });
 	$outs{$safeguard}->();
