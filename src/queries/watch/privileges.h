@@ -1,12 +1,12 @@
 /*-------------------------------------------------------------------------
  *
- * ddl/privileges.h
+ * queries/watch/privileges.h
  *	  Notes the schemas and functions whose privileges a statement will change.
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MLC_DDL_PRIVILEGES_H
-#define MLC_DDL_PRIVILEGES_H
+#ifndef MLC_QUERIES_WATCH_PRIVILEGES_H
+#define MLC_QUERIES_WATCH_PRIVILEGES_H
 
 #include "postgres.h"
 
@@ -15,4 +15,4 @@
 /* Before any DDL. */
 extern void mlc_privileges_note(Node *statement);
 
-#endif							/* MLC_DDL_PRIVILEGES_H */
+#endif							/* MLC_QUERIES_WATCH_PRIVILEGES_H */

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * ddl/privileges.c
+ * queries/watch/privileges.c
  *	  Notes the schemas and functions whose privileges a statement will change.
  *
  * PostgreSQL calls no hook for these.  Without their Oids, queries/watch/objects.c would read all of
@@ -17,10 +17,10 @@
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_shdepend.h"
-#include "ddl/privileges.h"
 #include "miscadmin.h"
 #include "parser/parse_func.h"
 #include "queries/watch/objects.h"
+#include "queries/watch/privileges.h"
 #include "utils/acl.h"
 #include "utils/fmgroids.h"
 
