@@ -43,6 +43,7 @@
 #include "miscadmin.h"
 #include "rule/subscription.h"
 #include "shm/segment.h"
+#include "writeback/ddl/drop_extension.h"
 #include "writeback/ddl/merge_ddl.h"
 #include "writeback/site/setup.h"
 #include "writeback/site/state.h"
@@ -127,7 +128,7 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 	current.in_alter_table |= statement->alter != NULL;
 	current.in_vacuum = IsA(statement->node, VacuumStmt);
 	if (!IsBinaryUpgrade)
-		mlc_uninstall_before(statement->node);
+		mlc_drop_extension_before(statement->node);
 	mlc_rule_servers_before_ddl(statement->node);
 	if (!IsBinaryUpgrade && mlc_merge_ddl_before(statement))
 		current.for_merges = statement;

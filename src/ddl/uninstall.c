@@ -3,10 +3,6 @@
  * ddl/uninstall.c
  *	  What DROP EXTENSION, DROP DATABASE and a copy of a database need of the workers.
  *
- * Merged changes that are pending are applied before the statement.  Once that has
- * locked the extension the flusher cannot work, and the hooks for dropped objects run
- * when the queue may be gone.
- *
  * A relay that finds the extension gone drops its slot.  But there may be no
  * relay, because it is turned off or has no worker process, so the commit of
  * DROP EXTENSION leaves word for the launcher.
@@ -24,7 +20,6 @@
 
 #include "access/htup_details.h"
 #include "access/xact.h"
-#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "base/process.h"
@@ -36,99 +31,18 @@
 #include "commands/extension.h"
 #include "ddl/uninstall.h"
 #include "lock/keeper.h"
-#include "writeback/merge/owner.h"
-#include "writeback/merge/write.h"
 #include "miscadmin.h"
-#include "rule/spi.h"
+#include "shm/segment.h"
 #include "storage/lmgr.h"
 #include "storage/procarray.h"
+#include "utils/acl.h"
 #include "utils/syscache.h"
+#include "utils/timestamp.h"
 
-#define MAX_ROUNDS 8			/* of triggers that merge into other tables */
 #define LEAVE_WAIT 5000			/* ms; as long as PostgreSQL waits for
 								 * sessions */
 
 static bool extension_dropped = false;	/* any, in this transaction */
-
-/* Without CASCADE the triggers of merging tables make the statement fail. */
-static bool
-drops_extension(Node *statement)
-{
-	bool		named = false;
-	DropBehavior behavior = DROP_RESTRICT;
-
-	if (IsA(statement, DropOwnedStmt))
-	{
-		behavior = ((DropOwnedStmt *) statement)->behavior;
-		foreach_ptr(RoleSpec, role, ((DropOwnedStmt *) statement)->roles)
-			named |= get_rolespec_oid(role, true) == mlc_catalog_owner(mlc_rule_relid());
-	}
-	else if (IsA(statement, DropStmt))
-	{
-		DropStmt   *drop = castNode(DropStmt, statement);
-
-		behavior = drop->behavior;
-		foreach_ptr(Node, name, drop->removeType == OBJECT_EXTENSION || drop->removeType == OBJECT_SCHEMA ? drop->objects : NIL)
-			named |= strcmp(strVal(name), "mlcache") == 0;
-	}
-	return named && OidIsValid(mlc_merge_relid("merge_queue")) &&
-		(behavior == DROP_CASCADE || mlc_merge_tables() == NIL);
-}
-
-static void
-drain_buffers(void)
-{
-	foreach_ptr(MlcMergeTable, table, mlc_merge_tables())
-		mlc_write_close(table);
-	if (mlc_merge_tables() != NIL && !mlc_flush_await(MLC_WRITE_PATIENCE) &&
-		mlc_spi_run("SELECT FROM mlcache.buffer WHERE state = 'open'") != NIL)
-		ereport(WARNING,
-				(errmsg("merged changes may be left in Redis"),
-				 errdetail("A Redis is out of reach, or no flusher runs. What it has taken stays in keys that match mlc:state:*buffer/*.")));
-}
-
-static void
-drain_queue(void)
-{
-	foreach_ptr(MlcMergeTable, table, mlc_merge_tables())
-		LockRelationOid(table->rule->relid, AccessExclusiveLock);
-	for (int round = 0; round < MAX_ROUNDS && mlc_spi_run("SELECT FROM mlcache.merge_queue LIMIT 1") != NIL; round++)
-		foreach_ptr(MlcMergeTable, table, mlc_merge_tables())
-			mlc_write_flush(table);
-}
-
-/* The values go to the client only. */
-static void
-list_unapplied(void)
-{
-	const char *sql =
-	"SELECT count(*) OVER (), format('%s %s %s: %s', key, columns, operands, error) FROM"
-	" (SELECT id, key, columns, operands, error FROM mlcache.merge_rejected UNION ALL"
-	"  SELECT NULL, key COLLATE \"default\", columns, operands, 'queued' FROM mlcache.merge_queue) c ORDER BY id LIMIT 1000";
-	List	   *rows = mlc_spi_run(sql);
-	StringInfoData list;
-	ListCell   *lc;
-
-	if (rows == NIL)
-		return;
-	initStringInfo(&list);
-	foreach(lc, rows)
-		appendStringInfo(&list, "%s%s", list.len > 0 ? "\n" : "", ((char **) lfirst(lc))[1]);
-	ereport(WARNING,
-			(errmsg("merged changes that their tables have refused are dropped with the extension: %s", ((char **) linitial(rows))[0]),
-			 errdetail_internal("%s", list.data),
-			 errdetail_log("They were listed to the client.")));
-}
-
-void
-mlc_uninstall_before(Node *statement)
-{
-	if (!drops_extension(statement) || !mlc_is_table_owner(mlc_rule_relid(), GetUserId()))
-		return;
-	drain_buffers();
-	drain_queue();
-	list_unapplied();
-}
 
 static bool
 is_drained(MlcRelayShared *relay)

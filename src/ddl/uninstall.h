@@ -12,9 +12,6 @@
 
 #include "nodes/parsenodes.h"
 
-/* Applies pending merged changes if the statement is about to take the extension along. */
-extern void mlc_uninstall_before(Node *statement);
-
 /* Any object is about to be dropped.  PostgreSQL has locked it and checked its owner. */
 extern void mlc_uninstall_dropping(Oid classid, Oid objectid);
 
