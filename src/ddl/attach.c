@@ -20,6 +20,7 @@
 #include "base/catalog.h"
 #include "base/compat.h"
 #include "base/deadline.h"
+#include "base/extras.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/list.h"
@@ -37,13 +38,10 @@
 #include "ddl/open_writers.h"
 #include "ddl/purge.h"
 #include "ddl/ready.h"
-#include "ddl/unique.h"
 #include "delivery/decode/consumers.h"
 #include "funcapi.h"
 #include "http/listing.h"
 #include "redis/lineage.h"
-#include "writeback/merge/flush.h"
-#include "writeback/merge/write.h"
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "redis/server.h"
@@ -60,10 +58,8 @@
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
-#include "writeback/ddl/declare.h"
 
 #define SLOT_TIMEOUT 3000		/* ms that attach() waits for the slot */
-#define FLUSH_PATIENCE 3000		/* ms that detach() waits for a stuck writer */
 
 /* Bytes of a rule's row; past toast_tuple_target it would be moved out of line. */
 #define RULE_SIZE_MAX 8000
@@ -446,7 +442,7 @@ attach_rule(void *arg)
 	/* one at a time, so that each sees the rules that are there */
 	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	capture = mlc_check_attach(attach, relation);
-	if (attach->former && attach->loader && mlc_merge_table_of_rule(attach->former->id))
+	if (attach->former && attach->loader && mlc_extras_rule_merges(attach->former->id))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a rule with merge rules cannot have a loader")));
@@ -454,11 +450,7 @@ attach_rule(void *arg)
 	rule = store(attach, capture, call->view, &call->row);
 	CommandCounterIncrement();
 	if (attach->merge)
-	{
-		mlc_declare_merge(rule, attach->merge);
-		if (!mlc_unique_is_kept(rule))
-			mlc_declare_refuse_key(rule);
-	}
+		mlc_extras_attach_merge(rule, attach->merge);
 	if (capture == MLC_CAPTURE_TRIGGER)
 		(void) mlc_firing_mend(attach->relid, MLC_FIRING_ALL);
 	else if (attach->former && attach->former->capture == MLC_CAPTURE_TRIGGER)
@@ -576,12 +568,13 @@ mlc_attach_find_rule(Oid relid, const char *key, const char *tag, bool locks)
 }
 
 /* The table's merge rules, if they belong to a rule that is named. */
-static MlcMergeTable *
+static struct MlcMergeTable *
 named_merges(Oid relid, const char *key, const char *tag)
 {
-	MlcMergeTable *table = mlc_merge_table_of_relation(relid);
+	struct MlcMergeTable *merges = mlc_extras_merges_of(relid);
+	const MlcRule *rule = merges ? mlc_extras_merges_rule(merges) : NULL;
 
-	return table && table->rule->relid == relid && is_named(table->rule, key, tag) ? table : NULL;
+	return rule && rule->relid == relid && is_named(rule, key, tag) ? merges : NULL;
 }
 
 /* The table is locked against writers. */
@@ -645,7 +638,7 @@ static void
 flush_and_detach(void *arg)
 {
 	DetachCall *call = arg;
-	MlcMergeTable *merges;
+	struct MlcMergeTable *merges;
 
 	mlc_locks_need_one(call->relid, ShareRowExclusiveLock);
 	require_owner(call->relid);
@@ -657,19 +650,19 @@ flush_and_detach(void *arg)
 		 * locks.
 		 */
 		mlc_locks_need(mlc_locks_add_tree(NIL, call->relid, AccessExclusiveLock));
-		mlc_write_flush(merges);
+		mlc_extras_merges_flush(merges);
 	}
 	detach_rules(call);
 	CommandCounterIncrement();
 	if (merges)
-		mlc_declare_forget(merges->rule->id, call->relid, NULL);
+		mlc_extras_merges_forget(merges);
 }
 
 int
 mlc_attach_remove(Oid relid, const char *key, const char *tag)
 {
 	DetachCall	call = {.relid = relid,.key = key,.tag = tag};
-	MlcMergeTable *merges;
+	struct MlcMergeTable *merges;
 
 	mlc_segment_require();
 	require_owner(relid);
@@ -677,10 +670,7 @@ mlc_attach_remove(Oid relid, const char *key, const char *tag)
 	/* What a Redis out of reach sends later is kept in mlcache.rejected. */
 	merges = named_merges(relid, key, tag);
 	if (merges)
-	{
-		mlc_write_close(merges);
-		(void) mlc_flush_await(FLUSH_PATIENCE);
-	}
+		mlc_extras_merges_close(merges);
 	mlc_locks_run(flush_and_detach, &call);
 	return call.removed;
 }

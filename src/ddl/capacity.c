@@ -14,6 +14,7 @@
 #include "postgres.h"
 
 #include "access/twophase.h"
+#include "base/extras.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "base/patroni.h"
@@ -21,7 +22,6 @@
 #include "catalog/pg_inherits.h"
 #include "ddl/capacity.h"
 #include "delivery/decode/slot.h"
-#include "writeback/merge/flush.h"
 #include "miscadmin.h"
 #include "near/holds.h"
 #include "rule/rule.h"
@@ -74,7 +74,7 @@ mlc_capacity_has_worker(void)
 
 	if (relay && (relay->latch != NULL || relay->lacks_worker))
 		return relay->latch != NULL;
-	return count_launchers() + count_other_relays(true) + mlc_flush_count() < max_worker_processes;
+	return count_launchers() + count_other_relays(true) + mlc_extras_count_flushers() < max_worker_processes;
 }
 
 char *
@@ -91,7 +91,7 @@ char *
 mlc_capacity_more_workers(void)
 {
 	int			each = 1 + mlc_monitor_enabled + (mlc_audit_rate > 0);
-	int			needed = count_launchers() + mlc_flush_count() + each * (count_other_relays(false) + 1);
+	int			needed = count_launchers() + mlc_extras_count_flushers() + each * (count_other_relays(false) + 1);
 
 	/* Each server with near caches has a granter. */
 	needed += mlc_holds ? pg_atomic_read_u32(&mlc_holds->ndirectories) : 0;

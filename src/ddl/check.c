@@ -13,6 +13,7 @@
 #include "access/table.h"
 #include "base/catalog.h"
 #include "base/compat.h"
+#include "base/extras.h"
 #include "base/list.h"
 #include "catalog/catalog.h"
 #include "catalog/pg_class.h"
@@ -23,7 +24,6 @@
 #include "ddl/identity.h"
 #include "ddl/ready.h"
 #include "ddl/unique.h"
-#include "writeback/merge/table.h"
 #include "miscadmin.h"
 #include "model/key.h"
 #include "model/keytype.h"
@@ -159,7 +159,7 @@ mlc_check_delete(const MlcAttach *attach)
 
 	if (!mlc_template_is_verbatim(attach->action))
 		return;
-	if (attach->merge || (attach->former && mlc_merge_table_of_rule(attach->former->id)))
+	if (attach->merge || (attach->former && mlc_extras_rule_merges(attach->former->id)))
 		unfit = "merge";
 	if (attach->tag)
 		unfit = "tag";

@@ -16,6 +16,7 @@
 
 #include "access/xact.h"
 #include "base/commit.h"
+#include "base/extras.h"
 #include "base/list.h"
 #include "ddl/columns.h"
 #include "ddl/detach_hint.h"
@@ -23,7 +24,6 @@
 #include "ddl/identity.h"
 #include "ddl/renamed.h"
 #include "ddl/unique.h"
-#include "writeback/merge/table.h"
 #include "model/tag.h"
 #include "rule/mention.h"
 #include "rule/spi.h"
@@ -85,7 +85,7 @@ mlc_columns_dropping(const MlcRule *rule, const char *name)
 
 	if (!mlc_rule_names_column(rule, name) || (!mlc_rule_key_has_column(rule, name) && mlc_renamed_is_stored()))
 		return;
-	if (!mlc_renamed_is_stored() || mlc_merge_table_of_rule(rule->id) != NULL)
+	if (!mlc_renamed_is_stored() || mlc_extras_rule_merges(rule->id))
 		refuse_drop(users_of(rule->relid, name), name);
 	old = MemoryContextSwitchTo(mlc_commit_context());
 	keyless = list_append_unique_int(keyless, rule->id);
@@ -130,7 +130,7 @@ may_be_key(const Rewrite *rewrite, const char *key, const char *name)
 		mlc_template_set_types(template, rule->relid);
 	}
 	return template && template->ncolumns == rule->template->ncolumns && strpbrk(name, "{}") == NULL &&
-		mlc_merge_table_of_rule(rule->id) == NULL;
+		!mlc_extras_rule_merges(rule->id);
 }
 
 /* from or to is NULL for a column that comes or goes.  False if the key cannot change. */

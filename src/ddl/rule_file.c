@@ -15,6 +15,7 @@
 
 #include "base/compat.h"
 #include "base/dry_run.h"
+#include "base/extras.h"
 #include "base/guc.h"
 #include "base/interval.h"
 #include "base/list.h"
@@ -38,7 +39,6 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/timestamp.h"
-#include "writeback/ddl/declare.h"
 
 typedef enum EntryFieldScope
 {
@@ -471,7 +471,7 @@ check_table_rule(MlcFileEntry *entry, const MlcAttach *attach)
 	rule = mlc_check_alone(attach);
 	entry->field = "merge";
 	if (attach->merge)
-		mlc_declare_check(rule, attach->merge);
+		mlc_extras_check_merge(rule, attach->merge);
 	return rule;
 }
 

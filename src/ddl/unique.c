@@ -18,13 +18,13 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "base/commit.h"
+#include "base/extras.h"
 #include "base/list.h"
 #include "catalog/dependency.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_index.h"
 #include "ddl/detach_hint.h"
 #include "ddl/unique.h"
-#include "writeback/merge/table.h"
 #include "rule/rule.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -83,7 +83,7 @@ mlc_unique_is_needed(const MlcRule *rule)
 {
 	return rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE ||
 		(rule->action == MLC_OP_REFRESH && rule->loader == NULL) ||
-		mlc_merge_table_of_rule(rule->id) != NULL;
+		mlc_extras_rule_merges(rule->id);
 }
 
 /* What cannot be looked at is no reason to refuse anything. */

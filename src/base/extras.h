@@ -1,0 +1,55 @@
+/*-------------------------------------------------------------------------
+ *
+ * base/extras.h
+ *	  All that the core needs from queries/ and writeback/.
+ *
+ * The core includes neither.  It calls these functions, which extras.c hands on, and relies on
+ * no more than is said here.  A database without watched tables, merge rules and the result cache
+ * gets false, NULL, NIL or 0 from the questions, and nothing from the notifications that changes
+ * what is cached.  The extras' structures stay opaque.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_BASE_EXTRAS_H
+#define MLC_BASE_EXTRAS_H
+
+#include "postgres.h"
+
+#include "utils/jsonb.h"
+
+struct MlcMergeTable;
+struct MlcRule;
+
+/* ---- rules that merge ---- */
+
+/* Has this cache rule merge rules?  Takes no lock on its table. */
+extern bool mlc_extras_rule_merges(int32 rule);
+
+/* Raises an error if attach() would refuse this argument "merge".  The rule need not be stored. */
+extern void mlc_extras_check_merge(struct MlcRule *rule, Jsonb *merge);
+
+/* Checks and stores the merge rules of a rule that this transaction has stored, or raises an error. */
+extern void mlc_extras_attach_merge(struct MlcRule *rule, Jsonb *merge);
+
+/* The merge rules of a table or of its ancestor, or NULL.  They last until the transaction ends. */
+extern struct MlcMergeTable *mlc_extras_merges_of(Oid relid);
+
+/* The cache rule that they belong to. */
+extern struct MlcRule *mlc_extras_merges_rule(const struct MlcMergeTable *merges);
+
+/*
+ * Has Redis take no more changes of the table until the transaction ends, and waits a few seconds
+ * for those that it has.  The flusher needs the table for that, so call it before locking.
+ */
+extern void mlc_extras_merges_close(const struct MlcMergeTable *merges);
+
+/* Writes the queued changes into the table, in this transaction. */
+extern void mlc_extras_merges_flush(const struct MlcMergeTable *merges);
+
+/* Removes the merge rules, once their cache rule has been deleted. */
+extern void mlc_extras_merges_forget(const struct MlcMergeTable *merges);
+
+/* How many worker processes the flushers of other databases take. */
+extern int	mlc_extras_count_flushers(void);
+
+#endif							/* MLC_BASE_EXTRAS_H */
