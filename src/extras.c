@@ -14,6 +14,7 @@
 #include "writeback/ddl/declare.h"
 #include "writeback/merge/flush.h"
 #include "writeback/merge/write.h"
+#include "writeback/read/pending.h"
 
 #define FLUSH_PATIENCE 3000		/* ms that detach() waits for a stuck writer */
 
@@ -74,4 +75,24 @@ int
 mlc_extras_count_flushers(void)
 {
 	return mlc_flush_count();
+}
+
+/* ---- reads of rows with merged changes on their way ---- */
+
+bool
+mlc_extras_any_merges(void)
+{
+	return mlc_merge_tables() != NIL;
+}
+
+void
+mlc_extras_pending_ask(MlcPending *pending, int n)
+{
+	mlc_pending_ask(pending, n);
+}
+
+text *
+mlc_extras_pending_show(const MlcPending *pending, text * row)
+{
+	return mlc_pending_show(pending, row);
 }

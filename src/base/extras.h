@@ -15,6 +15,7 @@
 
 #include "postgres.h"
 
+#include "nodes/pg_list.h"
 #include "utils/jsonb.h"
 
 struct MlcMergeTable;
@@ -51,5 +52,29 @@ extern void mlc_extras_merges_forget(const struct MlcMergeTable *merges);
 
 /* How many worker processes the flushers of other databases take. */
 extern int	mlc_extras_count_flushers(void);
+
+/* ---- reads of rows with merged changes on their way ---- */
+
+/* What is on its way to the row of one key. */
+typedef struct MlcPending
+{
+	const char *key;			/* the caller's; NULL: no key */
+	uint32		keylen;
+	struct MlcMergeTable *table;	/* NULL: the key has no merge rules */
+	List	   *operands;		/* of MlcPendingOperand, from Redis */
+	bool		any;			/* a cached copy may lack a change */
+} MlcPending;
+
+/* Has any table of this database merge rules?  If not, nothing is pending, and the answer is cheap. */
+extern bool mlc_extras_any_merges(void);
+
+/*
+ * Fills in all but the keys, and never raises an error for trouble with Redis.  Call it before
+ * the caches are asked and the snapshot is taken.  Where "any" is false, the read's own answer stands.
+ */
+extern void mlc_extras_pending_ask(MlcPending *pending, int n);
+
+/* Returns the JSON of a row that the active snapshot gave, with its pending changes.  NULL: no row.  Never cache it. */
+extern text * mlc_extras_pending_show(const MlcPending *pending, text * row);
 
 #endif							/* MLC_BASE_EXTRAS_H */

@@ -30,6 +30,7 @@
 #include "access/xlog.h"
 #include "base/clock.h"
 #include "base/compat.h"
+#include "base/extras.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "l1/heat.h"
@@ -59,7 +60,6 @@
 #include "shm/stats.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
-#include "writeback/read/pending.h"
 
 #define EXPECT 16				/* keys to prefetch in L1 */
 
@@ -414,7 +414,7 @@ ask_pending(MlcRead *reads, int n)
 		pending[i].key = reads[i].key;
 		pending[i].keylen = reads[i].keylen;
 	}
-	mlc_pending_ask(pending, n);
+	mlc_extras_pending_ask(pending, n);
 	return pending;
 }
 
@@ -441,9 +441,9 @@ show_pending(MlcRead *reads, MlcPending *pending, int n)
 		{
 			if (!pending[i].any)
 				continue;
-			reads[i].rule = pending[i].table->rule;
+			reads[i].rule = mlc_extras_merges_rule(pending[i].table);
 			mlc_fill_load(&reads[i]);
-			reads[i].value = mlc_pending_show(&pending[i], reads[i].value);
+			reads[i].value = mlc_extras_pending_show(&pending[i], reads[i].value);
 		}
 		PopActiveSnapshot();
 	} while (mlc_rewrite_missed(&watch));
@@ -462,7 +462,7 @@ get_from(Oid serverid, MlcRead *reads, int n, MlcBound *bound)
 	uint64		rules_seen = mlc_rule_changes;
 	MlcPending *pending = NULL;
 
-	if (unlikely(mlc_merge_tables() != NIL))
+	if (unlikely(mlc_extras_any_merges()))
 		pending = ask_pending(reads, n);
 	mlc_read_check_bound(bound, serverid);
 	for (int i = 0; i < n; i++)

@@ -17,6 +17,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "base/catalog.h"
+#include "base/extras.h"
 #include "catalog/pg_constraint.h"
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
@@ -35,7 +36,6 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 #include "utils/typcache.h"
-#include "writeback/read/pending.h"
 
 #define KNOWN_TABLES 64
 
@@ -169,8 +169,8 @@ static Datum
 with_pending(Datum row, const MlcPending *pending)
 {
 	Datum		json = row ? DirectFunctionCall1(row_to_json, row) : (Datum) 0;
-	text	   *shown = mlc_pending_show(pending, (text *) DatumGetPointer(json));
-	Oid			types[] = {get_rel_type_id(pending->table->rule->relid), JSONOID, JSONOID};
+	text	   *shown = mlc_extras_pending_show(pending, (text *) DatumGetPointer(json));
+	Oid			types[] = {get_rel_type_id(mlc_extras_merges_rule(pending->table)->relid), JSONOID, JSONOID};
 	Datum		values[] = {row, json, PointerGetDatum(shown)};
 	bool		isnull;
 
@@ -210,7 +210,7 @@ select_row(MlcRule *rule, char **texts, const MlcPending *pending)
 			row = SPI_datumTransfer(SPI_getbinval(SPI_tuptable->vals[0],
 												  SPI_tuptable->tupdesc, 1, &isnull),
 									false, -1);
-		if (pending->any && pending->table->rule->id == rule->id)
+		if (pending->any && mlc_extras_merges_rule(pending->table)->id == rule->id)
 			row = with_pending(row, pending);
 		PopActiveSnapshot();
 		SPI_finish();
@@ -250,7 +250,7 @@ mlc_row_read(MlcRule *rule, const char *key, uint32 keylen)
 
 	if (!mlc_key_match(rule->template, key, keylen, texts))
 		return (Datum) 0;
-	mlc_pending_ask(&pending, 1);
+	mlc_extras_pending_ask(&pending, 1);
 	mlc_disguise_put_on(&disguise, rule->relid);
 	row = select_row(rule, texts, &pending);
 	if (rule->consistency == MLC_STRONG && RecoveryInProgress())

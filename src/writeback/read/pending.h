@@ -10,17 +10,8 @@
 
 #include "postgres.h"
 
+#include "base/extras.h"
 #include "writeback/merge/table.h"
-
-/* What is on its way to the row of one key. */
-typedef struct MlcPending
-{
-	const char *key;			/* the caller's; NULL: no key */
-	uint32		keylen;
-	MlcMergeTable *table;		/* NULL: the key has no merge rules */
-	List	   *operands;		/* of MlcPendingOperand, from Redis */
-	bool		any;			/* a cached copy may lack a change */
-} MlcPending;
 
 /*
  * Fills in all but the keys.  Call it before the caches are asked and before the
