@@ -11,6 +11,9 @@
 
 #include "base/extras.h"
 #include "ddl/unique.h"
+#include "queries/shared/watched.h"
+#include "queries/watch/watch.h"
+#include "queries/watch/watch_ddl.h"
 #include "writeback/ddl/declare.h"
 #include "writeback/merge/flush.h"
 #include "writeback/merge/write.h"
@@ -95,4 +98,42 @@ text *
 mlc_extras_pending_show(const MlcPending *pending, text * row)
 {
 	return mlc_pending_show(pending, row);
+}
+
+/* ---- watched tables ---- */
+
+bool
+mlc_extras_any_watched(void)
+{
+	return mlc_watched_any();
+}
+
+Oid
+mlc_extras_watch_function(void)
+{
+	return mlc_watched_function();
+}
+
+bool
+mlc_extras_has_watch_trigger(Relation relation)
+{
+	return mlc_watched_trigger(relation) != NULL;
+}
+
+void
+mlc_extras_drop_watch_triggers(Oid relid)
+{
+	(void) mlc_watch_drop_own(relid);
+}
+
+void
+mlc_extras_fit_watch(Oid relid)
+{
+	mlc_watch_fit(relid);
+}
+
+void
+mlc_extras_unseen_ddl(Oid relid)
+{
+	mlc_watch_ddl_unseen(relid);
 }

@@ -17,6 +17,7 @@
 
 #include "nodes/pg_list.h"
 #include "utils/jsonb.h"
+#include "utils/relcache.h"
 
 struct MlcMergeTable;
 struct MlcRule;
@@ -76,5 +77,30 @@ extern void mlc_extras_pending_ask(MlcPending *pending, int n);
 
 /* Returns the JSON of a row that the active snapshot gave, with its pending changes.  NULL: no row.  Never cache it. */
 extern text * mlc_extras_pending_show(const MlcPending *pending, text * row);
+
+/* ---- watched tables ---- */
+
+/*
+ * A table is watched while it has a trigger that calls mlcache.watch_rows().  Its commits then
+ * write tags into WAL, by which the relay removes cached queries.  All these need a transaction.
+ */
+
+/* Is any table of this database watched?  Then a relay runs and Redis may hold entries, also without a rule. */
+extern bool mlc_extras_any_watched(void);
+
+/* The Oid of mlcache.watch_rows(), or InvalidOid where the SQL objects lack it. */
+extern Oid	mlc_extras_watch_function(void);
+
+/* Has the table that trigger, enabled or not? */
+extern bool mlc_extras_has_watch_trigger(Relation relation);
+
+/* Drops those triggers of a locked table and its partitions that they did not get from a parent. */
+extern void mlc_extras_drop_watch_triggers(Oid relid);
+
+/* Adds or drops the trigger that a document needs for its read set.  The caller holds off the writers. */
+extern void mlc_extras_fit_watch(Oid relid);
+
+/* Turns the table's trigger on again, if DDL that no hook has seen has turned it off. */
+extern void mlc_extras_unseen_ddl(Oid relid);
 
 #endif							/* MLC_BASE_EXTRAS_H */

@@ -15,6 +15,7 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "base/catalog.h"
+#include "base/extras.h"
 #include "base/fault.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
@@ -27,7 +28,6 @@
 #include "catalog/pg_trigger.h"
 #include "catalog/pg_type.h"
 #include "commit/definition.h"
-#include "queries/shared/watched.h"
 #include "utils/acl.h"
 #include "utils/array.h"
 #include "utils/datum.h"
@@ -72,7 +72,7 @@ is_materialized_view(HeapTuple row)
 static bool
 is_watch_trigger(HeapTuple row)
 {
-	return ((Form_pg_trigger) GETSTRUCT(row))->tgfoid == mlc_watched_function();
+	return ((Form_pg_trigger) GETSTRUCT(row))->tgfoid == mlc_extras_watch_function();
 }
 
 /* The planner leaves out a table whose CHECK contradicts the query. */

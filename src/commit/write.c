@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/extras.h"
 #include "commit/write.h"
 #include "commit/xact.h"
 #include "mb/pg_wchar.h"
@@ -21,7 +22,6 @@
 #include "queries/resultcache/invalidate/config.h"
 #include "queries/resultcache/invalidate/database_mode.h"
 #include "queries/resultcache/invalidate/writes.h"
-#include "queries/shared/watched.h"
 #include "read/free.h"
 #include "read/respell.h"
 #include "rule/detached.h"
@@ -52,7 +52,7 @@ check_relay(const char *function)
 		mlc_writes_tag(MLC_TAG_FETCHED(MyDatabaseId));
 	}
 	relay = mlc_segment_my_relay();
-	if ((relay == NULL || !relay->wanted) && mlc_rule_every() == NIL && !mlc_watched_any())
+	if ((relay == NULL || !relay->wanted) && mlc_rule_every() == NIL && !mlc_extras_any_watched())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("%s needs a relay, and this database has none", function),

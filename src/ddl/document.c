@@ -17,6 +17,7 @@
 #include "access/xact.h"
 #include "base/compat.h"
 #include "base/dry_run.h"
+#include "base/extras.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "catalog/catalog.h"
@@ -45,8 +46,6 @@
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "nodes/makefuncs.h"
-#include "queries/shared/watched.h"
-#include "queries/watch/watch.h"
 #include "redis/claim.h"
 #include "redis/server.h"
 #include "rule/access.h"
@@ -131,7 +130,7 @@ check_key_is_free(const char *key, const MlcTemplate *template, int32 id)
 static bool
 may_record(const char *capture)
 {
-	return capture == NULL && mlc_read_set_size > 0 && OidIsValid(mlc_watched_function());
+	return capture == NULL && mlc_read_set_size > 0 && OidIsValid(mlc_extras_watch_function());
 }
 
 /* Programs may be filling a document that has the reach "all", so that one keeps it. */
@@ -318,7 +317,7 @@ apply_change(void *arg)
 		/* Reading a partition key runs functions of the table's owner. */
 		mlc_disguise_put_on(&disguise, lfirst_oid(lc));
 		mlc_firing_fit(lfirst_oid(lc));
-		mlc_watch_fit(lfirst_oid(lc));
+		mlc_extras_fit_watch(lfirst_oid(lc));
 		mlc_disguise_take_off(&disguise);
 	}
 }

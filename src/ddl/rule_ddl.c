@@ -16,6 +16,7 @@
 #include "access/table.h"
 #include "access/transam.h"
 #include "access/xact.h"
+#include "base/extras.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
@@ -46,8 +47,6 @@
 #include "ddl/rule_ddl.h"
 #include "ddl/table_ddl.h"
 #include "miscadmin.h"
-#include "queries/shared/watched.h"
-#include "queries/watch/watch.h"
 #include "rule/ended.h"
 #include "rule/rule.h"
 #include "rule/written.h"
@@ -80,7 +79,7 @@ before_attach(const MlcStatement *statement)
 	if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
 		return;
 	parent = table_open(relid, NoLock);
-	watched = mlc_watched_trigger(parent) != NULL && !MLC_FAULT_SKIP("watch-attach");
+	watched = mlc_extras_has_watch_trigger(parent) && !MLC_FAULT_SKIP("watch-attach");
 	captured = OidIsValid(get_trigger_oid(relid, MLC_TRIGGER_NAME, true));
 	table_close(parent, NoLock);
 	if (!watched && !captured)
@@ -90,7 +89,7 @@ before_attach(const MlcStatement *statement)
 		return;
 	(void) find_all_inheritors(relid, AccessExclusiveLock, NULL);
 	if (watched)
-		(void) mlc_watch_drop_own(relid);
+		mlc_extras_drop_watch_triggers(relid);
 	if (captured)
 		mlc_firing_drop_own(relid);
 }

@@ -9,9 +9,9 @@
  */
 #include "postgres.h"
 
+#include "base/extras.h"
 #include "ddl/table_ddl.h"
 #include "ddl/unseen.h"
-#include "queries/watch/watch_ddl.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
 
@@ -41,7 +41,7 @@ void
 mlc_unseen_table(Oid relid, bool altered)
 {
 	mlc_table_ddl_unseen(relid, altered);
-	mlc_watch_ddl_unseen(relid);
+	mlc_extras_unseen_ddl(relid);
 }
 
 void

@@ -24,6 +24,7 @@
 #include "access/xlog.h"
 #include "base/atomic.h"
 #include "base/clock.h"
+#include "base/extras.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/wal.h"
@@ -35,7 +36,6 @@
 #include "lock/servers.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
-#include "queries/shared/watched.h"
 #include "redis/calls_state.h"
 #include "redis/claim.h"
 #include "redis/index.h"
@@ -92,7 +92,7 @@ later_of(XLogRecPtr lsn, int kind, const char *name, size_t len)
 static bool
 has_caches(void)
 {
-	return mlc_match_any_rule() || mlc_watched_any();
+	return mlc_match_any_rule() || mlc_extras_any_watched();
 }
 
 static bool

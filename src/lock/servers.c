@@ -15,13 +15,13 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/extras.h"
 #include "base/list.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_foreign_server.h"
 #include "commands/defrem.h"
 #include "lock/servers.h"
 #include "nodes/makefuncs.h"
-#include "queries/shared/watched.h"
 #include "redis/server.h"
 #include "rule/disguise.h"
 #include "rule/match.h"
@@ -107,7 +107,7 @@ gets_copies(MlcLink *server, MlcLink *own)
 	 * Only the relay gives it the lock functions, and has the locks copied
 	 * before it arms it.  It may do so before the first rule is committed.
 	 */
-	if (!mlc_match_any_rule() && !mlc_watched_any())
+	if (!mlc_match_any_rule() && !mlc_extras_any_watched())
 		return mlc_servers_is_live(server->serverid);
 	return !mlc_delivery_is_unreachable(server->serverid);
 }

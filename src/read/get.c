@@ -39,7 +39,6 @@
 #include "miscadmin.h"
 #include "model/wrapped.h"
 #include "queries/recording/depend/recording.h"
-#include "queries/shared/watched.h"
 #include "read/ask.h"
 #include "read/fill.h"
 #include "read/former.h"
@@ -75,7 +74,7 @@ find_rule(const char *key, uint32 keylen)
 		mlc_detached_check(key, keylen);
 
 	/* Free keys need the relay, which runs for rules and for watched tables. */
-	if (rule == NULL && mlc_free_is_readable() && (mlc_match_any_rule() || mlc_watched_any()))
+	if (rule == NULL && mlc_free_is_readable() && (mlc_match_any_rule() || mlc_extras_any_watched()))
 	{
 		mlc_free_check_key(key, keylen);
 		return NULL;

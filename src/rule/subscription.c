@@ -9,6 +9,7 @@
 
 #include "base/catalog.h"
 #include "base/commit.h"
+#include "base/extras.h"
 #include "catalog/namespace.h"
 #include "catalog/partition.h"
 #include "catalog/pg_class.h"
@@ -19,7 +20,6 @@
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
-#include "queries/shared/watched.h"
 #include "rule/inval.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
@@ -104,7 +104,7 @@ has_any_rule(void)
 bool
 mlc_subscription_counts(Oid relid)
 {
-	if (mlc_watched_any())
+	if (mlc_extras_any_watched())
 		return true;
 	if (get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE)
 		return has_any_rule();
@@ -114,7 +114,7 @@ mlc_subscription_counts(Oid relid)
 bool
 mlc_subscription_is_watched(Oid relid)
 {
-	Oid			watcher = mlc_watched_function();
+	Oid			watcher = mlc_extras_watch_function();
 	bool		watched = false;
 	SysScanDesc scan = mlc_catalog_begin(TriggerRelationId, TriggerRelidNameIndexId, NULL, Anum_pg_trigger_tgrelid, relid);
 
@@ -156,7 +156,7 @@ mlc_subscriptions(void)
 
 	if (changes == read_at && !has_tables)
 		return NIL;
-	watched = mlc_watched_any();
+	watched = mlc_extras_any_watched();
 	if (changes != read_at || watched != was_watched)
 	{
 		read_at = 0;

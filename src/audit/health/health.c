@@ -22,6 +22,7 @@
 #include "audit/health/rules.h"
 #include "audit/keys/unmatched.h"
 #include "base/clock.h"
+#include "base/extras.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "base/patroni.h"
@@ -35,7 +36,6 @@
 #include "miscadmin.h"
 #include "queries/audit/serving.h"
 #include "queries/resultcache/invalidate/database_mode.h"
-#include "queries/shared/watched.h"
 #include "redis/server.h"
 #include "delivery/remote/upstream.h"
 #include "rule/disabled.h"
@@ -310,7 +310,7 @@ mlc_health_only_deletes(void)
 	if (!OidIsValid(mlc_rule_relid()) || !ConditionalLockRelationOid(mlc_rule_relid(), AccessShareLock))
 		return answer;
 	rules = mlc_rule_every();
-	answer = rules != NIL && !mlc_watched_any();
+	answer = rules != NIL && !mlc_extras_any_watched();
 	foreach_ptr(MlcRule, rule, rules)
 		answer &= rule->template->verbatim || mlc_rule_is_source(rule);
 	UnlockRelationOid(mlc_rule_relid(), AccessShareLock);
@@ -746,7 +746,7 @@ mlc_health_check_all(void)
 	if (mlc_disabled_refresh())
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_QUARANTINE_FAILED, NULL);
 	check.findings = list_concat(mlc_health_check(relay, history, looks, nlooks, NULL), settings);
-	if (!RecoveryInProgress() && !XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_watched_any() && mlc_server_any())))
+	if (!RecoveryInProgress() && !XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_extras_any_watched() && mlc_server_any())))
 		add(&check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),
 			pstrdup("Nothing is cached, since the relay needs wal_level = logical."),
 			pstrdup(mlc_patroni_setting_fix("wal_level", "logical")));

@@ -17,6 +17,7 @@
  */
 #include "postgres.h"
 
+#include "base/extras.h"
 #include <unistd.h>
 
 #include "access/xlog.h"
@@ -32,7 +33,6 @@
 #include "delivery/deliver/tenure.h"
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
-#include "queries/shared/watched.h"
 #include "redis/calls_state.h"
 #include "redis/lineage.h"
 #include "redis/visit.h"
@@ -64,7 +64,7 @@ mlc_tenure_loaded(List *rules)
 	mlc_lineage_load();
 
 	/* the last rule's keys stay ours until they have been removed */
-	if (rules == NIL && !mlc_watched_any())
+	if (rules == NIL && !mlc_extras_any_watched())
 		return;
 	list_free(present);
 	present = NIL;

@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "base/deadline.h"
+#include "base/extras.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "delivery/cluster/group.h"
@@ -36,7 +37,6 @@
 #include "delivery/relay/readers.h"
 #include "delivery/relay/upkeep.h"
 #include "delivery/remote/upstream.h"
-#include "queries/shared/watched.h"
 #include "queries/watch/readsets.h"
 #include "rule/subscription.h"
 #include "shm/trouble.h"
@@ -217,7 +217,7 @@ mlc_upkeep_load(void)
 	mlc_catalogs_begin();
 	mlc_rule_look_at_present();
 	rules = OidIsValid(get_extension_oid("mlcache", true)) ? mlc_rule_every() : NIL;
-	watched = mlc_watched_any();
+	watched = mlc_extras_any_watched();
 	has_strong = false;
 	notice_new_extension();
 	mlc_rulebook_load(rules);
