@@ -11,7 +11,9 @@
 
 #include "base/extras.h"
 #include "ddl/unique.h"
+#include "delivery/relay/feed.h"
 #include "queries/shared/watched.h"
+#include "queries/watch/readsets.h"
 #include "queries/watch/watch.h"
 #include "queries/watch/watch_ddl.h"
 #include "writeback/ddl/declare.h"
@@ -136,4 +138,66 @@ void
 mlc_extras_unseen_ddl(Oid relid)
 {
 	mlc_watch_ddl_unseen(relid);
+}
+
+/* ---- the relay ---- */
+
+void
+mlc_extras_relay_loaded(bool any_watched)
+{
+	mlc_readsets_load(any_watched);
+}
+
+void
+mlc_extras_relay_new_slot(void)
+{
+	mlc_readsets_new_slot();
+}
+
+void
+mlc_extras_relay_rewound(void)
+{
+	mlc_readsets_rewound();
+}
+
+void
+mlc_extras_relay_before_decoding(XLogRecPtr lowest)
+{
+	mlc_readsets_catch_up(lowest);
+}
+
+void
+mlc_extras_relay_tags(const char *message, Size len, TransactionId xid)
+{
+	mlc_readsets_hear(message, len, xid, mlc_feed_take_event);
+}
+
+void
+mlc_extras_relay_pattern(const char *glob)
+{
+	mlc_readsets_hear_pattern(glob);
+}
+
+void
+mlc_extras_relay_purged(void)
+{
+	mlc_readsets_end_epoch();
+}
+
+void
+mlc_extras_relay_before_sending(void)
+{
+	mlc_readsets_advance();
+}
+
+MlcVersion
+mlc_extras_relay_limit(MlcVersion end)
+{
+	return mlc_readsets_limit(end);
+}
+
+void
+mlc_extras_relay_retired(void)
+{
+	mlc_readsets_retire();
 }

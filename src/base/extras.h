@@ -15,12 +15,14 @@
 
 #include "postgres.h"
 
+#include "access/xlogdefs.h"
 #include "nodes/pg_list.h"
 #include "utils/jsonb.h"
 #include "utils/relcache.h"
 
 struct MlcMergeTable;
 struct MlcRule;
+struct MlcVersion;
 
 /* ---- rules that merge ---- */
 
@@ -102,5 +104,51 @@ extern void mlc_extras_fit_watch(Oid relid);
 
 /* Turns the table's trigger on again, if DDL that no hook has seen has turned it off. */
 extern void mlc_extras_unseen_ddl(Oid relid);
+
+/* ---- the relay ---- */
+
+/*
+ * Read sets follow the relay.  They turn the tags of commits into ordinary events, of a document or
+ * of a rule of their own, and may hold back the applied version.  They change or drop no other event.
+ */
+
+/* Enters a rule for the read sets of each destination.  Call it in a transaction, after loading those. */
+extern void mlc_extras_relay_loaded(bool any_watched);
+
+/* Forgets all read sets, since the slot is new and every server will be purged as a whole. */
+extern void mlc_extras_relay_new_slot(void);
+
+/* Prepares to hear commits again from the intake's position.  It may commit a message of its own. */
+extern void mlc_extras_relay_rewound(void);
+
+/*
+ * Commits a purge of read sets if it can no longer repeat the removals after "lowest", up to which no
+ * live target and no HTTP cache lacks a commit.  Call it before more is decoded.
+ */
+extern void mlc_extras_relay_before_decoding(XLogRecPtr lowest);
+
+/*
+ * Takes a message with tags of the transaction that is being decoded, whose secret has been checked.
+ * Passes the removals to mlc_feed_take_event() before it returns.
+ */
+extern void mlc_extras_relay_tags(const char *message, Size len, TransactionId xid);
+
+/* This transaction invalidates a pattern.  If that may match keys of read sets, adds the event below. */
+extern void mlc_extras_relay_pattern(const char *glob);
+
+/* This transaction has purged a rule of read sets.  Adds an event that ends the stale values of memoized functions. */
+extern void mlc_extras_relay_purged(void);
+
+/*
+ * Call it between transactions, when all that was decoded is visible, and before that is sent.  It may
+ * wait for a decoded DDL transaction to release its locks, and commit a message of its own.
+ */
+extern void mlc_extras_relay_before_sending(void);
+
+/* What may be called applied: "end", or an earlier version while a purge of read sets is still to come. */
+extern struct MlcVersion mlc_extras_relay_limit(struct MlcVersion end);
+
+/* Forgets all read sets, since the relay retires and has emptied its servers. */
+extern void mlc_extras_relay_retired(void);
 
 #endif							/* MLC_BASE_EXTRAS_H */

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "base/clock.h"
+#include "base/extras.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/list.h"
@@ -31,7 +32,6 @@
 #include "delivery/relay/readers.h"
 #include "delivery/relay/round.h"
 #include "delivery/relay/upkeep.h"
-#include "queries/watch/readsets.h"
 #include "shm/delivery.h"
 #include "storage/procarray.h"
 #include "utils/memutils.h"
@@ -61,7 +61,7 @@ static XLogRecPtr goal = InvalidXLogRecPtr;
 static MlcVersion
 limit(MlcVersion end)
 {
-	return mlc_intake_limit(mlc_round_limit(mlc_readsets_limit(end)));
+	return mlc_intake_limit(mlc_round_limit(mlc_extras_relay_limit(end)));
 }
 
 MlcVersion
@@ -135,7 +135,7 @@ outgrow(MlcRelayRule *rule)
 	mlc_edge_purge(rule);
 	mlc_intake_outgrow(rule);
 	if (rule->read_sets)
-		mlc_readsets_end_epoch();
+		mlc_extras_relay_purged();
 }
 
 static void
@@ -166,8 +166,8 @@ is_outgrown(const MlcRule *rule)
  * PostgreSQL replays a whole transaction in one call.  So a large one is sent from in
  * here, and waits for Redis as a walsender waits for its socket.
  */
-static void
-take_event(const MlcEvent *event, const MlcRule *rule)
+void
+mlc_feed_take_event(const MlcEvent *event, const MlcRule *rule)
 {
 	MlcRelayRule *too_large;
 
@@ -175,7 +175,7 @@ take_event(const MlcEvent *event, const MlcRule *rule)
 		return;
 	mlc_edge_hear(event, rule);
 	if (event->op == MLC_OP_PATTERN)
-		mlc_readsets_hear_pattern(event->key);
+		mlc_extras_relay_pattern(event->key);
 	if (mlc_rule_is_source(rule))
 		mlc_round_note(event, rule);
 	if (mlc_intake_add(event, rule))
@@ -195,7 +195,7 @@ static void
 take_tags(const char *message, Size len, TransactionId xid)
 {
 	ntagged++;
-	mlc_readsets_hear(message, len, xid, take_event);
+	mlc_extras_relay_tags(message, len, xid);
 }
 
 /* Purges the rule on the servers that are in one list and not in the other. */
@@ -241,7 +241,7 @@ take_move(const MlcRule *before, const MlcRule *after)
 }
 
 static MlcSink sink = {
-	mlc_intake_begin, take_event, take_commit, mlc_intake_roster, mlc_edge_listing, take_tags,
+	mlc_intake_begin, mlc_feed_take_event, take_commit, mlc_intake_roster, mlc_edge_listing, take_tags,
 	mlc_edge_has_pages, take_outgrown, is_outgrown, take_move, mlc_intake_is_out_of_memory
 };
 
@@ -329,7 +329,7 @@ pursue_goal(void)
 static void
 check_goal(void)
 {
-	if (goal_at == 0 || mlc_readsets_limit(mlc_intake_position()).lsn < goal)
+	if (goal_at == 0 || mlc_extras_relay_limit(mlc_intake_position()).lsn < goal)
 		return;
 	mlc_flow_covers(goal_at);
 	goal_at = 0;
@@ -346,7 +346,7 @@ decode_some(void)
 {
 	int			before = ntagged;
 
-	mlc_readsets_catch_up(mlc_edge_rewind_to(lowest_applied(PG_UINT64_MAX)));
+	mlc_extras_relay_before_decoding(mlc_edge_rewind_to(lowest_applied(PG_UINT64_MAX)));
 	if (caught_up)
 		keep_distance();
 	pursue_goal();
@@ -406,7 +406,7 @@ mlc_feed_dispatch(void)
 	mlc_intake_advance();
 	if (mlc_rulebook_is_outdated)
 		mlc_upkeep_load_rules();
-	mlc_readsets_advance();
+	mlc_extras_relay_before_sending();
 	mlc_round_run(batch);
 
 	/* A target that is being caught up cannot be armed without them. */
@@ -452,7 +452,7 @@ mlc_feed_rewind(void)
 	mlc_catalogs_forget();
 	mlc_intake_reset();
 	mlc_round_reset();
-	mlc_readsets_rewound();
+	mlc_extras_relay_rewound();
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
 		destination->needs_rewind = false;

@@ -10,10 +10,14 @@
 
 #include "postgres.h"
 
+#include "model/rule.h"
 #include "model/version.h"
 
 /* Decodes until a batch is full, or for a while.  True: WAL has ended. */
 extern bool mlc_feed_decode(void);
+
+/* While a transaction is decoded: takes one of its events, and may send a batch. */
+extern void mlc_feed_take_event(const MlcEvent *event, const MlcRule *rule);
 
 /* Sends what has been decoded.  False: it can still grow behind a batch in flight. */
 extern bool mlc_feed_dispatch(void);

@@ -37,7 +37,6 @@
 #include "delivery/relay/readers.h"
 #include "delivery/relay/upkeep.h"
 #include "delivery/remote/upstream.h"
-#include "queries/watch/readsets.h"
 #include "rule/subscription.h"
 #include "shm/trouble.h"
 #include "utils/acl.h"
@@ -237,7 +236,7 @@ mlc_upkeep_load(void)
 		mlc_tenure_loaded(rules);
 	}
 	mlc_upstream_list(rules);
-	mlc_readsets_load(watched);
+	mlc_extras_relay_loaded(watched);
 	watched &= mlc_server_any();
 	mlc_subscription_want_tracker();
 	mlc_catalogs_end();
@@ -451,5 +450,5 @@ mlc_upkeep_retire(void)
 				 errdetail("This database has no cache rules any more.")));
 	}
 	mlc_tenure_retire();
-	mlc_readsets_retire();
+	mlc_extras_relay_retired();
 }

@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/extras.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
@@ -34,7 +35,6 @@
 #include "delivery/relay/sweep.h"
 #include "delivery/relay/upkeep.h"
 #include "delivery/relay/worker.h"
-#include "queries/watch/readsets.h"
 #include "rule/disguise.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
@@ -281,7 +281,7 @@ start(void)
 	{
 		mlc_standbys_save();
 		mlc_slot_wait_visible();
-		mlc_readsets_new_slot();
+		mlc_extras_relay_new_slot();
 	}
 	mlc_feed_rewind();
 
