@@ -12,6 +12,9 @@
 #include "base/extras.h"
 #include "ddl/unique.h"
 #include "delivery/relay/feed.h"
+#include "queries/read/query.h"
+#include "queries/read/readset.h"
+#include "queries/recording/depend/recording.h"
 #include "queries/shared/watched.h"
 #include "queries/watch/readsets.h"
 #include "queries/watch/watch.h"
@@ -200,4 +203,63 @@ void
 mlc_extras_relay_retired(void)
 {
 	mlc_readsets_retire();
+}
+
+/* ---- reads and recordings ---- */
+
+bool
+mlc_extras_is_recording(void)
+{
+	return mlc_recording != NULL;
+}
+
+void
+mlc_extras_free_key_read(void)
+{
+	mlc_recording_refuse(MLC_WHY_FREE_KEY);
+}
+
+void
+mlc_extras_intend_fill(MlcFillIntent *intent)
+{
+	mlc_readset_intend(intent);
+}
+
+List *
+mlc_extras_recorded_tables(const MlcRule *rule)
+{
+	return mlc_readset_tables(rule);
+}
+
+MlcRecording *
+mlc_extras_begin_recording(List *tables, const MlcFillIntent *intent)
+{
+	return mlc_readset_begin(tables, intent);
+}
+
+bool
+mlc_extras_end_recording(MlcRecording *recording, List *tables, const MlcRule *rule,
+						 const char *key, uint32 keylen, MlcFillIntent *intent)
+{
+	return mlc_readset_end(recording, tables, rule, key, keylen, intent);
+}
+
+/* ---- the SELECT of get_row() ---- */
+
+MlcQuery *
+mlc_extras_query_open(const char *sql, int nparams, char **params)
+{
+	return mlc_query_open(sql, nparams, params);
+}
+
+void
+mlc_extras_query_execute(MlcQuery *query, char **params, long limit)
+{
+	mlc_query_execute(query, params, limit);
+}
+
+void
+mlc_extras_query_close(MlcQuery *query)
+{
+	mlc_query_close(query);
 }

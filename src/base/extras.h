@@ -21,6 +21,8 @@
 #include "utils/relcache.h"
 
 struct MlcMergeTable;
+struct MlcQuery;
+struct MlcRecording;
 struct MlcRule;
 struct MlcVersion;
 
@@ -150,5 +152,48 @@ extern struct MlcVersion mlc_extras_relay_limit(struct MlcVersion end);
 
 /* Forgets all read sets, since the relay retires and has emptied its servers. */
 extern void mlc_extras_relay_retired(void);
+
+/* ---- reads and recordings ---- */
+
+/* Is the load of a cached query noting what this session reads?  A hit in a cache would hide a table from it. */
+extern bool mlc_extras_is_recording(void);
+
+/* Keeps the loads that are being recorded from being cached, since no table stands behind a free key. */
+extern void mlc_extras_free_key_read(void);
+
+/* What a caller passes to a load whose result it means to cache. */
+typedef struct MlcFillIntent
+{
+	uint64		since;			/* where commits begin to count; the core only
+								 * tests it for 0 */
+	bool		overtaken;		/* set by the load: a later one may be cached */
+} MlcFillIntent;
+
+/* Notes from when on commits may outdate a load.  Call it with the lease, and before the snapshot is taken. */
+extern void mlc_extras_intend_fill(MlcFillIntent *intent);
+
+/* The Oids of a document's tables that have no way back, in the current context.  NIL for any other rule. */
+extern List *mlc_extras_recorded_tables(const struct MlcRule *rule);
+
+/* Begins to note what a load reads of those tables, which must not be NIL. */
+extern struct MlcRecording *mlc_extras_begin_recording(List *tables, const MlcFillIntent *intent);
+
+/* Ends that.  True: the relay will remove the key when what was read changes.  False: it must not be cached. */
+extern bool mlc_extras_end_recording(struct MlcRecording *recording, List *tables, const struct MlcRule *rule,
+									 const char *key, uint32 keylen, MlcFillIntent *intent);
+
+/* ---- the SELECT of get_row(), which shares the prepared queries of fetch() ---- */
+
+/*
+ * Prepares a SELECT for the current role unless this session has, locks its tables, and checks the rights as
+ * a run would.  The parameters are texts.  mlc_extras_query_close() must follow, also after an error.
+ */
+extern struct MlcQuery *mlc_extras_query_open(const char *sql, int nparams, char **params);
+
+/* Runs it with the active snapshot, never from a cache, and leaves up to "limit" rows in SPI_tuptable. */
+extern void mlc_extras_query_execute(struct MlcQuery *query, char **params, long limit);
+
+/* Lets the session drop its plan.  It cannot fail. */
+extern void mlc_extras_query_close(struct MlcQuery *query);
 
 #endif							/* MLC_BASE_EXTRAS_H */

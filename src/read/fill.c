@@ -197,7 +197,7 @@ load(MlcRead *reads, int *n, bool own_snapshot, bool leased)
 	MLC_FAULT("get-before-load");
 	for (int i = 0; i < *n && intent.since == 0; i++)
 		if (fills_document(&reads[i]))
-			mlc_readset_intend(&intent);
+			mlc_extras_intend_fill(&intent);
 	hi = mlc_fill_push_snapshot(own_snapshot);
 	MLC_FAULT("get-snapshot");
 	for (int i = 1; i < *n; i++)

@@ -38,7 +38,6 @@
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "model/wrapped.h"
-#include "queries/recording/depend/recording.h"
 #include "read/ask.h"
 #include "read/fill.h"
 #include "read/former.h"
@@ -133,7 +132,7 @@ read_free(MlcRead *read, bool l1, MlcBound *bound)
 	bool		was_met = bound && bound->met;
 
 	if (mlc_read_is_recorded())
-		mlc_recording_refuse(MLC_WHY_FREE_KEY);
+		mlc_extras_free_key_read();
 	if (mlc_free_pending(read->key, read->keylen, &read->value))
 		return;
 	if (mlc_disabled_rule(MLC_RULE_FREE) && !mlc_read_is_for_holder(read->key, read->keylen))

@@ -70,7 +70,7 @@ typedef struct Loader
 	SPIPlanPtr	plan;
 	bool		exact;			/* equal keys have equal texts */
 	bool		unguarded;		/* strong, but commits quarantine nothing */
-	List	   *recorded;		/* see mlc_readset_tables(), */
+	List	   *recorded;		/* see mlc_extras_recorded_tables(), */
 	uint64		rule_changes;	/* which was asked at this count */
 	Oid			types[MLC_KEY_MAX_COLUMNS];
 	int32		typmods[MLC_KEY_MAX_COLUMNS];
@@ -275,7 +275,7 @@ recorded_tables(Loader *loader, const MlcRule *rule)
 
 	if (loader->rule_changes != changes)
 	{
-		List	   *tables = mlc_readset_tables(rule);
+		List	   *tables = mlc_extras_recorded_tables(rule);
 		MemoryContext old = MemoryContextSwitchTo(CacheMemoryContext);
 
 		tables = list_copy(tables);
@@ -476,7 +476,7 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 		bool		row_says = false;
 		MlcCaught	caught;
 		List	   *tables = intent && canonical ? recorded_tables(loader, rule) : NIL;
-		MlcRecording *recording = tables ? mlc_readset_begin(tables, intent) : NULL;
+		struct MlcRecording *recording = tables ? mlc_extras_begin_recording(tables, intent) : NULL;
 
 		/* The key has been read by now, with the formats that all rules have. */
 		if (rule->document)
@@ -488,7 +488,7 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 		result = run(loader, rule, key, keylen, values, caller, payload,
 					 payloadlen, &row_says);
 		row_says &= !mlc_caught_end(&caught);
-		if (recording && !mlc_readset_end(recording, tables, rule, key, keylen, intent))
+		if (recording && !mlc_extras_end_recording(recording, tables, rule, key, keylen, intent))
 			row_says = false;
 		*own = (canonical && row_says && !loader->unguarded && mlc_access_is_shared(rule)) ||
 			MLC_FAULT_SKIP("load-canonical");

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "queries/read/readset.h"
+#include "base/extras.h"
 #include "rule/rule.h"
 
 typedef enum MlcLoad

@@ -10,13 +10,13 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
+#include "base/extras.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/wal.h"
 #include "lock/barrier.h"
 #include "lock/held.h"
 #include "miscadmin.h"
-#include "queries/recording/depend/recording.h"
 #include "read/read.h"
 #include "shm/delivery.h"
 #include "utils/guc.h"
@@ -32,7 +32,7 @@ static MlcVersion last_lo;
 bool
 mlc_read_is_recorded(void)
 {
-	return unlikely(mlc_recording != NULL) && !RecoveryInProgress() && !MLC_FAULT_SKIP("read-recorded");
+	return unlikely(mlc_extras_is_recording()) && !RecoveryInProgress() && !MLC_FAULT_SKIP("read-recorded");
 }
 
 bool

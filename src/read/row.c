@@ -23,7 +23,6 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "parser/parse_coerce.h"
-#include "queries/read/query.h"
 #include "read/get.h"
 #include "read/load.h"
 #include "read/row.h"
@@ -188,7 +187,7 @@ with_pending(Datum row, const MlcPending *pending)
 static Datum
 select_row(MlcRule *rule, char **texts, const MlcPending *pending)
 {
-	MlcQuery   *query = mlc_query_open(row_query(rule), rule->template->ncolumns, texts);
+	struct MlcQuery *query = mlc_extras_query_open(row_query(rule), rule->template->ncolumns, texts);
 	volatile Datum row = (Datum) 0;
 
 	PG_TRY();
@@ -200,7 +199,7 @@ select_row(MlcRule *rule, char **texts, const MlcPending *pending)
 		/* The query has its locks by now, so no table is rewritten under it. */
 		CommandCounterIncrement();
 		PushActiveSnapshot(GetTransactionSnapshot());
-		mlc_query_execute(query, texts, 2);
+		mlc_extras_query_execute(query, texts, 2);
 		if (SPI_processed > 1)
 			ereport(ERROR,
 					(errcode(ERRCODE_CARDINALITY_VIOLATION),
@@ -217,7 +216,7 @@ select_row(MlcRule *rule, char **texts, const MlcPending *pending)
 	}
 	PG_FINALLY();
 	{
-		mlc_query_close(query);
+		mlc_extras_query_close(query);
 	}
 	PG_END_TRY();
 

@@ -311,7 +311,7 @@ load_once(MlcRule *rule, Reload *reload)
 {
 	reload->payload = NULL;
 	reload->payloadlen = 0;
-	mlc_readset_intend(&reload->intent);
+	mlc_extras_intend_fill(&reload->intent);
 	reload->hi = mlc_fill_push_snapshot(true);
 	MLC_FAULT("reload-snapshot");
 

@@ -10,15 +10,9 @@
 
 #include "postgres.h"
 
+#include "base/extras.h"
 #include "model/rule.h"
 #include "queries/recording/depend/recording.h"
-
-/* What a caller passes to a load whose result it means to cache. */
-typedef struct MlcFillIntent
-{
-	uint64		since;			/* see queries/shared/directory.h */
-	bool		overtaken;		/* set by the load: a later one may be cached */
-} MlcFillIntent;
 
 /* Called with the lease, and before the snapshot is taken. */
 extern void mlc_readset_intend(MlcFillIntent *intent);
