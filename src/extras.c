@@ -9,12 +9,18 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "base/extras.h"
 #include "ddl/unique.h"
 #include "delivery/relay/feed.h"
+#include "miscadmin.h"
 #include "queries/read/query.h"
 #include "queries/read/readset.h"
+#include "queries/read/stamped.h"
 #include "queries/recording/depend/recording.h"
+#include "queries/resultcache/invalidate/config.h"
+#include "queries/resultcache/invalidate/database_mode.h"
+#include "queries/resultcache/invalidate/writes.h"
 #include "queries/shared/watched.h"
 #include "queries/watch/readsets.h"
 #include "queries/watch/watch.h"
@@ -262,4 +268,29 @@ void
 mlc_extras_query_close(MlcQuery *query)
 {
 	mlc_query_close(query);
+}
+
+/* ---- commits ---- */
+
+void
+mlc_extras_invalidate_results(void)
+{
+	mlc_writes_everything();
+}
+
+void
+mlc_extras_cache_written(void)
+{
+	/* Stamped entries have no keys that could be named. */
+	if (mlc_config_watches_alone())
+	{
+		(void) GetTopTransactionId();	/* or its commit would stamp nothing */
+		mlc_writes_everything();
+	}
+	else if (mlc_mode_is_present())
+	{
+		/* Other sessions may still go by stamps. */
+		(void) GetTopTransactionId();
+		mlc_writes_tag(MLC_TAG_FETCHED(MyDatabaseId));
+	}
 }

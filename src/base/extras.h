@@ -196,4 +196,15 @@ extern void mlc_extras_query_execute(struct MlcQuery *query, char **params, long
 /* Lets the session drop its plan.  It cannot fail. */
 extern void mlc_extras_query_close(struct MlcQuery *query);
 
+/* ---- commits ---- */
+
+/* Has this transaction's commit invalidate all results that the database has cached in shared memory. */
+extern void mlc_extras_invalidate_results(void);
+
+/*
+ * The transaction sets or invalidates a key, tag or pattern.  Has its commit invalidate the results of
+ * fetch() and query() that are cached without a relay, which no key names.  It may assign an xid.
+ */
+extern void mlc_extras_cache_written(void);
+
 #endif							/* MLC_BASE_EXTRAS_H */

@@ -18,10 +18,6 @@
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "model/glob.h"
-#include "queries/read/stamped.h"
-#include "queries/resultcache/invalidate/config.h"
-#include "queries/resultcache/invalidate/database_mode.h"
-#include "queries/resultcache/invalidate/writes.h"
 #include "read/free.h"
 #include "read/respell.h"
 #include "rule/detached.h"
@@ -38,19 +34,7 @@ check_relay(const char *function)
 
 	mlc_segment_require();
 	PreventCommandIfReadOnly(function);
-
-	/* Stamped entries have no keys that could be named. */
-	if (mlc_config_watches_alone())
-	{
-		(void) GetTopTransactionId();	/* or its commit would stamp nothing */
-		mlc_writes_everything();
-	}
-	else if (mlc_mode_is_present())
-	{
-		/* Other sessions may still go by stamps. */
-		(void) GetTopTransactionId();
-		mlc_writes_tag(MLC_TAG_FETCHED(MyDatabaseId));
-	}
+	mlc_extras_cache_written();
 	relay = mlc_segment_my_relay();
 	if ((relay == NULL || !relay->wanted) && mlc_rule_every() == NIL && !mlc_extras_any_watched())
 		ereport(ERROR,

@@ -24,10 +24,10 @@
 #include "access/genam.h"
 #include "access/heapam.h"
 #include "access/xact.h"
+#include "base/extras.h"
 #include "commit/xact.h"
 #include "ddl/switch.h"
 #include "miscadmin.h"
-#include "queries/resultcache/invalidate/writes.h"
 #include "rule/disabled.h"
 #include "rule/subscription.h"
 #include "session/link.h"
@@ -105,7 +105,7 @@ mlc_switch_off(Oid relid, const char *key)
 	if (!mlc_disabled_refresh() && !OidIsValid(relid))
 	{
 		store(table, MLC_DISABLED_ALL);
-		mlc_writes_everything();
+		mlc_extras_invalidate_results();
 	}
 	foreach(lc, chosen_rules(relid, key))
 	{
