@@ -10,10 +10,12 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "audit/health/totals.h"
 #include "base/extras.h"
 #include "ddl/unique.h"
 #include "delivery/relay/feed.h"
 #include "miscadmin.h"
+#include "queries/audit/serving.h"
 #include "queries/read/query.h"
 #include "queries/read/readset.h"
 #include "queries/read/stamped.h"
@@ -21,10 +23,12 @@
 #include "queries/resultcache/invalidate/config.h"
 #include "queries/resultcache/invalidate/database_mode.h"
 #include "queries/resultcache/invalidate/writes.h"
+#include "queries/resultcache/stats/shapes.h"
 #include "queries/shared/watched.h"
 #include "queries/watch/readsets.h"
 #include "queries/watch/watch.h"
 #include "queries/watch/watch_ddl.h"
+#include "writeback/buffer/report.h"
 #include "writeback/ddl/declare.h"
 #include "writeback/merge/flush.h"
 #include "writeback/merge/write.h"
@@ -293,4 +297,42 @@ mlc_extras_cache_written(void)
 		(void) GetTopTransactionId();
 		mlc_writes_tag(MLC_TAG_FETCHED(MyDatabaseId));
 	}
+}
+
+/* ---- findings and statistics ---- */
+
+bool
+mlc_extras_caches_statements(Oid dbid)
+{
+	return list_member_oid(mlc_mode_databases(), dbid);
+}
+
+List *
+mlc_extras_findings(Oid dbid, MlcHistory *history)
+{
+	return mlc_serving_findings(dbid, history);
+}
+
+List *
+mlc_extras_settings_findings(void)
+{
+	return mlc_serving_settings();
+}
+
+void
+mlc_extras_read_totals(Oid dbid, MlcTotals *totals)
+{
+	uint64		results[MLC_SHAPE_COUNTERS];
+	uint64		writing = mlc_shapes_totals(dbid, results);
+
+	totals->result_hits = results[MLC_SHAPE_HITS];
+	totals->result_misses = results[MLC_SHAPE_MISSES] + results[MLC_SHAPE_SKIPPED];
+	totals->saved_ns = results[MLC_SHAPE_SAVED];
+	totals->spent_ns = results[MLC_SHAPE_SPENT] + results[MLC_SHAPE_RECHECKING] + writing;
+}
+
+void
+mlc_extras_look_at_redis(MlcConn *conn, const MlcServer *server)
+{
+	mlc_buffer_look(conn, server);
 }

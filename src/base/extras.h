@@ -20,10 +20,14 @@
 #include "utils/jsonb.h"
 #include "utils/relcache.h"
 
+struct MlcConn;
+struct MlcHistory;
 struct MlcMergeTable;
 struct MlcQuery;
 struct MlcRecording;
 struct MlcRule;
+struct MlcServer;
+struct MlcTotals;
 struct MlcVersion;
 
 /* ---- rules that merge ---- */
@@ -206,5 +210,22 @@ extern void mlc_extras_invalidate_results(void);
  * fetch() and query() that are cached without a relay, which no key names.  It may assign an xid.
  */
 extern void mlc_extras_cache_written(void);
+
+/* ---- findings and statistics ---- */
+
+/* Is the result cache on in this database?  Reads only shared memory. */
+extern bool mlc_extras_caches_statements(Oid dbid);
+
+/* The result cache's MlcHealthFindings.  Reads only shared memory; the history may be NULL. */
+extern List *mlc_extras_findings(Oid dbid, struct MlcHistory *history);
+
+/* MlcHealthFindings for the settings of this session under which the result cache, if it is on, cannot work. */
+extern List *mlc_extras_settings_findings(void);
+
+/* Sets the result cache's four totals, and leaves the others alone.  Reads only shared memory. */
+extern void mlc_extras_read_totals(Oid dbid, struct MlcTotals *totals);
+
+/* Where a table has merge rules, asks this Redis about its buffer and reports what is wrong.  In a transaction. */
+extern void mlc_extras_look_at_redis(struct MlcConn *conn, const struct MlcServer *server);
 
 #endif							/* MLC_BASE_EXTRAS_H */

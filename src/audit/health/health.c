@@ -34,8 +34,6 @@
 #include "l1/l1.h"
 #include "lock/registry.h"
 #include "miscadmin.h"
-#include "queries/audit/serving.h"
-#include "queries/resultcache/invalidate/database_mode.h"
 #include "redis/server.h"
 #include "delivery/remote/upstream.h"
 #include "rule/disabled.h"
@@ -580,7 +578,7 @@ check_consistency(Check *check, Oid dbid, bool alert)
 			psprintf("Of %lld cached copies compared within the last %s, wrong: %lld. The server log names those that the auditor found.",
 					 (long long) seen.checked, alert ? "minute" : "hour",
 					 (long long) seen.violations),
-			pstrdup(list_member_oid(mlc_mode_databases(), dbid) ?
+			pstrdup(mlc_extras_caches_statements(dbid) ?
 					"SELECT a.* FROM pg_stat_user_tables t, mlcache.audit(t.relid, repair => true) a WHERE t.schemaname !~ '^(mlcache$|pg_)';" :
 					"SELECT a.* FROM (SELECT relation FROM mlcache.rules WHERE tag IS NULL AND action <> 'delete' UNION SELECT relation FROM mlcache.watched WHERE active) r, mlcache.audit(r.relation, repair => true) a;"));
 }
@@ -699,7 +697,7 @@ mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
 	if (history)
 		check_window(&check);
 	check_consistency(&check, MyDatabaseId, raised != NULL);
-	check.findings = list_concat(check.findings, mlc_serving_findings(MyDatabaseId, history));
+	check.findings = list_concat(check.findings, mlc_extras_findings(MyDatabaseId, history));
 	check_locks(&check);
 	check_troubles(&check);
 	list_sort(check.findings, worst_first);
@@ -709,7 +707,7 @@ mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
 List *
 mlc_health_check_sampled(MlcHistory *history)
 {
-	Check		check = {.findings = mlc_serving_findings(history->dbid, history)};
+	Check		check = {.findings = mlc_extras_findings(history->dbid, history)};
 
 	check_consistency(&check, history->dbid, true);
 	return check.findings;
@@ -719,7 +717,7 @@ List *
 mlc_health_check_all(void)
 {
 	MlcRelayShared *relay = RecoveryInProgress() ? NULL : mlc_segment_my_relay();
-	List	   *settings = mlc_serving_settings();
+	List	   *settings = mlc_extras_settings_findings();
 	MlcHistory *history = mlc_history_mine(false);
 	MlcRedisLook *looks = palloc0(sizeof(MlcRedisLook) * MLC_MAX_TARGETS);
 	MlcRedisLook *before = palloc0(sizeof(MlcRedisLook) * MLC_MAX_TARGETS);

@@ -14,11 +14,11 @@
  */
 #include "postgres.h"
 
+#include "base/extras.h"
 #include <math.h>
 
 #include "audit/health/look.h"
 #include "base/guc.h"
-#include "writeback/buffer/report.h"
 #include "redis/calls.h"
 #include "redis/cluster.h"
 #include "session/refusal.h"
@@ -111,7 +111,7 @@ look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 	if (info && info->type == MLC_REPLY_STRING && strstr(info->str, "maxmemory_policy:allkeys-"))
 		(void) mlc_call_ask(conn, mlc_call_policy(mlc_look_field(info->str, "maxmemory_policy"), 15000));
 	if (info)
-		mlc_buffer_look(conn, server);
+		mlc_extras_look_at_redis(conn, server);
 	host = mlc_conn_host(conn);
 	port = mlc_conn_port(conn);
 	mlc_conn_close(conn);

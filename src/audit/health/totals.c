@@ -9,19 +9,18 @@
 
 #include "audit/consistency.h"
 #include "audit/health/totals.h"
+#include "base/extras.h"
 #include "l1/l1.h"
-#include "queries/resultcache/stats/shapes.h"
 #include "rule/rule.h"
 
 void
 mlc_totals_read(Oid dbid, MlcTotals *totals)
 {
 	uint32		n = pg_atomic_read_u32(&mlc_shared->nrule_stats);
-	uint64		results[MLC_SHAPE_COUNTERS];
-	uint64		writing = mlc_shapes_totals(dbid, results);
 	MlcL1Stat	l1;
 
 	memset(totals, 0, sizeof(*totals));
+	mlc_extras_read_totals(dbid, totals);
 	for (uint32 i = 0; i < n; i++)
 	{
 		MlcRuleStat *stat = &mlc_shared->rule_stats[i];
@@ -39,10 +38,6 @@ mlc_totals_read(Oid dbid, MlcTotals *totals)
 	mlc_l1_stat(&l1);
 	totals->evictions = l1.evictions;
 	mlc_consistency_totals(dbid, &totals->checked, &totals->violations);
-	totals->result_hits = results[MLC_SHAPE_HITS];
-	totals->result_misses = results[MLC_SHAPE_MISSES] + results[MLC_SHAPE_SKIPPED];
-	totals->saved_ns = results[MLC_SHAPE_SAVED];
-	totals->spent_ns = results[MLC_SHAPE_SPENT] + results[MLC_SHAPE_RECHECKING] + writing;
 }
 
 /* What has come since; after reset_stats() there is less than before. */
