@@ -108,7 +108,7 @@ extern void mlc_extras_drop_watch_triggers(Oid relid);
 /* Adds or drops the trigger that a document needs for its read set.  The caller holds off the writers. */
 extern void mlc_extras_fit_watch(Oid relid);
 
-/* Turns the table's trigger on again, if DDL that no hook has seen has turned it off. */
+/* After an ALTER TABLE that no hook has seen, has an enabled trigger fire in every session_replication_role. */
 extern void mlc_extras_unseen_ddl(Oid relid);
 
 /* ---- the relay ---- */
