@@ -97,6 +97,7 @@
 #include "shm/stats.h"
 #include "writeback/site/outbox.h"
 #include "writeback/site/pause.h"
+#include "storage/sinval.h"
 #include "tcop/tcopprot.h"
 #include "utils/fmgroids.h"
 #include "utils/memutils.h"
@@ -141,46 +142,82 @@ settle_ddl(bool committing)
 										 * dumps */
 }
 
+/* Some DDL passes no hook of ours, but all of it sends these. */
+static inline bool
+has_invalidation_messages(void)
+{
+	SharedInvalidationMessage *messages;
+	bool		init_file;
+
+	return xactGetCommittedInvalidationMessages(&messages, &init_file) > 0;
+}
+
+/*
+ * Do the steps for DDL, locks, keys and tags run?  A commit that has only written rows skips
+ * them.  Ask anew before each group, since any step or another extension's callback may leave work.
+ */
+static inline bool
+runs_all_steps(void)
+{
+#ifdef USE_ASSERT_CHECKING
+	/* Each step asserts that its work was announced. */
+	if (!MLC_FAULT_SKIP("commit-check-steps"))
+		return true;
+#endif
+	return unlikely(mlc_commit_has_work);
+}
+
 /* Before COMMIT or PREPARE TRANSACTION.  An error here rolls the transaction back. */
-static pg_noinline void
+static pg_attribute_hot pg_noinline void
 before_commit(bool prepare)
 {
 	/* A procedure commits in its own context, which lasts until it returns. */
 	MemoryContext caller = MemoryContextSwitchTo(TopTransactionContext);
 
-	mlc_commit_has_work = true;
-
-	/* 1. Refuse the commit if a distributed lock has been lost. */
-	mlc_held_before_commit(prepare);
-
 	/*
-	 * 2. Finish the transaction's own work.  This may write rows and add keys
-	 * and tags.
+	 * These cannot announce themselves.  A session's locks outlive the
+	 * transaction that took them.
 	 */
-	mlc_uninstall_before_commit();
-	mlc_stamp_before_commit(prepare);
-	if (!prepare)
-		mlc_succession_before_commit();
-	settle_ddl(true);
-	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) && mlc_open_writers_before_commit(prepare))
-		want_resources_released();
+	if (prepare || mlc_held || (!mlc_commit_has_work && has_invalidation_messages()))
+		mlc_commit_has_work = true;
 
-	/* 3. Find the tags that its changes of roles and relations name. */
+	if (runs_all_steps())
+	{
+		/* 1. Refuse the commit if a distributed lock has been lost. */
+		mlc_held_before_commit(prepare);
+
+		/*
+		 * 2. Finish the transaction's own work.  This may write rows and add
+		 * keys and tags.
+		 */
+		mlc_uninstall_before_commit();
+		mlc_stamp_before_commit(prepare);
+		if (!prepare)
+			mlc_succession_before_commit();
+		settle_ddl(true);
+	}
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
 	{
+		if (mlc_open_writers_before_commit(prepare))
+			want_resources_released();
 		mlc_writes_begin_commit();
-		mlc_watch_ddl_before_commit(prepare, mlc_ddl_in_vacuum(), mlc_roles_before_commit(prepare));
 	}
+	if (runs_all_steps())
+	{
+		/* 3. Find the tags that its changes of roles and relations name. */
+		if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
+			mlc_watch_ddl_before_commit(prepare, mlc_ddl_in_vacuum(), mlc_roles_before_commit(prepare));
 
-	/*
-	 * 4. Write keys and tags into WAL.  Strong rules wait here for their
-	 * marks in Redis.
-	 */
-	if (prepare)
-		mlc_xact_check_prepare();
-	mlc_listing_write(prepare);
-	mlc_xact_before_commit(prepare);
-	mlc_tags_before_commit();
+		/*
+		 * 4. Write keys and tags into WAL.  Strong rules wait here for their
+		 * marks in Redis.
+		 */
+		if (prepare)
+			mlc_xact_check_prepare();
+		mlc_listing_write(prepare);
+		mlc_xact_before_commit(prepare);
+		mlc_tags_before_commit();
+	}
 
 	/* 5. Keep the result cache from serving what it has changed. */
 	sends_invalidations = false;
@@ -210,10 +247,17 @@ before_commit(bool prepare)
  * The transaction is committed and visible, prepared, or rolled back.  It still has its
  * locks, and has not sent its invalidation messages.  Nothing here may fail.
  */
-static pg_noinline void
+static pg_attribute_hot pg_noinline void
 after_transaction(XactEvent event)
 {
 	bool		committed = event == XACT_EVENT_COMMIT;
+
+	/*
+	 * An error can leave anything, and another extension's callback may have
+	 * taken a first lock.
+	 */
+	if (!committed || mlc_held)
+		mlc_commit_has_work = true;
 
 	/*
 	 * 1. Let others in: stamp its tags, release locks and marks, and wake the
@@ -222,33 +266,40 @@ after_transaction(XactEvent event)
 	if (mlc_writes_any && !(committed && sends_invalidations))
 		MLC_WRITER_TIME(mlc_writes_end(event != XACT_EVENT_ABORT));
 	mlc_durable_end();
-	mlc_succession_end(committed);
-	if (!committed)
-		mlc_open_writers_end();
-	mlc_roles_end(committed);
+	if (runs_all_steps())
+	{
+		mlc_succession_end(committed);
+		if (!committed)
+			mlc_open_writers_end();
+		mlc_roles_end(committed);
+	}
 	mlc_xact_end(event);
-	mlc_held_end();				/* the next holder must find the commit
+	if (runs_all_steps())
+	{
+		mlc_held_end();			/* the next holder must find the commit
 								 * announced */
-	mlc_uninstall_end(committed);
-	mlc_subscription_end();
+		mlc_uninstall_end(committed);
+		mlc_subscription_end();
 
-	/* 2. End the report of progress. */
-	if (event == XACT_EVENT_ABORT)
-		mlc_progress_abort();
-	else
-		mlc_progress_end();
+		/* 2. End the report of progress. */
+		if (event == XACT_EVENT_ABORT)
+			mlc_progress_abort();
+		else
+			mlc_progress_end();
 
-	/* 3. Forget what lies in the transaction's memory. */
-	mlc_consistency_end(committed);
-	mlc_budget_abort();
-	mlc_stamp_end();
-	settle_ddl(false);
-	mlc_invalidations_forget();
-	mlc_tags_end();
+		/* 3. Forget what lies in the transaction's memory. */
+		mlc_consistency_end(committed);
+		mlc_budget_abort();
+		mlc_stamp_end();
+		settle_ddl(false);
+		mlc_watch_ddl_end();
+		mlc_invalidations_forget();
+		mlc_tags_end();
+		if (unlikely(mlc_record_all))
+			mlc_record_all_end();
+	}
 	mlc_synchronous_end(committed);
 	mlc_concern_end();
-	if (unlikely(mlc_record_all))
-		mlc_record_all_end();
 	mlc_commit_has_work = false;
 
 	/* A session's first transaction is that of its login. */
@@ -306,7 +357,10 @@ transaction_event(XactEvent event, void *arg)
 		return;
 	}
 
-	/* An apply worker commits a prepared transaction without an xid. */
+	/*
+	 * Every commit with an xid writes a record.  So does an apply worker,
+	 * which commits a prepared transaction without one.
+	 */
 	if (event == XACT_EVENT_COMMIT ? mlc_commit_has_work || last_commit != XactLastCommitEnd :
 		event == XACT_EVENT_PREPARE || event == XACT_EVENT_ABORT)
 	{

@@ -19,6 +19,7 @@
 #include "access/xact.h"
 #include "audit/consistency.h"
 #include "base/area.h"
+#include "base/commit.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
 #include "shm/segment.h"
@@ -226,7 +227,7 @@ mlc_consistency_found(Oid relid)
 void
 mlc_consistency_repairing(Oid relid)
 {
-	MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+	MemoryContext old = MemoryContextSwitchTo(mlc_commit_context());
 
 	repairing = lappend_oid(repairing, relid);
 	repairing_in = GetCurrentSubTransactionId();
@@ -244,6 +245,7 @@ mlc_consistency_abort_subxact(SubTransactionId subxact)
 void
 mlc_consistency_end(bool committed)
 {
+	MLC_ASSERT_ANNOUNCED(repairing != NIL);
 	for (int i = 0; committed && i < list_length(repairing); i++)
 		set_found_at(list_nth_oid(repairing, i), 0);
 	repairing = NIL;

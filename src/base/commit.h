@@ -11,12 +11,19 @@
 #include "postgres.h"
 
 /*
- * hooks.c skips all its steps at the commit of a transaction that has written nothing,
- * unless this is set.  So set it wherever you leave something for one of those steps.
+ * Unless this is set, hooks.c skips the steps for DDL, locks, keys and tags at a commit, and
+ * all steps if the transaction has written nothing.  So set it wherever you leave something
+ * for one of those steps.  It is cleared when the transaction ends.
  */
 extern bool mlc_commit_has_work;
 
-/* Sets that, and returns TopTransactionContext to keep the work in. */
+/*
+ * Each step that a writer's commit can skip begins with this, and says whether it has anything
+ * to do.  A build with assertions runs those steps anyway, and so finds unannounced work.
+ */
+#define MLC_ASSERT_ANNOUNCED(has_work) Assert(mlc_commit_has_work || !(has_work))
+
+/* Sets mlc_commit_has_work, and returns TopTransactionContext to keep the work in. */
 extern MemoryContext mlc_commit_context(void);
 
 /* The commit has written its keys and tags into WAL, if it had any. */

@@ -63,7 +63,6 @@ mlc_concern_note_rule(int32 id, MlcConcern part)
 	Oid			serverid = InvalidOid;
 
 	concern = Max(concern, part);
-	mlc_commit_has_work = true;
 	if (rule != NULL && rule->nservers == 1 && rule->tag == NULL)
 		serverid = get_foreign_server_oid(rule->servers[0], true);
 	if (!OidIsValid(serverid) || (OidIsValid(only_server) && only_server != serverid))

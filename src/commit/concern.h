@@ -21,7 +21,7 @@ typedef enum MlcConcern
 /* The transaction concerns a cache, other than by writing rows. */
 extern void mlc_concern_note(MlcConcern part);
 
-/* It changes keys of this rule, and so concerns only that rule's servers. */
+/* During the commit: it changes keys of this rule, and so concerns only that rule's servers. */
 extern void mlc_concern_note_rule(int32 id, MlcConcern part);
 
 /* A statement has written rows. */

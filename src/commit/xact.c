@@ -64,6 +64,7 @@ static MlcDirtySet *
 need_set(void)
 {
 	check_not_written();
+	mlc_commit_has_work = true;
 	if (dirty == NULL)
 		dirty = mlc_dirty_begin();
 	mlc_concern_note(MLC_CONCERN_KEYS);
@@ -410,6 +411,7 @@ mlc_xact_check_prepare(void)
 void
 mlc_xact_before_commit(bool prepare)
 {
+	MLC_ASSERT_ANNOUNCED(dirty != NULL);
 	quarantine(prepare);
 	write_messages();
 	close_purged();

@@ -203,6 +203,7 @@ mlc_carrier_note(int32 rule)
 void
 mlc_carrier_xact_event(bool committing)
 {
+	MLC_ASSERT_ANNOUNCED(noted != NIL);
 	if (noted != NIL && committing && !IsBinaryUpgrade)
 	{
 		CommandCounterIncrement();

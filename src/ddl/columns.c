@@ -104,6 +104,7 @@ mlc_columns_xact_event(bool committing)
 	List	   *ids = committing && keyless != NIL && OidIsValid(mlc_rule_relid()) ? keyless : NIL;
 	List	   *lacking = NIL;
 
+	MLC_ASSERT_ANNOUNCED(keyless != NIL);
 	keyless = NIL;
 	for (int i = 0; i < list_length(ids); i++)
 	{

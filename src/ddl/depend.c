@@ -421,6 +421,7 @@ mlc_depend_close_gate(const MlcRule *rule)
 void
 mlc_depend_xact_event(bool committing)
 {
+	MLC_ASSERT_ANNOUNCED(changes != NIL || gates != NIL);
 	if (changes != NIL && !IsBinaryUpgrade && committing && !MLC_FAULT_SKIP("ddl-dependents"))
 	{
 		MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);

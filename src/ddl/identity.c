@@ -168,6 +168,7 @@ mend_changed(void)
 void
 mlc_identity_xact_event(bool committing)
 {
+	MLC_ASSERT_ANNOUNCED(changed != NIL);
 	if (changed != NIL && committing && !MLC_FAULT_SKIP("ddl-identity"))
 		mend_changed();
 	changed = NIL;

@@ -381,6 +381,7 @@ mlc_rebind_xact_event(bool committing)
 {
 	List	   *ids = committing ? worsened : NIL;
 
+	MLC_ASSERT_ANNOUNCED(worsened != NIL);
 	worsened = NIL;
 	for (int i = 0; i < list_length(ids); i++)
 	{

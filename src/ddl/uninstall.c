@@ -20,6 +20,7 @@
 
 #include "access/htup_details.h"
 #include "access/xact.h"
+#include "base/commit.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "base/process.h"
@@ -125,6 +126,7 @@ mlc_uninstall_copying(CreatedbStmt * statement)
 void
 mlc_uninstall_before_commit(void)
 {
+	MLC_ASSERT_ANNOUNCED(extension_dropped);
 	if (extension_dropped)
 		extension_dropped = !OidIsValid(get_extension_oid("mlcache", true));
 }
@@ -135,6 +137,7 @@ mlc_uninstall_end(bool committed)
 	bool		dropped = extension_dropped;
 	MlcRelayShared *relay;
 
+	MLC_ASSERT_ANNOUNCED(extension_dropped);
 	extension_dropped = false;
 	if (!dropped || !committed || (relay = mlc_segment_my_relay()) == NULL)
 		return;

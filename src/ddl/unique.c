@@ -197,6 +197,7 @@ mlc_unique_key_changed(Oid relid)
 void
 mlc_unique_xact_event(bool committing)
 {
+	MLC_ASSERT_ANNOUNCED(losses != NIL);
 	if (losses != NIL && committing && OidIsValid(mlc_rule_relid()))
 	{
 		foreach_ptr(Loss, loss, losses)

@@ -565,6 +565,7 @@ mlc_listing_write(bool prepare)
 	MlcRule    *free_rule;
 	int64		secret;
 
+	MLC_ASSERT_ANNOUNCED(listings != NULL);
 	if (listings == NULL || listings->all == NIL)
 		return;
 	CommandCounterIncrement();

@@ -24,6 +24,7 @@
 #include "access/xlog.h"
 #include "base/atomic.h"
 #include "base/clock.h"
+#include "base/commit.h"
 #include "base/extras.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -186,6 +187,7 @@ mlc_barrier_release(const char *name, bool shared)
 void
 mlc_barrier_end_releases(void)
 {
+	MLC_ASSERT_ANNOUNCED(any_noted);
 	if (any_noted)
 		mlc_barrier_end(announced_commits(), false);
 }

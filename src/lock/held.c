@@ -15,6 +15,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/commit.h"
 #include "base/fault.h"
 #include "lock/barrier.h"
 #include "lock/held.h"
@@ -337,6 +338,7 @@ end_level(int level)
 void
 mlc_held_before_commit(bool prepare)
 {
+	MLC_ASSERT_ANNOUNCED(mlc_held != NULL);
 	mlc_held_reconcile();
 	if (!mlc_held_any())
 		return;
@@ -348,6 +350,7 @@ mlc_held_before_commit(bool prepare)
 void
 mlc_held_end(void)
 {
+	MLC_ASSERT_ANNOUNCED(mlc_held != NULL);
 	mlc_held_reconcile();
 	if (mlc_held_any())
 		end_level(1);

@@ -224,6 +224,7 @@ mlc_subscription_end(void)
 {
 	MlcRelayShared *entry;
 
+	MLC_ASSERT_ANNOUNCED(wants_tracker);
 	if (!wants_tracker)
 		return;
 	wants_tracker = false;

@@ -56,6 +56,7 @@ mlc_succession_before_commit(void)
 	ListCell   *gone;
 	ListCell   *lc;
 
+	MLC_ASSERT_ANNOUNCED(departed != NIL);
 	foreach(gone, departed)
 	{
 		MlcKeyError error;
@@ -76,6 +77,7 @@ mlc_succession_end(bool committed)
 {
 	ListCell   *lc;
 
+	MLC_ASSERT_ANNOUNCED(departed != NIL || heirs != NIL);
 	foreach(lc, heirs)
 	{
 		MlcRuleStat *stat = lfirst(lc);

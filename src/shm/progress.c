@@ -87,6 +87,7 @@ mlc_progress_init(void)
 void
 mlc_progress_end(void)
 {
+	MLC_ASSERT_ANNOUNCED(mine != NULL);
 	if (mine)
 		pg_atomic_write_u32(&mine->pid, 0);
 	mine = NULL;

@@ -14,7 +14,6 @@
 #include "access/xlog.h"
 #include "audit/compare/audit.h"
 #include "audit/consistency.h"
-#include "base/commit.h"
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/list.h"
@@ -397,10 +396,7 @@ mlc_sql_audit(PG_FUNCTION_ARGS)
 	}
 	error_context_stack = context.previous;
 	if (report.repair && audit.sample == 1 && audit.unsettled == 0 && !audit.has_unloaded)
-	{
-		mlc_commit_has_work = true;
 		mlc_consistency_repairing(relid);
-	}
 	say_counts(&report);
 	if (has_results)
 		ereport(NOTICE,

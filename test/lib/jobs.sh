@@ -46,7 +46,7 @@ mlc_tier_features()
 	echo django:{querysets,pages,sessions}
 	echo tap:{401,028,071,211,034,061,190,202,321,012,150,160,222,272,310}
 	echo tap:{394,360,330,016,196,020,300,014,032,120,240}
-	echo tap:{023,134,200,029,022,073,174,452}
+	echo tap:{023,134,200,027,029,022,073,174,452}
 }
 
 # Costly variants of what other files test.  Only the third tier runs them, some in their long form.

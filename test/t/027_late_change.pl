@@ -2,6 +2,7 @@
 # have been written: the commit fails, rather than leave a stale entry.
 #
 # Deferred triggers run before that; what runs after is another module's code.
+# Work that comes so late must also reach a commit that has only written rows.
 use strict;
 use warnings;
 use FindBin;
@@ -12,18 +13,21 @@ use Test::More;
 
 my $pg_config = $ENV{PG_CONFIG} // 'pg_config';
 my ($include) = run_command([ $pg_config, '--includedir-server' ]);
-my $module = PostgreSQL::Test::Utils::tempdir() . '/late';
+my $modules = PostgreSQL::Test::Utils::tempdir();
 
-command_ok(
-	[
-		$ENV{CC} // 'cc', '-O1', '-fPIC', '-shared', '-I', $include, '-o', "$module.so",
-		"$FindBin::RealBin/lib/late.c"
-	],
-	'the module compiles');
-chmod 0755, PostgreSQL::Test::Utils::tempdir();
+foreach my $name ('late', 'early')
+{
+	command_ok(
+		[
+			$ENV{CC} // 'cc', '-O1', '-fPIC', '-shared', '-I', $include, qq{-DSETTING="$name.sql"},
+			'-o', "$modules/$name.so", "$FindBin::RealBin/lib/late.c"
+		],
+		"the module $name compiles");
+}
+chmod 0755, $modules;
 
 my $t = MlcTest->new('late_change', no_refill => 1, bare => 1,
-	conf => "shared_preload_libraries = '$module,mlcache'\n");
+	conf => "shared_preload_libraries = '$modules/late,mlcache,$modules/early'\nmax_prepared_transactions = 1\n");
 
 $t->create_server;
 $t->sql(<<'SQL');
@@ -77,5 +81,49 @@ is(commit('', 'UPDATE plain SET n = n + 1'), 'committed', 'a deferred trigger');
 $t->wait_applied;
 is($t->row('captured:2'), '{"id":2,"grp":2,"n":1}', 'changes the row');
 isnt($t->look_up('captured:2'), '{"id":2,"grp":2,"n":0}', 'and its entry goes');
+
+$t->sql(<<'SQL');
+CREATE PROCEDURE in_steps() LANGUAGE plpgsql AS $$
+BEGIN
+	INSERT INTO fence VALUES (1);
+	COMMIT;
+	UPDATE captured SET n = n + 1 WHERE id = 2;
+	COMMIT;
+	INSERT INTO fence VALUES (1);
+END $$;
+SQL
+$t->quiesce;
+
+# Each begins as a commit that only writes a row of a table without rules.
+my $row = 'INSERT INTO fence VALUES (1)';
+my %routes = (
+	'a callback before ours' => "BEGIN; SET LOCAL early.sql = '$change'; $row; COMMIT",
+	'a deferred trigger' => 'UPDATE plain SET n = n + 1',
+	'a procedure' => 'CALL in_steps()',
+	'a savepoint' => "BEGIN; $row; SAVEPOINT s; $change; RELEASE s; COMMIT",
+	'a prepared transaction' => "BEGIN; $row; $change; PREPARE TRANSACTION 'p'; COMMIT PREPARED 'p'");
+
+# A build with assertions runs the skipped steps to check them, unless it is told not to.
+foreach my $points ('', 'commit-check-steps=skip')
+{
+	my $session = "SET mlcache.fault_points = '$points'; $row;";
+	my $how = $points ? 'steps skipped' : 'steps checked';
+
+	foreach my $route (sort keys %routes)
+	{
+		$t->fill_key('captured:2');
+		my $old = $t->look_up('captured:2');
+		is($old, $t->row('captured:2'), "$how: the row is cached before $route");
+		$t->sql("$session $routes{$route};");
+		$t->wait_applied;
+		isnt($t->look_up('captured:2'), $old, "$how: $route removes its entry");
+	}
+
+	is( $t->sql(<<"SQL"), 0, "$how: a first lock that a late callback takes ends with the commit");
+$session
+BEGIN; SET LOCAL late.sql = 'SELECT mlcache.lock_acquire_xact(''late'')'; $row; COMMIT;
+SELECT count(*) FROM mlcache.locks;
+SQL
+}
 $t->stop;
 done_testing();

@@ -62,6 +62,7 @@ mlc_invalidations_object(ObjectAccessType access, Oid classid, Oid objectid, int
 void
 mlc_invalidations_forget(void)
 {
+	MLC_ASSERT_ANNOUNCED(touched.in_column != NIL || touched.trigger_dropped);
 	memset(&touched, 0, sizeof(touched));
 	mlc_objects_forget();
 }
@@ -180,6 +181,7 @@ mlc_invalidations_name(bool prepare, bool in_vacuum, bool roles_changed)
 	if (!OidIsValid(MyDatabaseId) || IsBinaryUpgrade)
 		return false;
 	n = xactGetCommittedInvalidationMessages(&messages, &init_file);
+	MLC_ASSERT_ANNOUNCED(n > 0);
 	if (n == 0 || !OidIsValid(mlc_watched_function()) || MLC_FAULT_SKIP("watch-ddl"))
 		return false;
 	relids = relations_of(messages, n);

@@ -142,6 +142,9 @@ mlc_objects_note(Oid catalog, Oid object)
 void
 mlc_objects_forget(void)
 {
+	MLC_ASSERT_ANNOUNCED(state.namesakes != NULL || state.flushed != NIL);
+	for (int i = 0; i < (int) lengthof(catalogs); i++)
+		MLC_ASSERT_ANNOUNCED(state.noted[i] != NIL);
 	memset(&state, 0, sizeof(state));
 }
 

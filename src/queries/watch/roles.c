@@ -19,6 +19,7 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "base/commit.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_auth_members.h"
@@ -228,6 +229,7 @@ mlc_roles_before_commit(bool prepare)
 {
 	bool		changed = false;
 
+	MLC_ASSERT_ANNOUNCED(finishes_change || has_written_roles());
 	if (has_written_roles())
 	{
 		mlc_definition_begin(FirstCommandId);
@@ -256,12 +258,16 @@ mlc_roles_commit_prepared(void)
 	AcceptInvalidationMessages();
 	finishes_change = mlc_inval_roles != before;
 	if (finishes_change)
+	{
+		mlc_commit_has_work = true;
 		(void) GetTopTransactionId();
+	}
 }
 
 void
 mlc_roles_end(bool committed)
 {
+	MLC_ASSERT_ANNOUNCED(finishes_change || TransactionIdIsValid(changer));
 	if (committed && TransactionIdIsValid(changer) && !MLC_FAULT_SKIP("roles-tell"))
 		mlc_directory_tell_roles(changer);
 	changer = InvalidTransactionId;

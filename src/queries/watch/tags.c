@@ -176,6 +176,7 @@ mlc_tags_expect_row(Relation relation)
 void
 mlc_tags_before_commit(void)
 {
+	MLC_ASSERT_ANNOUNCED(message.data != NULL);
 	if (message.data)
 		write_message();
 }
@@ -183,5 +184,6 @@ mlc_tags_before_commit(void)
 void
 mlc_tags_end(void)
 {
+	MLC_ASSERT_ANNOUNCED(message.data != NULL);
 	message.data = NULL;
 }

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "base/commit.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/patroni.h"
@@ -33,7 +34,7 @@
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 
-static bool has_made_server = false;	/* since the last commit */
+static bool has_made_server = false;	/* in this transaction */
 
 /* Enabling or restoring a trigger leaves it firing on the origin only. */
 static void
@@ -94,7 +95,7 @@ needs_new_relay(void)
 static void
 server_made(void)
 {
-	has_made_server = true;
+	has_made_server = mlc_commit_has_work = true;
 	if (!XLogLogicalInfoActive() && mlc_watched_any() && mlc_server_any())
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -143,6 +144,7 @@ mlc_watch_ddl_before_commit(bool prepare, bool in_vacuum, bool roles_changed)
 {
 	bool		changed = mlc_invalidations_name(prepare, in_vacuum, roles_changed);
 
+	MLC_ASSERT_ANNOUNCED(has_made_server);
 	if (changed)
 	{
 		/* The relay looks whether it is still needed. */
@@ -155,6 +157,12 @@ mlc_watch_ddl_before_commit(bool prepare, bool in_vacuum, bool roles_changed)
 		if (needs_new_relay())
 			mlc_xact_wake_at_commit();
 	}
+}
+
+void
+mlc_watch_ddl_end(void)
+{
+	MLC_ASSERT_ANNOUNCED(has_made_server);
 	has_made_server = false;
 }
 

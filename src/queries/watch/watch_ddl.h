@@ -22,6 +22,9 @@ extern void mlc_watch_ddl_unseen(Oid relid);
 /* Names the tags of the transaction's DDL.  in_vacuum: the transaction is one of VACUUM. */
 extern void mlc_watch_ddl_before_commit(bool prepare, bool in_vacuum, bool roles_changed);
 
+/* At the end of the transaction. */
+extern void mlc_watch_ddl_end(void);
+
 /* After COMMIT PREPARED, whose transaction may have watched the first table. */
 extern void mlc_watch_ddl_prepared(void);
 

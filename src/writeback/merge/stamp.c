@@ -121,6 +121,7 @@ mlc_stamp_before_commit(bool prepare)
 	List	   *xids = removers;
 	ListCell   *lc;
 
+	MLC_ASSERT_ANNOUNCED(removers != NIL);
 	removers = NIL;
 	if (xids == NIL || !OidIsValid(mlc_merge_relid("merge_stamp")))
 		return;
@@ -142,6 +143,7 @@ mlc_stamp_note_finished(void)
 void
 mlc_stamp_end(void)
 {
+	MLC_ASSERT_ANNOUNCED(removers != NIL);
 	removers = NIL;
 }
 

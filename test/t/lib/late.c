@@ -3,7 +3,8 @@
  * test/t/lib/late.c
  *	  A module that runs SQL while a transaction commits: after those callbacks
  *	  that were registered later, so load it before mlcache.  No SQL of
- *	  PostgreSQL's own runs so late; other extensions may.
+ *	  PostgreSQL's own runs so late; other extensions may.  Loaded after mlcache,
+ *	  it runs before it.  The macro SETTING names the setting that holds the SQL.
  *
  *-------------------------------------------------------------------------
  */
@@ -14,6 +15,10 @@
 #include "fmgr.h"
 #include "utils/guc.h"
 #include "utils/snapmgr.h"
+
+#ifndef SETTING
+#define SETTING "late.sql"
+#endif
 
 PG_MODULE_MAGIC;
 
@@ -37,7 +42,7 @@ at_commit(XactEvent event, void *arg)
 void
 _PG_init(void)
 {
-	DefineCustomStringVariable("late.sql", "What runs before a commit.", NULL,
+	DefineCustomStringVariable(SETTING, "What runs before a commit.", NULL,
 							   &late_sql, "", PGC_USERSET, 0, NULL, NULL, NULL);
 	RegisterXactCallback(at_commit, NULL);
 }

@@ -22,6 +22,7 @@
 #include "postgres.h"
 
 #include "base/clock.h"
+#include "base/commit.h"
 #include "base/deadline.h"
 #include "base/fault.h"
 #include "miscadmin.h"
@@ -226,6 +227,7 @@ mlc_budget_leave(void)
 void
 mlc_budget_abort(void)
 {
+	MLC_ASSERT_ANNOUNCED(step_began_ns != 0);
 	step_began_ns = 0;
 }
 

@@ -82,6 +82,7 @@ mlc_record_all_end(void)
 {
 	MemoryContext caller;
 
+	MLC_ASSERT_ANNOUNCED(trace != NULL);
 	if (trace == NULL)
 		return;
 	caller = MemoryContextSwitchTo(TopTransactionContext);
