@@ -6,8 +6,8 @@
  * Each kind is registered once, here.  A session has ten relcache callbacks for PostgreSQL
  * and all extensions together.  Every statement and every transaction passes this file, also
  * in databases without the extension, so a feature that is not in use must return at once.
- * What every SELECT calls is marked pg_attribute_hot, here and in other files.  The linker
- * then puts it on a few pages, and fetching that code is most of its cost.
+ * What every SELECT or every commit of rows calls is marked pg_attribute_hot, here and in other
+ * files.  The linker then puts it on a few pages, and fetching that code is most of its cost.
  *
  *-------------------------------------------------------------------------
  */
@@ -469,7 +469,7 @@ relation_changed(Datum arg, Oid relid)
 /* ---- statements ---- */
 
 /* For each table that a statement writes. */
-static void
+static pg_attribute_hot void
 writing(ResultRelInfo *target, EState *estate)
 {
 	mlc_consumers_announce(target->ri_RelationDesc);
@@ -606,7 +606,7 @@ executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PAR
 }
 
 /* AFTER triggers fire here.  Those of merge rules and sites ask for which statement. */
-static pg_noinline void
+static pg_attribute_hot pg_noinline void
 finish_write(QueryDesc *query)
 {
 	QueryDesc  *outermost = mlc_removal_finishing;

@@ -33,13 +33,13 @@ end_without_postmaster(int code, Datum arg)
 }
 
 /* The latest callback runs first, and the one for temporary tables rolls back too. */
-void
+pg_attribute_hot void
 mlc_commit_enter_epilogue(void)
 {
 	before_shmem_exit(end_without_postmaster, 0);
 }
 
-void
+pg_attribute_hot void
 mlc_commit_leave_epilogue(void)
 {
 	cancel_before_shmem_exit(end_without_postmaster, 0);

@@ -56,7 +56,7 @@ commit_waits(void)
 	return mlc_guc_commits_wait() && MyBackendType == B_BACKEND;
 }
 
-void
+pg_attribute_hot void
 mlc_concern_note_rule(int32 id, MlcConcern part)
 {
 	MlcRule    *rule = commit_waits() && !any_server ? mlc_rule_by_id(id) : NULL;
@@ -85,7 +85,7 @@ concerns_everything(void)
 }
 
 /* The first commits of a session, if they are flushed, wake the relay whatever they have written. */
-static bool
+static pg_attribute_hot bool
 tables_matter(void)
 {
 	if (concerns_everything())
@@ -103,7 +103,7 @@ note_unknown_tables(void)
 		mlc_concern_note(MLC_CONCERN_RELAY);
 }
 
-static void
+static pg_attribute_hot void
 note_rules(const MlcRelationRules *rules)
 {
 	for (int i = 0; rules && i < rules->nbindings; i++)
@@ -169,7 +169,7 @@ first_written_table(void)
 }
 
 /* That list is private to PostgreSQL.  If it misses a write, any table may have been written. */
-void
+pg_attribute_hot void
 mlc_concern_rows_written(void)
 {
 	if (!tables_matter() || !TransactionIdIsValid(GetCurrentTransactionIdIfAny()))
@@ -178,7 +178,7 @@ mlc_concern_rows_written(void)
 		note_unknown_tables();
 }
 
-void
+pg_attribute_hot void
 mlc_concern_before_commit(void)
 {
 	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
@@ -207,13 +207,13 @@ mlc_concern_marked(void)
 	marked = true;
 }
 
-bool
+pg_attribute_hot bool
 mlc_concern_any(void)
 {
 	return concern != MLC_CONCERN_NONE;
 }
 
-bool
+pg_attribute_hot bool
 mlc_concern_is_none(void)
 {
 	if (concern != MLC_CONCERN_NONE)
@@ -228,19 +228,19 @@ mlc_concern_is_none(void)
 	return MyBackendType != B_BG_WORKER;
 }
 
-bool
+pg_attribute_hot bool
 mlc_concern_is_settled(void)
 {
 	return concern == MLC_CONCERN_KEYS && marked;
 }
 
-Oid
+pg_attribute_hot Oid
 mlc_concern_server(void)
 {
 	return any_server ? MLC_ALL_SERVERS : only_server;
 }
 
-void
+pg_attribute_hot void
 mlc_concern_end(void)
 {
 	concern = MLC_CONCERN_NONE;

@@ -45,7 +45,7 @@ has_claimed(void)
 	return list_difference_oid(used, refused) != NIL;
 }
 
-void
+pg_attribute_hot void
 mlc_synchronous_end(bool committed)
 {
 	awaited_server = mlc_concern_server();

@@ -418,7 +418,7 @@ mlc_xact_before_commit(bool prepare)
 	mlc_strong_await();
 }
 
-void
+pg_attribute_hot void
 mlc_xact_end(XactEvent event)
 {
 	if (wake_wanted)

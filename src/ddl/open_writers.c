@@ -214,7 +214,7 @@ purge_redefined_rules(void)
 	known_until = now;
 }
 
-bool
+pg_attribute_hot bool
 mlc_open_writers_before_commit(bool prepare)
 {
 	LOCKTAG		tag;

@@ -597,7 +597,7 @@ mlc_listing_is_active(void)
 		OidIsValid(mlc_rule_relid());
 }
 
-void
+pg_attribute_hot void
 mlc_listing_statement_end(QueryDesc *query)
 {
 	PlannedStmt *stmt = query->plannedstmt;

@@ -183,7 +183,7 @@ init(void)
 							  HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
-Oid
+pg_attribute_hot Oid
 mlc_rule_relid(void)
 {
 	Oid			nsp;
@@ -863,7 +863,7 @@ mlc_rule_lookup(Relation relation)
 	return entry->nbindings > 0 ? entry : NULL;
 }
 
-MlcRelationRules *
+pg_attribute_hot MlcRelationRules *
 mlc_rule_cached(Oid relid)
 {
 	MlcRelationRules *entry = by_relation ? hash_search(by_relation, &relid, HASH_FIND, NULL) : NULL;

@@ -60,7 +60,7 @@ mlc_durable_init(void)
 	mlc_area_want(&area);
 }
 
-void
+pg_attribute_hot void
 mlc_durable_before_commit(void)
 {
 	if (synchronous_commit != SYNCHRONOUS_COMMIT_OFF || commits == NULL || counted)
@@ -73,7 +73,7 @@ mlc_durable_before_commit(void)
 	counted = true;
 }
 
-void
+pg_attribute_hot void
 mlc_durable_end(void)
 {
 	if (!counted)

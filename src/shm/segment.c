@@ -135,7 +135,7 @@ mlc_segment_relay(Oid dbid, bool create)
 	return found;
 }
 
-MlcRelayShared *
+pg_attribute_hot MlcRelayShared *
 mlc_segment_my_relay(void)
 {
 	static MlcRelayShared *mine = NULL;
@@ -159,7 +159,7 @@ mlc_segment_my_relay(void)
 	return mine;
 }
 
-void
+pg_attribute_hot void
 mlc_segment_wake_from(MlcRelayShared *relay, MlcSleep deepest)
 {
 	uint32		sleep;
@@ -177,7 +177,7 @@ mlc_segment_wake_from(MlcRelayShared *relay, MlcSleep deepest)
 	}
 }
 
-void
+pg_attribute_hot void
 mlc_segment_wake(MlcRelayShared *relay)
 {
 	mlc_segment_wake_from(relay, MLC_SLEEP_NAP);

@@ -188,7 +188,7 @@ has_plugin(const LogicalDecodingContext *ctx, const char *name)
 	return plugin[0] == name[0] && strcmp(plugin, name) == 0;
 }
 
-void
+pg_attribute_hot void
 mlc_consumers_announce(Relation relation)
 {
 	if (RelationIsUsedAsCatalogTable(relation) && is_ours(relation) && !is_listed_anywhere(RelationGetRelid(relation)))

@@ -194,7 +194,7 @@ can_route_ahead(ModifyTableState *modify, Relation root)
 }
 
 /* If the node writes to a partitioned table, puts route_row() between the node and its child. */
-static void
+static pg_attribute_hot void
 follow_routing(PlanState *node, bool cached, MlcTargetHook hook)
 {
 	ModifyTableState *modify = (ModifyTableState *) node;
@@ -230,7 +230,7 @@ uses_stamps(void)
 	return mlc_mode_is_present();
 }
 
-void
+pg_attribute_hot void
 mlc_capture_start(QueryDesc *query, MlcTargetHook hook)
 {
 	bool		cached = mlc_writes_begin_statement() && uses_stamps();

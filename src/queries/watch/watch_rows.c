@@ -43,7 +43,7 @@ anybody_may_call(Oid function)
 	return OidIsValid(function) && mlc_function_aclcheck(function, ACL_ID_PUBLIC, ACL_EXECUTE) == ACLCHECK_OK;
 }
 
-static void
+static pg_attribute_hot void
 forget_if_revoked(void)
 {
 	if (in_relcache && !anybody_may_call(mlc_watched_function()))
@@ -68,7 +68,7 @@ names_rows(Relation relation)
 	return mlc_shared != NULL && relation->rd_rel->relkind == RELKIND_RELATION && RelationIsPermanent(relation);
 }
 
-void
+pg_attribute_hot void
 mlc_watch_rows_at_once(ResultRelInfo *target, EState *estate)
 {
 	TriggerDesc *triggers = target->ri_TrigDesc;

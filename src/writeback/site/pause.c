@@ -192,7 +192,7 @@ lasts(WriterPause *here, TimestampTz from)
 		from <= now && now < (TimestampTz) pg_atomic_read_u64(&here->until);
 }
 
-void
+pg_attribute_hot void
 mlc_pause_observe(const PlannedStmt *statement)
 {
 	WriterPause *here;

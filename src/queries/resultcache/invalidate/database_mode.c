@@ -251,7 +251,7 @@ mlc_mode_stop(Oid dbid)
 	LWLockRelease(lock);
 }
 
-bool
+pg_attribute_hot bool
 mlc_mode_begin_commit(void)
 {
 	if (mlc_mode_is_present())
@@ -263,7 +263,7 @@ mlc_mode_begin_commit(void)
 	return mlc_mode_is_present();
 }
 
-void
+pg_attribute_hot void
 mlc_mode_end_commit(void)
 {
 	pg_write_barrier();

@@ -322,7 +322,7 @@ mlc_writes_everything(void)
 	}
 }
 
-bool
+pg_attribute_hot bool
 mlc_writes_begin_statement(void)
 {
 	/* Another extension's callback may write after ours has run. */
@@ -444,7 +444,7 @@ refresh_roots(void)
 	}
 }
 
-void
+pg_attribute_hot void
 mlc_writes_begin_commit(void)
 {
 	mlc_writes_any = writes.committing = true;
@@ -635,7 +635,7 @@ complete_tags(void)
 	}
 }
 
-bool
+pg_attribute_hot bool
 mlc_writes_before_commit(bool prepare)
 {
 	SharedInvalidationMessage *messages;
@@ -667,7 +667,7 @@ mlc_writes_before_commit(bool prepare)
 	return !prepare && xactGetCommittedInvalidationMessages(&messages, &init_file) > 0;
 }
 
-void
+pg_attribute_hot void
 mlc_writes_end(bool committed)
 {
 	MlcTick		tick = 0;
