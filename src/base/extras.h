@@ -4,9 +4,8 @@
  *	  All that the core needs from queries/ and writeback/.
  *
  * The core includes neither.  It calls these functions, which extras.c hands on, and relies on
- * no more than is said here.  A database without watched tables, merge rules and the result cache
- * gets false, NULL, NIL or 0 from the questions, and nothing from the notifications that changes
- * what is cached.  The extras' structures stay opaque.
+ * no more than is said here.  Each may be called in a database that uses no extra.  The core only
+ * passes on the extras' own structures: MlcMergeTable, MlcQuery and MlcRecording.
  *
  *-------------------------------------------------------------------------
  */
@@ -32,10 +31,10 @@ struct MlcVersion;
 
 /* ---- rules that merge ---- */
 
-/* Has this cache rule merge rules?  Takes no lock on its table. */
+/* Does this cache rule have merge rules?  Takes no lock on its table. */
 extern bool mlc_extras_rule_merges(int32 rule);
 
-/* Raises an error if attach() would refuse this argument "merge".  The rule need not be stored. */
+/* Raises the errors of attach() for this argument "merge" that need no other rule.  Stores nothing. */
 extern void mlc_extras_check_merge(struct MlcRule *rule, Jsonb *merge);
 
 /* Checks and stores the merge rules of a rule that this transaction has stored, or raises an error. */
@@ -48,7 +47,7 @@ extern struct MlcMergeTable *mlc_extras_merges_of(Oid relid);
 extern struct MlcRule *mlc_extras_merges_rule(const struct MlcMergeTable *merges);
 
 /*
- * Has Redis take no more changes of the table until the transaction ends, and waits a few seconds
+ * Makes Redis take no more changes of the table until the transaction ends, and waits a few seconds
  * for those that it has.  The flusher needs the table for that, so call it before locking.
  */
 extern void mlc_extras_merges_close(const struct MlcMergeTable *merges);
@@ -74,7 +73,7 @@ typedef struct MlcPending
 	bool		any;			/* a cached copy may lack a change */
 } MlcPending;
 
-/* Has any table of this database merge rules?  If not, nothing is pending, and the answer is cheap. */
+/* Does any table of this database have merge rules?  If not, nothing is pending, and the answer is cheap. */
 extern bool mlc_extras_any_merges(void);
 
 /*
@@ -83,7 +82,10 @@ extern bool mlc_extras_any_merges(void);
  */
 extern void mlc_extras_pending_ask(MlcPending *pending, int n);
 
-/* Returns the JSON of a row that the active snapshot gave, with its pending changes.  NULL: no row.  Never cache it. */
+/*
+ * Returns the JSON of a row that the active snapshot gave, with its pending changes.  NULL stands for
+ * no row.  The result must not be cached.
+ */
 extern text * mlc_extras_pending_show(const MlcPending *pending, text * row);
 
 /* ---- watched tables ---- */
@@ -93,13 +95,13 @@ extern text * mlc_extras_pending_show(const MlcPending *pending, text * row);
  * write tags into WAL, by which the relay removes cached queries.  All these need a transaction.
  */
 
-/* Is any table of this database watched?  Then a relay runs and Redis may hold entries, also without a rule. */
+/* Is any table of this database watched?  Then there may be a relay and entries, also without a rule. */
 extern bool mlc_extras_any_watched(void);
 
 /* The Oid of mlcache.watch_rows(), or InvalidOid where the SQL objects lack it. */
 extern Oid	mlc_extras_watch_function(void);
 
-/* Has the table that trigger, enabled or not? */
+/* Does the table have that trigger, enabled or not? */
 extern bool mlc_extras_has_watch_trigger(Relation relation);
 
 /* Drops those triggers of a locked table and its partitions that they did not get from a parent. */
@@ -108,7 +110,7 @@ extern void mlc_extras_drop_watch_triggers(Oid relid);
 /* Adds or drops the trigger that a document needs for its read set.  The caller holds off the writers. */
 extern void mlc_extras_fit_watch(Oid relid);
 
-/* After an ALTER TABLE that no hook has seen, has an enabled trigger fire in every session_replication_role. */
+/* After an ALTER TABLE that no hook has seen, makes an enabled trigger fire in every session_replication_role. */
 extern void mlc_extras_unseen_ddl(Oid relid);
 
 /* ---- the relay ---- */
@@ -139,15 +141,15 @@ extern void mlc_extras_relay_before_decoding(XLogRecPtr lowest);
  */
 extern void mlc_extras_relay_tags(const char *message, Size len, TransactionId xid);
 
-/* This transaction invalidates a pattern.  If that may match keys of read sets, adds the event below. */
-extern void mlc_extras_relay_pattern(const char *glob);
-
 /* This transaction has purged a rule of read sets.  Adds an event that ends the stale values of memoized functions. */
 extern void mlc_extras_relay_purged(void);
 
+/* This transaction invalidates a pattern.  If that may match keys of read sets, adds the same event. */
+extern void mlc_extras_relay_pattern(const char *glob);
+
 /*
- * Call it between transactions, when all that was decoded is visible, and before that is sent.  It may
- * wait for a decoded DDL transaction to release its locks, and commit a message of its own.
+ * Lets read sets finish with the decoded commits, which must be visible and not sent yet.  Call it between
+ * transactions.  It may wait for DDL to release its locks, and commit a message of its own.
  */
 extern void mlc_extras_relay_before_sending(void);
 
@@ -168,8 +170,7 @@ extern void mlc_extras_free_key_read(void);
 /* What a caller passes to a load whose result it means to cache. */
 typedef struct MlcFillIntent
 {
-	uint64		since;			/* where commits begin to count; the core only
-								 * tests it for 0 */
+	uint64		since;			/* a position among commits; 0: none is noted */
 	bool		overtaken;		/* set by the load: a later one may be cached */
 } MlcFillIntent;
 
@@ -202,11 +203,11 @@ extern void mlc_extras_query_close(struct MlcQuery *query);
 
 /* ---- commits ---- */
 
-/* Has this transaction's commit invalidate all results that the database has cached in shared memory. */
+/* Makes this transaction's commit invalidate all results that the database has cached in shared memory. */
 extern void mlc_extras_invalidate_results(void);
 
 /*
- * The transaction sets or invalidates a key, tag or pattern.  Has its commit invalidate the results of
+ * The transaction sets or invalidates a key, tag or pattern.  Makes its commit invalidate the results of
  * fetch() and query() that are cached without a relay, which no key names.  It may assign an xid.
  */
 extern void mlc_extras_cache_written(void);
