@@ -1,5 +1,7 @@
 #!/usr/bin/python3
-"""Explores every order of the steps of queries/recording/recheck/ring.c and queries/resultcache/store/revalidate.c.
+"""Explores every order of the steps of a recheck.
+
+They are in src/queries/: recording/recheck/ring.c and resultcache/store/revalidate.c.
 
 One commit changes the result, and another does not.  The ring may overwrite the first once it is
 over.  A reader must get what its snapshot shows, or under READ COMMITTED something newer.  Stamps
