@@ -1,16 +1,16 @@
 """The drain and near hits without their peers, short enough for test/bench/versus."""
 import drain
 import near
-import write
 from harness import CACHE, PREFIX, REPETITIONS, Table, create_table, driver, redis_client, wait_for
 
 ROWS = 50_000
+BYTES = 128
 
 
 def time_drain(db, rows):
     db.pause()
     version, _ = drain.write_backlog(db, 'brief', rows, ROWS)
-    driver(CACHE, 'fill', PREFIX, ROWS, write.BYTES, 1)
+    driver(CACHE, 'fill', PREFIX, ROWS, BYTES, 1)
     seconds = drain.time_mlcache(db, version)
     drain.check_invalidated(ROWS)
     # Repeated deletions must not run into the next figure.

@@ -1,6 +1,6 @@
 """How fast a backlog of committed changes reaches Redis.
 
-One backlog is written while the relay is stopped and the peers' slots stand; then
+One backlog is written while the relay is stopped and a slot of test_decoding stands; then
 each contender works off the very same WAL, in random order.  Redis holds every
 key that is about to change, or a tenth of them.  What "alone" means: the same
 commands to the same Redis from a driver that does nothing else.
@@ -9,8 +9,8 @@ import os
 import re
 import time
 
-from harness import (CACHE, GLUE, PAD, PREFIX, QUICK, REPETITIONS, Glue, Profile, Table, boost,
-                     create_slot, create_table, driver, drop_slot, in_turn, log, recvlogical, redis_client)
+from harness import (CACHE, PAD, PREFIX, QUICK, REPETITIONS, Profile, Table, boost, create_slot,
+                     create_table, driver, drop_slot, in_turn, log, recvlogical, redis_client)
 
 CASES = os.environ.get('BENCH_CASES', '')
 SHAPES = {                      # name: (rows a transaction, changes, entries)
@@ -53,17 +53,9 @@ def time_mlcache(db, version):
     return seconds
 
 
-def time_glue(what, endpos):
-    glue = Glue(what)
-    began = time.monotonic()
-    glue.start(endpos)
-    glue.wait()
-    return time.monotonic() - began
-
-
 def time_decoder(endpos):
     began = time.monotonic()
-    if recvlogical('peer_decoder', (), endpos).wait() != 0:
+    if recvlogical('peer_decoder', endpos).wait() != 0:
         raise RuntimeError('pg_recvlogical failed')
     return time.monotonic() - began
 
@@ -93,10 +85,7 @@ def measure(db, shape, action):
     db.run(f"SELECT mlcache.attach('{table}', key => '{PREFIX}{{id}}', action => '{action}')")
     db.wait_applied()
     figures = Table(f'{action}, {shape}', 'changes/s')
-    peers = redis_client(GLUE)
     removes = action != 'update'
-    change = 'del' if removes else 'set'
-    glue = 'glue, ' + change.upper()
     own = 'mlcache'
     profile = Profile(f'drain-{action}-{rows}')
     bytes_ = len('{"id":123456,"v":10,"pad":""}') + PAD
@@ -104,10 +93,9 @@ def measure(db, shape, action):
     for _ in range(REPETITIONS):
         db.pause()
         create_slot(db, 'peer_decoder', 'test_decoding')
-        create_slot(db, 'peer_glue', 'wal2json')
         log('writing')
         version, endpos = write_backlog(db, table, rows, total)
-        contenders = [own, glue, 'test_decoding to /dev/null']
+        contenders = [own, 'test_decoding to /dev/null']
         if removes:
             contenders += ['UNLINK alone, 256 entries and guards a command']
         else:
@@ -125,12 +113,6 @@ def measure(db, shape, action):
                     check_invalidated(cached)
                 else:
                     check_updated(db, before, total)
-            elif contender == glue:
-                peers.flushall()
-                driver(GLUE, 'fill', PREFIX, cached, bytes_, 0)
-                seconds = time_glue(change, endpos)
-                if removes and peers.dbsize() != 0:
-                    raise RuntimeError('the glue left keys behind')
             elif contender.startswith('test_decoding'):
                 seconds = time_decoder(endpos)
             elif contender.startswith('UNLINK'):
@@ -141,9 +123,8 @@ def measure(db, shape, action):
                 seconds = driver(CACHE, 'apply', PREFIX, total, 64, bytes_, namespace(db))
             figures.add(contender, total / seconds)
         drop_slot(db, 'peer_decoder')
-        drop_slot(db, 'peer_glue')
     db.run("SELECT mlcache.detach(%s)", table)
-    return figures, glue
+    return figures
 
 
 def namespace(db):
@@ -156,6 +137,6 @@ def run(db):
         for action in ('invalidate', 'update', 'delete') if cached == total else ('invalidate',):
             if not re.search(CASES, f'{action}, {shape}'):
                 continue
-            figures, glue = measure(db, shape, action)
-            figures.print([glue, 'test_decoding to /dev/null'] +
+            figures = measure(db, shape, action)
+            figures.print(['test_decoding to /dev/null'] +
                           [c for c in figures.figures if c.endswith(('command', 'call'))])

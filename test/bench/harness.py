@@ -94,12 +94,16 @@ class Database:
         After mlcache.pause() it would read older WAL again, which the peers' new slots do not.
         """
         self.wait_applied()
-        self.paused = self.relay_pid()
+        self.stop_process(self.relay_pid())
+
+    def stop_process(self, pid):
+        """Stops a process that decodes, in the same way."""
+        self.paused = pid
         atexit.register(self.resume)
         while True:
             os.kill(self.paused, signal.SIGSTOP)
             wait_for(lambda: process_state(self.paused) == 'T')
-            if self.value("SELECT wait_event_type IN ('Activity', 'Extension') "
+            if self.value("SELECT wait_event_type IN ('Activity', 'Extension', 'Client') "
                           "FROM pg_stat_get_activity(%s)", self.paused):
                 return
             os.kill(self.paused, signal.SIGCONT)
@@ -140,12 +144,12 @@ class Database:
                           "WHERE backend_type = 'mlcache relay' AND datname = current_database()")
 
 
-def wait_for(condition, timeout=60):
+def wait_for(condition, timeout=60, pause=0.005):
     end = time.monotonic() + timeout
     while not condition():
         if time.monotonic() > end:
             raise TimeoutError
-        time.sleep(0.005)
+        time.sleep(pause)
 
 
 def stat_fields(pid):
@@ -164,12 +168,9 @@ def children_cpu(pid):
 
 
 def cpu(*pids):
-    """Microseconds that these processes have run."""
-    total = 0
-    for pid in pids:
-        with open(f'/proc/{pid}/schedstat', encoding='ascii') as stat:
-            total += int(stat.read().split()[0])
-    return total / 1000
+    """Microseconds that these processes have run, with all their threads."""
+    # This is the id that clock_getcpuclockid() gives on Linux.
+    return sum(time.clock_gettime_ns(~int(pid) << 3 | 2) for pid in pids) / 1000
 
 
 def redis_pid():
@@ -187,14 +188,10 @@ def driver(socket, *words):
     return float(out.stdout)
 
 
-def recvlogical(slot, options=(), endpos=None, stdout=subprocess.DEVNULL):
+def recvlogical(slot, endpos):
     command = [f'{BINDIR}/pg_recvlogical', '-d', os.environ['PGDATABASE'], '--slot', slot,
-               '--start', '--no-loop', '-f', '-', '-F', '0']
-    for option in options:
-        command += ['-o', option]
-    if endpos:
-        command += ['--endpos', endpos]
-    process = subprocess.Popen(command, stdout=stdout, stderr=subprocess.DEVNULL,
+               '--start', '--no-loop', '-f', '-', '-F', '0', '--endpos', endpos]
+    process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
                                preexec_fn=renice)
     if NICE:
         db = Database()
@@ -205,10 +202,6 @@ def recvlogical(slot, options=(), endpos=None, stdout=subprocess.DEVNULL):
             boost(pid)
         db.conn.close()
     return process
-
-
-WAL2JSON = ('format-version=2', 'include-transaction=false', 'include-types=false',
-            'filter-tables=*.bench_last,mlcache.*')
 
 
 def pgbench(db, name, scripts, clients, seconds):
@@ -245,34 +238,6 @@ def pgbench(db, name, scripts, clients, seconds):
 def quantile(values, q):
     """Of ascending values."""
     return values[min(int(len(values) * q), len(values) - 1)] if values else float('nan')
-
-
-class Glue:
-    """wal2json, pg_recvlogical, glue.py: running until stop() or endpos."""
-
-    def __init__(self, what='del', slot='peer_glue'):
-        self.what = what
-        self.slot = slot
-        self.receiver = None
-        read, self.write = os.pipe()
-        self.consumer = subprocess.Popen(
-            [sys.executable, f'{HERE}/glue.py', GLUE, what, PREFIX], stdin=read,
-            stdout=subprocess.PIPE, preexec_fn=renice)
-        os.close(read)
-        self.consumer.stdout.readline()         # ready
-
-    def start(self, endpos=None):
-        self.receiver = recvlogical(self.slot, WAL2JSON, endpos, self.write)
-        os.close(self.write)
-
-    def wait(self):
-        if self.receiver.wait() != 0 or self.consumer.wait() != 0:
-            sys.exit('the glue failed')
-
-    def stop(self):
-        self.receiver.terminate()
-        self.receiver.wait()
-        self.consumer.wait()
 
 
 def create_slot(db, name, plugin):
@@ -366,26 +331,39 @@ def prepare():
         boost(redis_client(socket).info('server')['process_id'])
     db.run("CREATE TABLE bench_last (n int)")
     db.run("INSERT INTO bench_last VALUES (0)")
-    # every row of 1 .. total once, scattered, so many rows a transaction
+    create_writer(db)
+    return db
+
+
+def other_server(name):
+    """A server without mlcache that test/bench/run has started: bare or logical."""
+    db = Database(f'host={WORK}/{name}')
+    create_writer(db)
+    return db
+
+
+def create_writer(db):
+    # total rows of 1 .. size (or total), each once, scattered, so many rows a transaction
     db.run("""
-        CREATE PROCEDURE bench_write(target regclass, total int, rows int) LANGUAGE plpgsql AS $$
+        CREATE PROCEDURE bench_write(target regclass, total int, rows int, size int = NULL)
+        LANGUAGE plpgsql AS $$
         DECLARE
             n int := 0;
         BEGIN
+            size := coalesce(size, total);
             WHILE n < total LOOP
                 IF rows = 1 THEN
                     EXECUTE format('UPDATE %s SET v = v + 1 WHERE id = $1', target)
-                        USING (1 + n::bigint * 611953 % total)::int;
+                        USING (1 + n::bigint * 611953 % size)::int;
                 ELSE
                     EXECUTE format('UPDATE %s SET v = v + 1 WHERE id = ANY($1)', target)
-                        USING ARRAY(SELECT (1 + i::bigint * 611953 % total)::int
+                        USING ARRAY(SELECT (1 + i::bigint * 611953 % size)::int
                                     FROM generate_series(n, n + rows - 1) i);
                 END IF;
                 COMMIT;
                 n := n + rows;
             END LOOP;
         END $$""")
-    return db
 
 
 def create_table(db, name, rows):

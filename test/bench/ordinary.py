@@ -3,11 +3,11 @@ import os
 import random
 import time
 
-import latency
-import write
 from harness import (CACHE, PREFIX, QUICK, REPETITIONS, Table, cpu, create_table, driver, in_turn,
                      quantile, redis_client, redis_pid)
 
+ROWS = 100_000
+BYTES = 128
 SECONDS = 1 if QUICK else 4
 RATE = 200                      # a second
 LAST_SWEEP = 1.9                # seconds; just under SETTLE of delivery/relay/sweep.c
@@ -20,7 +20,7 @@ def paced(db, statement, rate):
     for _ in range(rate * SECONDS):
         due += chance.expovariate(rate)
         time.sleep(max(0, due - time.monotonic()))
-        text = statement.format(id=random.randint(1, write.ROWS))
+        text = statement.format(id=random.randint(1, ROWS))
         began = time.monotonic()
         db.run(text)
         took.append((time.monotonic() - began) * 1000)
@@ -57,8 +57,6 @@ def times(db):
             'SET LOCAL mlcache.synchronous_apply = on; ' + update('eventual')),
         'a lock and its release': timed(
             "SELECT mlcache.lock_acquire('job:{id}'); SELECT mlcache.lock_release('job:{id}')"),
-        'from a commit to Redis': lambda: [
-            us / 1000 for us in latency.latencies('redis', CACHE, 'eventual', '', RATE * SECONDS)],
     }
     tables = {0.5: Table('median', 'ms'), 0.99: Table('99th percentile', 'ms')}
     for _ in range(REPETITIONS):
@@ -75,11 +73,11 @@ def sweep(_):
     cache = redis_client(CACHE)
     figures = Table('a sweep', 'us of CPU an entry')
     for _ in range(REPETITIONS):
-        driver(CACHE, 'fill', PREFIX, write.ROWS, write.BYTES, 1)
+        driver(CACHE, 'fill', PREFIX, ROWS, BYTES, 1)
         before, cursor = cpu(redis_pid()), None
         while cursor != b'0':
             cursor = cache.execute_command('FCALL', 'mlc_sweep', 0, 'bench', cursor or 0, 1000)[0]
-        figures.add('Redis', (cpu(redis_pid()) - before) / write.ROWS)
+        figures.add('Redis', (cpu(redis_pid()) - before) / ROWS)
     figures.print(digits=1)
 
 
@@ -104,11 +102,11 @@ def attach(db):
 
 def run(db):
     for table in 'unruled', *RULES:
-        create_table(db, table, write.ROWS)
+        create_table(db, table, ROWS)
         db.run(f'PREPARE {table} AS UPDATE {table} SET v = v + 1 WHERE id = $1')
     attach(db)
     db.wait_applied()
-    driver(CACHE, 'fill', PREFIX, write.ROWS, write.BYTES, 1)
+    driver(CACHE, 'fill', PREFIX, ROWS, BYTES, 1)
     for part in costs, times, sweep:
         if part.__name__ in os.environ.get('BENCH_PARTS', part.__name__):
             part(db)

@@ -10,7 +10,7 @@ import time
 from typing import Callable
 
 from harness import (BIN, REPETITIONS, Database, Table, boost, children_cpu, cpu, create_table,
-                     in_turn, pgbench, redis_pid)
+                     in_turn, other_server, pgbench, redis_pid)
 
 ROWS = 20_000
 CALLS = 1000                    # of one contender in one turn
@@ -80,7 +80,7 @@ def unrecorded(db: Database, statement: str, calls: int) -> float:
 
 
 def recording(db: Database) -> None:
-    bare = Database('host=' + os.environ['MLC_BARE_HOST'])
+    bare = other_server('logical')
     bare.run(PARTS)
     bare.run('VACUUM ANALYZE part')
     contenders = {'without mlcache': (unrecorded, bare), 'not recorded': (unrecorded, db),
