@@ -312,6 +312,10 @@ compare_moment_within(const char *cached, const char *stored, int64 microseconds
 	if (!read_moment(cached, &a) || !read_moment(stored, &b) || (b.has_date && !a.has_date) || (b.has_time && !a.has_time))
 		return MLC_AGREE_UNKNOWN;
 	apart = b.time - a.time + (b.has_date ? (b.day - a.day) * USECS_PER_DAY : 0);
+
+	/* An offset can move a time of day across midnight. */
+	if (!b.has_date && a.has_offset && llabs(apart) > USECS_PER_DAY / 2)
+		apart -= apart > 0 ? USECS_PER_DAY : -USECS_PER_DAY;
 	if (apart == 0)
 		return MLC_AGREE_EQUAL;
 	if (!b.has_time)
