@@ -94,10 +94,19 @@ class MlcacheCompare
     @model.where(@template.scan(PLACEHOLDER).flatten.zip(values).to_h.slice(*@model.column_names)) if values
   end
 
+  # In fetch([user, 'profile']) the version is the user's, and says nothing of the profile.
+  # @return [Boolean] whether some placeholder stands for a record of this table, and not of another
+  def names_own_record?
+    @other_tables ||= @model.connection.data_sources - [@table.delete('"').split('.').last]
+    @template.scan(%r{(?:(\w+)/)?#{PLACEHOLDER}}).any? do |word, column|
+      !@other_tables.include?(word) && !column.end_with?('_id')
+    end
+  end
+
   # fetch(record) stores the record's updated_at as the entry's version, and fetch(relation) the count too.
   # Once the rows have another version, Rails takes the entry for a miss.
   def superseded?(key, entry)
-    versions = entry.version.to_s.scan(VERSION)
+    versions = entry.version.to_s.scan(VERSION).select { |count, _time| count || names_own_record? }
     rows = rows_of(key) if versions.any? && @model.column_names.include?('updated_at')
     return false if rows.nil?
 

@@ -58,7 +58,7 @@ CREATE TABLE bookings (id int PRIMARY KEY, guest text, fare numeric(8, 2), paid 
 	extras jsonb DEFAULT '{"bed": [1, "é"]}', rooms int[] DEFAULT '{1,2}');
 INSERT INTO bookings SELECT g, 'Zoë ' || g, g * 1.1, g % 2 = 0, g % 2, md5(g::text)::uuid, date '2024-03-01' + g,
 	timestamptz '2024-01-01' + g * interval '7 days 1.234567 s', CASE WHEN g <= 20 THEN repeat('quiet ', 50 * g) END FROM generate_series(1, 40) g;
-CREATE TABLE members AS SELECT g AS id, 1 AS plan, '555' AS phone, timestamp '2024-01-01 10:00:00.12' AS updated_at FROM generate_series(1, 20) g;
+CREATE TABLE members AS SELECT g AS id, g AS booking_id, 1 AS plan, '555' AS phone, timestamp '2024-01-01 10:00:00.12' AS updated_at FROM generate_series(1, 20) g;
 ALTER TABLE members ADD PRIMARY KEY (id)
 SQL
 start($_)->() for sort keys %programs;
@@ -106,6 +106,8 @@ for my $kind (qw(members hash))
 	is(start('shop:', 'members', "shop:$kind/{id}")->(), "shop:$kind/1 stale plan 18 19\n", "$kind: an entry is stale only if Rails would serve its version");
 	like($remarks, qr/1 entries were left out.*18 fresh, 1 stale/s, '...and the other is counted');
 }
+like(start('shop:', 'members', "shop:$_")->(), qr{/2\S* stale plan}, "nor is it left out for the version of another record: $_")
+  for 'bookings/{id}/member', 'of/{booking_id}';
 like(start('shop:', 'members', 'shop:own/{id}')->(), qr{own/2 stale plan}, 'a version that is no time hides nothing');
 like(start(':1:', 'bookings', ':1:query:{id}')->(), qr/query:2 stale fare/, 'a QuerySet is compared');
 like(start('shop:', 'bookings', 'shop:raw:{id}')->(), qr/raw:2 stale fare/, 'so is a raw value of Rails');

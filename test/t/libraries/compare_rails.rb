@@ -37,6 +37,8 @@ else
   Member.find_each do |each|
     Rails.cache.fetch(each) { each }
     Rails.cache.fetch("hash/#{each.id}", version: each.cache_version) { each.attributes }
+    Rails.cache.fetch("bookings/#{each.id}/member", version: each.cache_version) { each }
+    Rails.cache.fetch("of/#{each.booking_id}", version: each.cache_version) { each }
     Rails.cache.fetch("own/#{each.id}", version: 2) { each }
     Rails.cache.write("sealed/#{each.id}", each.tap { each.phone = 'new' })
   end
