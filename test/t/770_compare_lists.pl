@@ -61,6 +61,12 @@ UPDATE pair SET b = 9007199254740993 WHERE n = 1;
 SELECT $lines FROM mlcache.compare('pair', 'all', (SELECT jsonb_build_object('all', jsonb_agg(jsonb_build_object('a', a, 'b', b::float8, 'n', n))) FROM pair))
 SQL
 
+$t->sql("CREATE TABLE said AS SELECT g AS id, timestamp '2024-03-01' + g * interval '1.25 ms' AS at, g % 2 AS room FROM generate_series(1, 40) g;"
+	  . ' ALTER TABLE said ADD PRIMARY KEY (id, at)');
+like($t->messages("SELECT mlcache.compare('said', 'r:{room}', jsonb_object_agg('r:' || room, l)) FROM (SELECT room,"
+		  . " jsonb_agg(to_jsonb(s) || jsonb_build_object('at', date_trunc('ms', at))) AS l FROM said s GROUP BY room) lists"),
+	qr/2 keys: 2 not comparable/, 'nor do lists differ in which most ids have lost their microseconds');
+
 # ---------- nested, shared and absent rows ----------
 
 # Each of 20 posts has a note and its reply.  Note 100 is for all posts.

@@ -265,7 +265,7 @@ class_of(const MlcComparison *comparison, ValueLook *look, bool is_first)
 		add_difference(outcome, unconstify(MlcFieldMatch *, proof));
 	foreach_ptr(MlcFieldMatch, match, look->object.matches)
 	{
-		if (!is_first && mlc_vote_is_foreign(comparison->votes, match))
+		if (!is_first && mlc_vote_says_nothing(comparison->votes, match))
 		{
 			is_complete = false;
 			continue;

@@ -280,6 +280,7 @@ compare_member(const MlcMembers *members, const ListMember *member, const MlcRow
 	}
 	has_row->is_equal = row != NULL;
 	has_row->may_be_stale = row == NULL && !member->may_be_rounded;
+	has_row->may_be_rounded = row == NULL && member->may_be_rounded;
 	object.matches = lappend(object.matches, has_row);
 	foreach_ptr(MlcFieldMatch, match, object.matches)
 		match->list = list;

@@ -23,6 +23,7 @@ typedef struct MlcFieldMatch
 	uint64		list;			/* a member's ballot (see vote.h), or 0 */
 	bool		is_equal;
 	bool		may_be_stale;	/* stale if the vote trusts the field */
+	bool		may_be_rounded; /* an id that has no row */
 } MlcFieldMatch;
 
 /* What a value, or one of its objects, has of rows. */

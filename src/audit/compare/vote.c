@@ -82,8 +82,11 @@ mlc_vote_cast_member(HTAB *votes, uint64 list, MlcLikeness likeness)
 }
 
 bool
-mlc_vote_is_foreign(HTAB *votes, const MlcFieldMatch *match)
+mlc_vote_says_nothing(HTAB *votes, const MlcFieldMatch *match)
 {
+	/* If rounding loses digits, most ids have no row. */
+	if (match->may_be_rounded && !has_share(votes, match->ballot, 1, LEAST_PERCENT))
+		return true;
 	return match->list != 0 && !has_share(votes, match->list + MLC_LIKENESS_SOME, 1, LEAST_PERCENT_ALIKE);
 }
 

@@ -31,8 +31,8 @@ extern uint64 mlc_vote_list_ballot(uint64 place);
 /* For a member whose primary key has a row. */
 extern void mlc_vote_cast_member(HTAB *votes, uint64 list, MlcLikeness likeness);
 
-/* Is it of a member of a list that seems to hold the rows of another table? */
-extern bool mlc_vote_is_foreign(HTAB *votes, const MlcFieldMatch *match);
+/* Is it of a member whose list seems to hold the rows of another table, or ids that are rounded? */
+extern bool mlc_vote_says_nothing(HTAB *votes, const MlcFieldMatch *match);
 
 /* Returns the first MlcFieldMatch that shows its value to be stale, or NULL. */
 extern const MlcFieldMatch *mlc_vote_stale_field(HTAB *votes, List *matches);
