@@ -100,9 +100,16 @@ for my $case (
 	[ "...without the key's column", "jsonb_build_array(a - 'post', b - 'post', shared - 'post')", '', '20 differs' ],
 	[ '...and no other', 'jsonb_build_array(shared)', 'DELETE FROM note WHERE post = 1', '20 fresh' ],
 	[ 'an empty list', "'[]'::jsonb", 'DELETE FROM note', '20 fresh' ],
-	[ 'the owner of one', "jsonb_build_object('id', post, 'body', 'A post', 'notes', '[]'::jsonb)", 'DELETE FROM note', '20 not comparable' ],
+	[ 'the owner of one', "jsonb_build_object('id', post, 'body', 'A post', 'notes', CASE post WHEN 1 THEN '[]' ELSE jsonb_build_array(a) END)",
+		'DELETE FROM note WHERE post = 1', '19 fresh, 1 not comparable' ],
+	[ 'a few fields of a lost row', "a - 'id' - 'post' - 'former' || '{\"tags\": []}'", 'DELETE FROM note WHERE post = 1 OR id > 20', '19 fresh, 1 orphan' ],
+	(map { [ "the last reply is deleted in $_", $_, 'DELETE FROM note WHERE id = 21', '19 fresh, 1 stale' ] }
+	  "a || jsonb_build_object('replies', jsonb_build_array(b))", "a - 'post' || jsonb_build_object('replies', jsonb_build_array(b - 'post'))"),
+	[ 'the only row has an association', "a || jsonb_build_object('author', $author)", 'DELETE FROM note WHERE id > 20', '20 fresh' ],
+	[ 'a key with several spellings has moved', "jsonb_build_array(a - 'post')",
+		'ALTER TABLE note ALTER post TYPE numeric; UPDATE note SET post = 99 WHERE post = 1 OR id = 2', '18 fresh, 1 orphan, 1 not comparable' ],
 	map { [ "lost rows in $_", $_, 'DELETE FROM note', '20 orphan' ] }
-	  $nested, 'a', "a - 'id' - 'likes' - 'former'", "jsonb_build_array(a -> 'id')", "'pickled'::text")
+	  $nested, 'a', "a - 'id' - 'likes' - 'former'", "jsonb_build_array(a -> 'id')", "'pickled'::text", "jsonb_build_object('n', 1)")
 {
 	like(threads($case->[1], $case->[2]), qr/20 keys: $case->[3]$/m, "$case->[0]: $case->[3]");
 }

@@ -51,6 +51,7 @@ typedef struct ValueLook
 	MlcRowObject object;
 	MlcVerdict	plain;			/* by fields.c */
 	uint64		row_digest;
+	bool		may_be_empty;	/* an orphan, unless other values are lists */
 } ValueLook;
 
 void
@@ -130,7 +131,6 @@ begin_look(const MlcComparison *comparison, const MlcCopy *copy)
 	ValueLook	look = {.outcome.copy = copy,.plain = MLC_VERDICT_NOTHING};
 	bool		seeks_members = may_be_list(comparison, &copy->row);
 	MlcValuePart *root;
-	bool		is_only_row;
 
 	look.object = mlc_object_begin(comparison->columns);
 	look.row_digest = mlc_row_digest(&copy->row);
@@ -147,9 +147,9 @@ begin_look(const MlcComparison *comparison, const MlcCopy *copy)
 		return look;
 	look.list = mlc_members_of_value(comparison->members, copy, root);
 
-	/* If the value is the key's only row, its lists are associations. */
-	is_only_row = look.object.is_whole && !look.object.in_list;
-	if (is_only_row && !(look.object.is_wrapped && look.list->has_several))
+	/* If the value is the key's only row, most of its lists are associations. */
+	look.list->is_only_row = look.object.is_whole && !look.object.in_list && !(look.object.is_wrapped && look.list->has_several);
+	if (look.list->is_only_row && !look.list->has_children)
 		look.list = NULL;
 	return look;
 }
@@ -186,6 +186,7 @@ static bool
 take_members(ValueLook *look)
 {
 	const MlcRowObject *members = &look->list->object;
+	bool		has_more = look->list->has_several || look->list->has_children;
 
 	if (members->matches == NIL)
 	{
@@ -198,7 +199,7 @@ take_members(ValueLook *look)
 	}
 
 	/* A single object is better compared with the key's only row. */
-	if (!members->in_list && look->object.matches != NIL && !(look->object.is_whole && look->list->has_several))
+	if (!members->in_list && look->object.matches != NIL && !(look->object.is_whole && has_more))
 		return false;
 	look->object = *members;
 	look->row_digest = look->list->row_digest;
@@ -225,19 +226,24 @@ finish_look(const MlcComparison *comparison, ValueLook *look)
 
 /* For a key without rows.  Where it could have several, it is right to have none. */
 static bool
-is_orphan(const ValueLook *look)
+is_orphan(const MlcComparison *comparison, ValueLook *look)
 {
 	if (look->list == NULL)
 		return true;
 
 	/* It may hold only rows that all keys share. */
 	if (look->list->object.matches != NIL)
-		return mlc_object_has_difference(&look->list->object);
+		return mlc_object_has_difference(&look->list->object) || look->list->may_have_moved;
 
 	/* What an array or a hash lists may be the ids of rows. */
 	if (is_hash(look->outcome.copy) || (JB_ROOT_IS_ARRAY(look->value) && JB_ROOT_COUNT(look->value) > 0))
 		return true;
-	return look->list->may_hold_rows;
+	if (JB_ROOT_COUNT(look->value) == 0)
+		return false;
+
+	/* Only among lists can an object be the envelope of an empty one. */
+	look->may_be_empty = !look->list->may_hold_rows;
+	return !look->may_be_empty || !comparison->columns->had_members;
 }
 
 static void
@@ -302,7 +308,7 @@ judge(const MlcComparison *comparison, ValueLook *look, bool is_first)
 
 	if (copy->type && strcmp(copy->type, "none") == 0)
 		look->outcome.class = MLC_VALUE_CHANGED;
-	else if (has_no_row && is_orphan(look))
+	else if (has_no_row && is_orphan(comparison, look))
 		look->outcome.class = MLC_VALUE_ORPHAN;
 	else if (has_no_row && JB_ROOT_IS_ARRAY(look->value) && JB_ROOT_COUNT(look->value) == 0)
 		look->outcome.class = MLC_VALUE_FRESH;

@@ -28,7 +28,7 @@ struct MlcMembers
 	MlcRows    *rows;			/* by primary key */
 	MlcRowColumn *primary[MLC_KEY_MAX_COLUMNS];
 	MlcRowColumn *in_key[MLC_KEY_MAX_COLUMNS];	/* in the template's order */
-	bool		checks_key;		/* only one text of a key has a given row */
+	bool		has_exact_keys; /* only one text of a key has a given row */
 };
 
 typedef struct ListMember
@@ -58,7 +58,7 @@ mlc_members_open(const MlcRule *rule, MlcRows *rows, MlcRowColumns *columns)
 	members = palloc0(sizeof(MlcMembers));
 	members->template = rule->template;
 	members->columns = columns;
-	members->checks_key = rule->template->ncolumns > 0 && mlc_rows_have_exact_keys(rows);
+	members->has_exact_keys = mlc_rows_have_exact_keys(rows);
 	for (MlcRowColumn *column = columns->sorted; column < columns->sorted + columns->count; column++)
 	{
 		for (int i = 0; i < rule->template->ncolumns; i++)
@@ -171,6 +171,15 @@ note_partial_row(const MlcMembers *members, MlcMemberList *list, const MlcValueP
 	list->may_hold_rows |= part->in_list || count_key_fields(fields) > 0 || mlc_columns_are_most(members->columns, fields);
 }
 
+/* Is it a row like the value's first, such as a reply, and no mere association? */
+static bool
+is_child(const MlcMembers *members, const ListMember *member, const ListMember *first)
+{
+	if (!member->part->in_member)
+		return false;
+	return count_key_fields(member->fields) == members->template->ncolumns || list_length(member->fields) >= list_length(first->fields);
+}
+
 MlcMemberList *
 mlc_members_of_value(const MlcMembers *members, const MlcCopy *copy, MlcValuePart *root)
 {
@@ -201,6 +210,7 @@ mlc_members_of_value(const MlcMembers *members, const MlcCopy *copy, MlcValuePar
 		member->list = list;
 		list->found = lappend(list->found, member);
 		list->may_hold_rows = true;
+		list->has_children |= is_child(members, member, linitial(list->found));
 		list->has_several |= !part->in_member && !is_same_row(members, member, linitial(list->found));
 	}
 	hash_destroy(met);
@@ -216,7 +226,7 @@ hides_a_move(const MlcMembers *members, const ListMember *member)
 	/* The children in a tree have other keys than their parents. */
 	if (member->part->in_list_member)
 		return false;
-	return members->checks_key && count_key_fields(member->fields) < members->template->ncolumns;
+	return count_key_fields(member->fields) < members->template->ncolumns;
 }
 
 /* Another key does not prove the value stale, since a list may hold rows that all keys share. */
@@ -234,6 +244,26 @@ match_key(const MlcMembers *members, const MlcCopy *copy, Jsonb *row, uint64 lis
 	}
 	match->is_equal = mlc_key_renders(members->template, texts, copy->key, copy->keylen);
 	return match;
+}
+
+/* For a member that hides a move. */
+static void
+check_key(const MlcMembers *members, const ListMember *member, Jsonb *row, uint64 list, MlcRowObject *object)
+{
+	MlcFieldMatch *match = match_key(members, member->list->copy, row, list);
+
+	/*
+	 * Another key may be only another spelling, and what lies inside a key's
+	 * only row may be its parent.
+	 */
+	bool		is_unsure = !match->is_equal && (!members->has_exact_keys || member->list->is_only_row);
+
+	if (is_unsure)
+		member->list->may_have_moved = true;
+	else
+		object->matches = lappend(object->matches, match);
+	for (int i = 0; i < members->template->ncolumns; i++)
+		object->marks[members->in_key[i] - members->columns->sorted] |= MLC_MARK_COMPARED | (is_unsure ? MLC_MARK_UNREAD : 0);
 }
 
 /* An object that may be of another table, or an abridged association, says nothing of what members should hold. */
@@ -273,11 +303,7 @@ compare_member(const MlcMembers *members, const ListMember *member, const MlcRow
 			mlc_vote_cast_member(votes, list, likeness);
 	}
 	if (row && hides_a_move(members, member))
-	{
-		object.matches = lappend(object.matches, match_key(members, member->list->copy, row, list));
-		for (int i = 0; i < members->template->ncolumns; i++)
-			object.marks[members->in_key[i] - columns->sorted] |= MLC_MARK_COMPARED;
-	}
+		check_key(members, member, row, list, &object);
 	has_row->is_equal = row != NULL;
 	has_row->may_be_stale = row == NULL && !member->may_be_rounded;
 	has_row->may_be_rounded = row == NULL && member->may_be_rounded;

@@ -23,10 +23,14 @@ typedef struct MlcMemberList
 	bool		has_several;	/* of different rows, and not inside each
 								 * other */
 	bool		may_hold_rows;	/* it has a member, or a part of a row */
+	bool		has_children;	/* a member holds others of its kind */
+	bool		is_only_row;	/* set by the caller: the value is its key's
+								 * only row */
 
 	/* complete after mlc_members_compare() */
 	MlcRowObject object;		/* has no matches without members */
 	uint64		row_digest;		/* of the members that are not equal */
+	bool		may_have_moved; /* a member's row, to another key */
 } MlcMemberList;
 
 /*
