@@ -233,6 +233,17 @@ $t->redis->command('MSET', 'car:2', '{"model": "MODEL 2"}', 'car:3', '{"model": 
 is($t->sql("SET ROLE app; $audit"), 'car:3|stale', 'such a role cannot guess a value word by word');
 $t->apply("SELECT mlcache.audit('car', repair => true)");
 is($t->present(qw(car:2 car:3 car:4)), 'car:4', 'a repair removes a text that may only be formatted');
+
+# Two more tables share the template, one attached before car and one after.  Only car 77 has no row anywhere.
+$t->apply(<<"SQL");
+CREATE TABLE photo AS SELECT id + 100 AS id, id AS car_id FROM car UNION SELECT 0, 78;
+CREATE TABLE plate AS SELECT id, id AS car_id, 'Steel' AS model, 0 AS seats FROM car; ALTER TABLE plate ADD PRIMARY KEY (id), ADD UNIQUE (car_id);
+SELECT mlcache.detach('car'); SELECT mlcache.attach('photo', 'car:{car_id}', action => 'delete'); $attach;
+SELECT mlcache.attach('plate', 'car:{car_id}', action => 'delete')
+SQL
+$t->redis->command('MSET', 'car:77', '{}', 'car:78', '{}', split /[|\n]/, $t->sql("SELECT 'car:' || id, v FROM cached"));
+is($t->sql("$audit ORDER BY key"), "car:1|stale\ncar:77|orphan", "an audit compares the keys that it shares with an older rule");
+like($t->messages("SELECT mlcache.audit('plate')"), qr/\A(?!.*WARNING).*22 cached keys compared: 1 orphan, 21 not comparable$/s, "...but takes no other table's row for its own");
 unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/Model \d/, 'no value is logged');
 $t->stop;
 

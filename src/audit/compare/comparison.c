@@ -18,6 +18,7 @@
 #include "audit/compare/fields.h"
 #include "audit/compare/nested.h"
 #include "audit/compare/values.h"
+#include "audit/compare/walk.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
@@ -51,6 +52,7 @@ typedef struct ValueLook
 	MlcRowObject object;
 	MlcVerdict	plain;			/* by fields.c */
 	uint64		row_digest;
+	bool		is_shared;		/* it may be the row of another table */
 	bool		may_be_empty;	/* an orphan, unless other values are lists */
 } ValueLook;
 
@@ -124,6 +126,18 @@ may_be_list(const MlcComparison *comparison, const MlcRow *row)
 	return row->state == MLC_ROW_FOUND || row->state == MLC_ROW_MANY || (row->state == MLC_ROW_NONE && !row->misspelled);
 }
 
+/* Other tables have columns of the same names, but hardly most of them and the template's too. */
+static bool
+is_of_this_table(const MlcRowColumns *columns, const MlcRowObject *object)
+{
+	for (int i = 0; i < columns->count; i++)
+	{
+		if (columns->sorted[i].in_template && !(object->marks[i] & MLC_MARK_HELD))
+			return false;
+	}
+	return object->is_whole;
+}
+
 /* Compares the value with the key's only row, and finds its members. */
 static ValueLook
 begin_look(const MlcComparison *comparison, const MlcCopy *copy)
@@ -143,6 +157,9 @@ begin_look(const MlcComparison *comparison, const MlcCopy *copy)
 	root = mlc_parts_root(look.value, seeks_members && is_hash(copy));
 	if (look.row && comparison->by_vote)
 		look.object = mlc_object_compare(comparison->columns, root, look.row);
+	look.is_shared = mlc_walk_any_gives(comparison->sharing, copy);
+	if (look.is_shared && !is_of_this_table(comparison->columns, &look.object))
+		look.object = mlc_object_begin(comparison->columns);
 	if (!seeks_members)
 		return look;
 	look.list = mlc_members_of_value(comparison->members, copy, root);
@@ -213,7 +230,7 @@ finish_look(const MlcComparison *comparison, ValueLook *look)
 		return;
 
 	/* The "status" or "version" of an envelope is not the row's. */
-	if (look->row == NULL || comparison->plain_fields == NIL || look->object.is_wrapped)
+	if (look->row == NULL || comparison->plain_fields == NIL || look->is_shared || look->object.is_wrapped)
 		return;
 	look->plain = mlc_fields_compare(comparison->plain_fields, look->value, look->row, &look->outcome.stale_field);
 	if (look->object.matches == NIL)

@@ -48,6 +48,8 @@ typedef struct MlcComparison
 	MlcDecoder *decoder;		/* of the values in Redis, or NULL */
 	bool		by_vote;		/* use object.c and vote.c */
 	List	   *plain_fields;	/* for fields.c, which needs no vote; or NIL */
+	List	   *sharing;		/* rules of other tables, whose rows some
+								 * values may be */
 
 	/* If set, it gets each page with its rows, and may change their states. */
 	void		(*review_rows) (void *arg, MlcCopy *copies, int n);

@@ -120,18 +120,19 @@ leave_to_rule(MlcRule *other, MlcCopy *copies, int n)
 	}
 }
 
-/* The keys of older rules have not been picked. */
 static void
-leave_to_newer_rules(void *arg, MlcCopy *copies, int n)
+leave_to_other_rules(void *arg, MlcCopy *copies, int n)
 {
 	VerbatimAudit *self = arg;
 	bool		has_orphan = false;
 
 	for (int i = 0; i < n; i++)
 		has_orphan |= mlc_row_is_absent(&copies[i].row);
-	foreach_ptr(MlcRule, other, has_orphan ? mlc_rule_all() : NIL)
+	if (!has_orphan)
+		return;
+	foreach_ptr(MlcRule, other, mlc_rule_all())
 	{
-		if (other->id > self->walk->rule->id)
+		if (other->id != self->walk->rule->id)
 			leave_to_rule(other, copies, n);
 	}
 }
@@ -147,7 +148,7 @@ begin(MlcWalk *walk, Oid serverid)
 	self->comparison.columns = mlc_columns_of(walk->rule, walk->rows);
 	self->differs = palloc0(sizeof(bool) * self->comparison.columns->count);
 	self->comparison.plain_fields = mlc_fields_of(walk->rule);
-	self->comparison.review_rows = leave_to_newer_rules;
+	self->comparison.review_rows = leave_to_other_rules;
 	self->comparison.report = report;
 	self->comparison.arg = self;
 	mlc_comparison_begin(&self->comparison);
@@ -234,7 +235,7 @@ tell_rest(const VerbatimAudit *self, int64 nincomparable)
 void
 mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 {
-	MlcWalk		walk = {.audit = audit,.rule = rule,.older = older};
+	MlcWalk		walk = {.audit = audit,.rule = rule};
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache audit", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
 
@@ -248,6 +249,18 @@ mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 	{
 		VerbatimAudit *self = begin(&walk, server->serverid);
 		int64		incomparable = audit->incomparable;
+
+		/*
+		 * Another table's rule that only deletes a key cannot tell whether it
+		 * holds our row.
+		 */
+		foreach_ptr(MlcRule, other, older)
+		{
+			if (other->template->verbatim && other->relid != rule->relid)
+				self->comparison.sharing = lappend(self->comparison.sharing, other);
+			else
+				walk.older = lappend(walk.older, other);
+		}
 
 		/*
 		 * The vote confirms guesses about any value, so it takes the rights

@@ -33,18 +33,24 @@ mlc_walk_begin(MlcWalk *walk, MlcAudit *audit, MlcRule *rule, MlcRemote *remote)
 }
 
 bool
-mlc_walk_is_ours(MlcWalk *walk, const MlcCopy *copy)
+mlc_walk_any_gives(List *rules, const MlcCopy *copy)
 {
 	ListCell   *lc;
 
-	foreach(lc, walk->older)
+	foreach(lc, rules)
 	{
 		MlcRule    *rule = lfirst(lc);
 
 		if (mlc_key_gives(rule->template, copy->key, copy->keylen))
-			return false;
+			return true;
 	}
-	return true;
+	return false;
+}
+
+bool
+mlc_walk_is_ours(MlcWalk *walk, const MlcCopy *copy)
+{
+	return !mlc_walk_any_gives(walk->older, copy);
 }
 
 bool

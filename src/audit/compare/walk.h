@@ -54,6 +54,9 @@ typedef struct MlcWalkPage
 extern void mlc_walk_begin(MlcWalk *walk, MlcAudit *audit, MlcRule *rule,
 						   MlcRemote *remote);
 
+/* Can one of these rules give the key? */
+extern bool mlc_walk_any_gives(List *rules, const MlcCopy *copy);
+
 /*
  * A key that several rules can give is loaded by the oldest of them, so it is
  * not for us to compare.
