@@ -39,7 +39,6 @@
 
 #define COMPARE_COLUMNS 6
 #define COMPARE_ARGUMENTS 5
-#define PAUSE 1000				/* ms for the application's own deletions */
 
 PG_FUNCTION_INFO_V1(mlc_sql_compare);
 PG_FUNCTION_INFO_V1(mlc_sql_last_comparison);
@@ -201,10 +200,18 @@ use_primary(CompareCall *call)
 }
 
 /* A value that is newer than a standby's row would count as stale, and an old one as fresh. */
-static void
-await_replay(const CompareCall *call)
+static bool
+catch_up(void *arg)
 {
-	if (call->primary && !mlc_remote_table_await_replay(call->primary))
+	const CompareCall *call = arg;
+
+	return call->primary == NULL || mlc_remote_table_await_replay(call->primary);
+}
+
+static void
+await_replay(CompareCall *call)
+{
+	if (!catch_up(call))
 		ereport(call->is_sidecar ? ERROR : WARNING,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the standby is far behind, or has lost its primary"),
@@ -231,13 +238,14 @@ compare_on(CompareCall *call, MlcLink *server)
 {
 	int64		unmatched = 0;
 
+	call->comparison.catch_up = catch_up;
 	mlc_comparison_begin(&call->comparison);
 	if (server)
 	{
 		call->server = GetForeignServer(server->serverid)->servername;
 		await_replay(call);
 		mlc_sources_scan(&call->comparison, &call->walk, server, "compare");
-		for (int64 now = mlc_clock_ms(), end = now + PAUSE; call->comparison.nsuspects > 0 && now < end; now = mlc_clock_ms())
+		for (int64 now = mlc_clock_ms(), end = now + MLC_COMPARISON_PAUSE; call->comparison.nsuspects > 0 && now < end; now = mlc_clock_ms())
 			mlc_process_nap(end - now);
 		if (call->comparison.nsuspects > 0)
 			await_replay(call);

@@ -191,6 +191,21 @@ $hold->quit;
 is($session->ask(q{SELECT :'string_agg';}), "$stale, car:4 differs seats 17 20", 'what is deleted, stored or written between the looks is not stale');
 $session->quit;
 
+# A tenth of the keys is wrong, and all are loaded anew before the end.  Those of the scan's last steps are not confirmed.
+$t->sql('CREATE TABLE van AS SELECT g AS id, 4 AS seats FROM generate_series(1, 1500) g WHERE g % 20 > 0');
+$t->redis->command('MSET', map { ("van:$_", qq({"id": $_, "seats": ${\ ($_ % 20 == 1 ? 5 : 4)}})) } 1 .. 1500);
+$session = MlcSession->new($t);
+$hold = $t->hold('compare-second-look');
+$session->ask("SET mlcache.fault_points = 'compare-second-look=wait,compare-pause=skip'; SET client_min_messages = error;");
+$session->begin("SELECT count(*) FROM mlcache.compare('van', 'van:{id}') \\gset\n");
+$t->wait_held('compare-second-look');
+$t->redis->command('MSET', map { ("van:$_", qq({"seats": 4, "id": $_})) } 1 .. 1500);
+$hold->quit;
+like($session->ask('SELECT mlcache.last_comparison();'), qr/1500 keys: 1350 fresh, \d\d stale, \d\d orphan, \d+ changed meanwhile$/,
+	'keys that expire during a long scan are found, and none counts as fresh');
+$session->quit;
+$t->redis->command('DEL', map { "van:$_" } 1 .. 1500);
+
 # ---------- audit() ----------
 
 my $attach = "SELECT mlcache.attach('car', 'car:{id}', action => 'delete')";

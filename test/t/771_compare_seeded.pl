@@ -134,7 +134,9 @@ $t->sql('CREATE TABLE written (id int PRIMARY KEY, pair int, n int); INSERT INTO
 	  . 'CREATE TABLE found (keys text)');
 store('true');
 $t->sql('UPDATE written SET n = 1 WHERE id = 1');
-$session->ask("SET mlcache.fault_points = 'compare-second-look=wait'; SET client_min_messages = error");
+
+# The writer's delay has no bound, so the only second look must be the one that is held.
+$session->ask("SET mlcache.fault_points = 'compare-second-look=wait,compare-confirm=skip'; SET client_min_messages = error");
 for my $column (qw(id pair))
 {
 	my $hold = $t->hold('compare-second-look');

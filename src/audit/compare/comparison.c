@@ -7,6 +7,9 @@
  * comes when all votes are in and pending deletions have had their time.  It reads those keys
  * again, and classes them.  The notes go to disk beyond work_mem, and hold no values.
  *
+ * Keys may expire before a long scan ends.  So it reads its suspects again as it goes.  One that
+ * is unchanged is confirmed: its note gets what was found, and only waits for the votes.
+ *
  * A value is fresh only if all that it holds was compared and is equal, and if it lacks nothing
  * that other values hold.  The latter is known only at the end of the first look.
  *
@@ -19,6 +22,7 @@
 #include "audit/compare/nested.h"
 #include "audit/compare/values.h"
 #include "audit/compare/walk.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
@@ -30,6 +34,8 @@
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
+#define MOST_NOTED_MATCHES 256
+
 /* What the first look saw of a key.  It is stored as a bytea. */
 typedef struct ValueSuspect
 {
@@ -39,7 +45,18 @@ typedef struct ValueSuspect
 	uint64		value_digest;
 	uint64		row_digest;
 	MlcValueClass class;
-	char		key[FLEXIBLE_ARRAY_MEMBER]; /* and behind it the marks */
+
+	/* of a confirmed one, as in ValueLook */
+	bool		is_confirmed;
+	bool		is_incomplete;
+	bool		may_be_empty;
+	MlcVerdict	plain;
+	const char *stale_field;
+	TransactionId xmin;
+	uint64		place;
+	int			nmatches;
+
+	char		key[FLEXIBLE_ARRAY_MEMBER]; /* then the marks and the matches */
 } ValueSuspect;
 
 /* What one look has found of a key. */
@@ -51,6 +68,7 @@ typedef struct ValueLook
 	MlcMemberList *list;		/* NULL: the value is not taken for one */
 	MlcRowObject object;
 	MlcVerdict	plain;			/* by fields.c */
+	const char *plain_field;	/* the one that differs there */
 	uint64		row_digest;
 	bool		is_shared;		/* it may be the row of another table */
 	bool		may_be_empty;	/* an orphan, unless other values are lists */
@@ -61,6 +79,8 @@ mlc_comparison_begin(MlcComparison *comparison)
 {
 	comparison->votes = mlc_vote_begin();
 	comparison->nsuspects = 0;
+	comparison->recent = tuplestore_begin_heap(false, false, work_mem);
+	comparison->waiting = tuplestore_begin_heap(false, false, work_mem);
 	comparison->suspects = tuplestore_begin_heap(false, false, work_mem);
 	comparison->undecided = tuplestore_begin_heap(false, false, work_mem);
 	comparison->suspect_desc = BuildDescFromLists(list_make1(makeString("suspect")), list_make1_oid(BYTEAOID),
@@ -71,6 +91,8 @@ mlc_comparison_begin(MlcComparison *comparison)
 void
 mlc_comparison_end(MlcComparison *comparison)
 {
+	tuplestore_end(comparison->recent);
+	tuplestore_end(comparison->waiting);
 	tuplestore_end(comparison->suspects);
 	tuplestore_end(comparison->undecided);
 	hash_destroy(comparison->votes);
@@ -232,7 +254,7 @@ finish_look(const MlcComparison *comparison, ValueLook *look)
 	/* The "status" or "version" of an envelope is not the row's. */
 	if (look->row == NULL || comparison->plain_fields == NIL || look->is_shared || look->object.is_wrapped)
 		return;
-	look->plain = mlc_fields_compare(comparison->plain_fields, look->value, look->row, &look->outcome.stale_field);
+	look->plain = mlc_fields_compare(comparison->plain_fields, look->value, look->row, &look->plain_field);
 	if (look->object.matches == NIL)
 	{
 		MlcRowObject top = mlc_object_mark_top_level(comparison->columns, look->value, look->row, look->plain == MLC_VERDICT_FRESH);
@@ -284,6 +306,7 @@ class_of(const MlcComparison *comparison, ValueLook *look, bool is_first)
 	bool		was_found = look->plain == MLC_VERDICT_FRESH;
 	bool		is_complete = !look->object.is_incomplete;
 
+	outcome->stale_field = look->plain_field;
 	if (proof)
 		add_difference(outcome, unconstify(MlcFieldMatch *, proof));
 	foreach_ptr(MlcFieldMatch, match, look->object.matches)
@@ -384,7 +407,6 @@ put_note(MlcComparison *comparison, Tuplestorestate *notes, ValueSuspect *note)
 	bool		isnull = false;
 
 	tuplestore_putvalues(notes, comparison->suspect_desc, &datum, &isnull);
-	comparison->nsuspects += notes == comparison->suspects;
 }
 
 /* Returns a copy in the current context, or NULL after the last. */
@@ -405,7 +427,10 @@ report_or_note(MlcComparison *comparison, MlcRemote *remote, ValueLook *look)
 {
 	judge(comparison, look, true);
 	if (is_suspect(look->outcome.class))
-		put_note(comparison, comparison->suspects, make_note(comparison, remote, look));
+	{
+		put_note(comparison, comparison->recent, make_note(comparison, remote, look));
+		comparison->nsuspects++;
+	}
 	else if (lacks_a_column(comparison, look))
 		put_note(comparison, comparison->undecided, make_note(comparison, remote, look));
 	else
@@ -440,6 +465,14 @@ mlc_comparison_end_look(MlcComparison *comparison)
 	MemoryContext old = MemoryContextSwitchTo(comparison->key_context);
 	ValueSuspect *note;
 
+	foreach_ptr(Tuplestorestate, notes, list_make2(comparison->waiting, comparison->recent))
+	{
+		while ((note = next_note(notes, slot)) != NULL)
+		{
+			put_note(comparison, comparison->suspects, note);
+			pfree(note);
+		}
+	}
 	while ((note = next_note(comparison->undecided, slot)) != NULL)
 	{
 		MlcCopy		copy = {.key = note->key,.keylen = note->keylen};
@@ -449,6 +482,7 @@ mlc_comparison_end_look(MlcComparison *comparison)
 		CHECK_FOR_INTERRUPTS();
 		for (int i = 0; i < comparison->columns->count; i++)
 			is_missed |= mlc_columns_is_missed(&comparison->columns->sorted[i], (uint8) note->key[note->keylen + i]);
+		comparison->nsuspects += is_missed;
 		if (is_missed)
 			put_note(comparison, comparison->suspects, note);
 		else
@@ -459,8 +493,89 @@ mlc_comparison_end_look(MlcComparison *comparison)
 	ExecDropSingleTupleTableSlot(slot);
 }
 
+/* Is the match, or one that says the same, in the list? */
+static bool
+has_match(List *matches, const MlcFieldMatch *match)
+{
+	foreach_ptr(MlcFieldMatch, other, matches)
+	{
+		if (other->ballot == match->ballot && other->is_equal == match->is_equal &&
+			other->may_be_stale == match->may_be_stale && other->may_be_rounded == match->may_be_rounded)
+			return true;
+	}
+	return false;
+}
+
+/* Returns the note unconfirmed if the look has too many kinds of matches. */
+static ValueSuspect *
+confirmed_note(ValueSuspect *before, const ValueLook *look)
+{
+	List	   *matches = NIL;
+	ValueSuspect *note;
+	size_t		size = VARSIZE(before);
+
+	foreach_ptr(MlcFieldMatch, match, look->object.matches)
+	{
+		if (!has_match(matches, match))
+			matches = lappend(matches, match);
+		if (list_length(matches) > MOST_NOTED_MATCHES)
+			return before;
+	}
+	note = memcpy(palloc(size + sizeof(MlcFieldMatch) * list_length(matches)), before, size);
+	foreach_ptr(MlcFieldMatch, match, matches)
+	{
+		memcpy((char *) note + size, match, sizeof(MlcFieldMatch));
+		size += sizeof(MlcFieldMatch);
+	}
+	SET_VARSIZE(note, size);
+	note->is_confirmed = true;
+	note->is_incomplete = look->object.is_incomplete;
+	note->may_be_empty = look->may_be_empty;
+	note->plain = look->plain;
+	note->stale_field = look->plain_field;
+	note->xmin = look->outcome.copy->row.xmin;
+	note->place = look->object.place;
+	note->nmatches = list_length(matches);
+	return note;
+}
+
 static void
-settle(MlcComparison *comparison, const ValueSuspect *before, ValueLook *look)
+confirm(MlcComparison *comparison, ValueSuspect *before, ValueLook *look)
+{
+	bool		is_same;
+
+	judge(comparison, look, false);
+	is_same = look->outcome.class != MLC_VALUE_CHANGED && before->value_digest == mlc_copy_digest(look->outcome.copy);
+	is_same &= before->row_digest == look->row_digest;
+
+	/* A list's digest does not show that its key has got a row. */
+	is_same &= (before->class == MLC_VALUE_ORPHAN) == (look->outcome.class == MLC_VALUE_ORPHAN);
+	put_note(comparison, comparison->suspects, is_same ? confirmed_note(before, look) : before);
+}
+
+static void
+settle_confirmed(MlcComparison *comparison, ValueSuspect *note)
+{
+	MlcCopy		copy = {.key = note->key,.keylen = note->keylen,.row.xmin = note->xmin};
+	ValueLook	look = {.outcome.copy = &copy,.plain = note->plain,.plain_field = note->stale_field};
+	size_t		size = sizeof(MlcFieldMatch) * note->nmatches;
+	MlcFieldMatch *matches = memcpy(palloc(size), (char *) note + VARSIZE(note) - size, size);
+
+	look.object.marks = (uint8 *) note->key + note->keylen;
+	look.object.place = note->place;
+	look.object.is_incomplete = note->is_incomplete;
+	for (int i = 0; i < note->nmatches; i++)
+		look.object.matches = lappend(look.object.matches, &matches[i]);
+	if (note->class != MLC_VALUE_ORPHAN)
+		look.outcome.class = class_of(comparison, &look, false);
+	else
+		look.outcome.class = note->may_be_empty && comparison->columns->had_members ? MLC_VALUE_INCOMPARABLE : MLC_VALUE_ORPHAN;
+	comparison->report(comparison->arg, &look.outcome);
+	mlc_progress_add(1);
+}
+
+static void
+settle(MlcComparison *comparison, ValueSuspect *before, ValueLook *look)
 {
 	MlcOutcome *outcome = &look->outcome;
 
@@ -468,20 +583,23 @@ settle(MlcComparison *comparison, const ValueSuspect *before, ValueLook *look)
 
 	/*
 	 * If either side has changed since, the deletion for that may be on its
-	 * way.
+	 * way.  A new value that is equal does not make the old one fresh.
 	 */
-	if (is_suspect(outcome->class) && before->value_digest != mlc_copy_digest(outcome->copy))
+	if (before->value_digest != mlc_copy_digest(outcome->copy))
 		outcome->class = MLC_VALUE_CHANGED;
 	else if (is_suspect(outcome->class) && before->row_digest != look->row_digest)
 		outcome->class = outcome->class == MLC_VALUE_ORPHAN ? MLC_VALUE_CHANGED : MLC_VALUE_DIFFERS;
 	if (outcome->class == MLC_VALUE_CHANGED)
 		outcome->differences = NIL;
 	comparison->report(comparison->arg, outcome);
+	mlc_progress_add(1);
 }
+
+typedef void (*SuspectStep) (MlcComparison *comparison, ValueSuspect *before, ValueLook *look);
 
 /* The suspects are of one Redis. */
 static void
-settle_page(MlcComparison *comparison, ValueSuspect **suspects, int n)
+read_again(MlcComparison *comparison, ValueSuspect **suspects, int n, SuspectStep step)
 {
 	MlcCopy    *copies = palloc(sizeof(MlcCopy) * n);
 	ValueLook  *looks = palloc(sizeof(ValueLook) * n);
@@ -495,38 +613,75 @@ settle_page(MlcComparison *comparison, ValueSuspect **suspects, int n)
 	{
 		count = begin_looks(comparison, copies + from, n - from, false, looks);
 		for (int i = 0; i < count; i++)
-			settle(comparison, suspects[from + i], &looks[i]);
+			step(comparison, suspects[from + i], &looks[i]);
 		MemoryContextReset(comparison->key_context);
 	}
 	MemoryContextSwitchTo(old);
-	mlc_progress_add(n);
 }
 
-void
-mlc_comparison_look_again(MlcComparison *comparison)
+/* Reads the keys of these notes for the step.  Confirmed ones need no reading. */
+static void
+go_through(MlcComparison *comparison, Tuplestorestate *notes, SuspectStep step)
 {
 	TupleTableSlot *slot = MakeSingleTupleTableSlot(comparison->suspect_desc, &TTSOpsMinimalTuple);
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache second look", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
 	ValueSuspect *page[MLC_COMPARISON_PAGE];
-	int			n;
+	ValueSuspect *note;
 
-	if (comparison->nsuspects > 0)
-		MLC_FAULT("compare-second-look");
 	do
 	{
+		int			n = 0;
+
 		CHECK_FOR_INTERRUPTS();
-		for (n = 0; n < MLC_COMPARISON_PAGE && (page[n] = next_note(comparison->suspects, slot)) != NULL;)
-			n++;
+		for (int i = 0; i < MLC_COMPARISON_PAGE && (note = next_note(notes, slot)) != NULL; i++)
+		{
+			if (note->is_confirmed)
+				settle_confirmed(comparison, note);
+			else
+				page[n++] = note;
+		}
 		for (int from = 0, to = 0; from < n; from = to)
 		{
 			while (to < n && page[to]->remote == page[from]->remote)
 				to++;
-			settle_page(comparison, page + from, to - from);
+			read_again(comparison, page + from, to - from, step);
 		}
 		MemoryContextReset(context);
-	} while (n > 0);
+	} while (note != NULL);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
 	ExecDropSingleTupleTableSlot(slot);
+}
+
+void
+mlc_comparison_confirm(MlcComparison *comparison)
+{
+	Tuplestorestate *emptied = comparison->waiting;
+
+	if (comparison->catch_up == NULL || MLC_FAULT_SKIP("compare-confirm"))
+		return;
+	if (tuplestore_tuple_count(comparison->waiting) > 0)
+	{
+		if (mlc_clock_ms() < comparison->waiting_since + MLC_COMPARISON_PAUSE && !MLC_FAULT_SKIP("compare-pause"))
+			return;
+		if (!comparison->catch_up(comparison->arg))
+		{
+			comparison->catch_up = NULL;
+			return;
+		}
+		go_through(comparison, comparison->waiting, confirm);
+		tuplestore_clear(comparison->waiting);
+	}
+	comparison->waiting = comparison->recent;
+	comparison->recent = emptied;
+	comparison->waiting_since = mlc_clock_ms();
+}
+
+void
+mlc_comparison_look_again(MlcComparison *comparison)
+{
+	if (comparison->nsuspects > 0)
+		MLC_FAULT("compare-second-look");
+	go_through(comparison, comparison->suspects, settle);
 }

@@ -16,6 +16,7 @@
 #include "utils/tuplestore.h"
 
 #define MLC_COMPARISON_PAGE 128 /* keys */
+#define MLC_COMPARISON_PAUSE 1000	/* ms for the application's own deletions */
 
 typedef enum MlcValueClass
 {
@@ -54,13 +55,22 @@ typedef struct MlcComparison
 	/* If set, it gets each page with its rows, and may change their states. */
 	void		(*review_rows) (void *arg, MlcCopy *copies, int n);
 
+	/*
+	 * Waits for pending deletions before suspects are confirmed during a
+	 * scan.  If it returns false, they all wait for the end.
+	 */
+	bool		(*catch_up) (void *arg);
+
 	/* Gets each key once.  The outcome lasts for the call. */
 	void		(*report) (void *arg, const MlcOutcome *outcome);
 	void	   *arg;
 
 	HTAB	   *votes;
 	int64		nsuspects;		/* keys that wait for the second look */
-	Tuplestorestate *suspects;
+	Tuplestorestate *recent;	/* suspects since waiting_since */
+	Tuplestorestate *waiting;	/* those before, until the pause is over */
+	int64		waiting_since;	/* ms */
+	Tuplestorestate *suspects;	/* the older ones, and in the end all */
 	Tuplestorestate *undecided; /* keys that lack a column which no value has
 								 * held so far */
 	TupleDesc	suspect_desc;
@@ -72,6 +82,9 @@ extern void mlc_comparison_begin(MlcComparison *comparison);
 
 /* The first look at a page of keys.  remote must last until the end, and is NULL for given values. */
 extern void mlc_comparison_look(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copies, int n);
+
+/* Between the steps of a scan: looks again at the suspects that have had their pause. */
+extern void mlc_comparison_confirm(MlcComparison *comparison);
 
 /* Ends the first look.  Only then is nsuspects complete. */
 extern void mlc_comparison_end_look(MlcComparison *comparison);

@@ -79,6 +79,8 @@ scan_node(MlcComparison *comparison, MlcWalk *walk, MlcRemote *remote, const cha
 		}
 		if (scan.cursor.done)
 			mlc_sources_names(comparison, walk, remote, names, n);
+		else
+			mlc_comparison_confirm(comparison);
 		MemoryContextSwitchTo(old);
 		mlc_progress_add(step);
 		done += step;

@@ -137,6 +137,14 @@ leave_to_other_rules(void *arg, MlcCopy *copies, int n)
 	}
 }
 
+static bool
+catch_up(void *arg)
+{
+	VerbatimAudit *self = arg;
+
+	return mlc_recheck_wait(self->server->serverid, mlc_wal_insert_end(), self->walk->audit->timeout);
+}
+
 static VerbatimAudit *
 begin(MlcWalk *walk, Oid serverid)
 {
@@ -149,6 +157,7 @@ begin(MlcWalk *walk, Oid serverid)
 	self->differs = palloc0(sizeof(bool) * self->comparison.columns->count);
 	self->comparison.plain_fields = mlc_fields_of(walk->rule);
 	self->comparison.review_rows = leave_to_other_rules;
+	self->comparison.catch_up = catch_up;
 	self->comparison.report = report;
 	self->comparison.arg = self;
 	mlc_comparison_begin(&self->comparison);
@@ -160,7 +169,7 @@ finish(VerbatimAudit *self)
 {
 	MlcAudit   *audit = self->walk->audit;
 
-	if (self->comparison.nsuspects > 0 && mlc_recheck_wait(self->server->serverid, mlc_wal_insert_end(), audit->timeout))
+	if (self->comparison.nsuspects > 0 && catch_up(self))
 		mlc_comparison_look_again(&self->comparison);
 	else
 		audit->unsettled += self->comparison.nsuspects;
