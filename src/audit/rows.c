@@ -132,7 +132,7 @@ mlc_rows_open_by_id(MlcRows *parent, List *names)
 	MemoryContext old = MemoryContextSwitchTo(parent->context);
 	MlcRows    *rows = palloc0(sizeof(MlcRows));
 	MlcTemplate *template = palloc0(sizeof(MlcTemplate));
-	bool		is_readable = true;
+	bool		can_look_up = true;
 	MlcDisguise disguise;
 
 	foreach_ptr(char, name, names)
@@ -152,15 +152,35 @@ mlc_rows_open_by_id(MlcRows *parent, List *names)
 	rows->exact = true;
 	mlc_rows_switch_role(&disguise, rows);
 	rows->hidden = mlc_access_hides_rows(rows->rule, GetUserId());
-	foreach_ptr(char, name, names)
-		is_readable &= mlc_rows_may_read(rows, get_attnum(rows->rule->relid, name));
-	if (is_readable)
-		mlc_rows_prepare_join(rows);
+	for (int i = 0; i < rows->ncolumns; i++)
+	{
+		can_look_up &= mlc_rows_may_read(rows, get_attnum(rows->rule->relid, template->columns[i]));
+		can_look_up &= OidIsValid(rows->columns[i].array_type);
+	}
 	mlc_disguise_take_off(&disguise);
 	rows->primary = parent->primary;
+	MemoryContextSwitchTo(old);
+	return can_look_up ? rows : NULL;
+}
+
+void
+mlc_rows_want(MlcRows *rows, const Bitmapset *attnums)
+{
+	MemoryContext old;
+	MlcDisguise disguise;
+
+	if (rows->plan && bms_is_subset(attnums, rows->wanted))
+		return;
+	old = MemoryContextSwitchTo(rows->context);
+	rows->wanted = bms_add_members(rows->wanted, attnums);
+	if (rows->plan)
+		SPI_freeplan(rows->plan);
+	mlc_rows_switch_role(&disguise, rows);
+	mlc_rows_prepare_join(rows);
+	mlc_disguise_take_off(&disguise);
+	MemoryContextSwitchTo(rows->context);
 	open_lookup(rows);
 	MemoryContextSwitchTo(old);
-	return rows->plan ? rows : NULL;
 }
 
 MlcRemoteTable *

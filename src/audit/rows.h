@@ -45,6 +45,9 @@ extern void mlc_rows_close(MlcRows *rows);
  */
 extern MlcRows *mlc_rows_open_by_id(MlcRows *parent, List *names);
 
+/* Before a load by id: has these columns read in full from now on.  Long values of others come as "(large)". */
+extern void mlc_rows_want(MlcRows *rows, const Bitmapset *attnums);
+
 /*
  * Sets only the row of each copy, with the active snapshot.  ids[i] has the texts of its primary
  * key.  The state is FOREIGN if the types refuse them, and UNKNOWN if a policy may hide the row.

@@ -48,6 +48,7 @@ struct MlcRows
 	bool		as_texts;		/* payloads have the columns' texts */
 	bool		by_id;			/* its template is the primary key, and gives
 								 * no keys */
+	Bitmapset  *wanted;			/* by id: the columns that are read in full */
 	bool		hidden;			/* row security applies even to the owner */
 	SPIPlanPtr	plan;			/* of the join; NULL: key by key */
 	MlcRemoteProbe *remote;		/* takes the place of the join */

@@ -22,6 +22,7 @@
 
 #define LARGEST_OPAQUE 2000		/* stored bytes of a bytea or the like that is
 								 * read */
+#define LARGEST_UNWANTED 100	/* likewise */
 
 /*
  * Planning takes the square of the partitions, so their join is planned once.  That plan knows
@@ -71,17 +72,25 @@ mlc_rows_may_read(const MlcRows *rows, AttrNumber attnum)
 		pg_attribute_aclcheck(rows->rule->relid, attnum, GetUserId(), ACL_SELECT) == ACLCHECK_OK;
 }
 
-/* Of a type such as bytea or geometry, whose large values no comparison can use, only small ones are read. */
+/*
+ * Of a type such as bytea or geometry, whose large values no comparison can use, only small ones
+ * are read.  Of a column that is not wanted, it only matters whether it is null or empty.
+ */
 static void
 append_text(const MlcRows *rows, Form_pg_attribute attribute, StringInfo query)
 {
 	const char *local = NameStr(attribute->attname);
 	const char *name = quote_identifier(rows->primary ? mlc_followed_column(rows->rule->relid, local) : local);
 	Oid			type = getBaseType(attribute->atttypid);
+	int			largest = 0;
 
+	if (rows->by_id && attribute->attlen < 0 && !bms_is_member(attribute->attnum, rows->wanted))
+		largest = LARGEST_UNWANTED;
+	else if (TypeCategory(type) == TYPCATEGORY_USER && type != JSONOID && type != JSONBOID)
+		largest = LARGEST_OPAQUE;
 	appendStringInfoString(query, "CASE ");
-	if (TypeCategory(type) == TYPCATEGORY_USER && type != JSONOID && type != JSONBOID)
-		appendStringInfo(query, "WHEN pg_catalog.pg_column_size(r.%s) OPERATOR(pg_catalog.>) %d THEN '(large)' ", name, LARGEST_OPAQUE);
+	if (largest > 0)
+		appendStringInfo(query, "WHEN pg_catalog.pg_column_size(r.%s) OPERATOR(pg_catalog.>) %d THEN '(large)' ", name, largest);
 
 	/* IS NOT NULL would look at the fields of a composite value. */
 	appendStringInfo(query, "WHEN r.%s IS DISTINCT FROM NULL THEN pg_catalog.concat(r.%s) END AS %s", name, name, quote_identifier(local));

@@ -203,6 +203,21 @@ BEGIN; SET LOCAL enable_nestloop = off; SELECT pg_stat_get_xact_numscans('unshel
 SELECT FROM shelved, mlcache.compare('unshelved', 'l:{shelf}', v);
 SELECT pg_stat_get_xact_numscans('unshelved'::regclass) - :scans BETWEEN 1 AND 3
 SQL
+
+# Only the last list holds the text, so the first look at the first list does not read it, and the second does.
+$t->sql(<<'SQL');
+CREATE TABLE paper (id int PRIMARY KEY, box int, size int, body text); ALTER TABLE paper ALTER body SET STORAGE EXTERNAL;
+INSERT INTO paper SELECT g, 100 + g / 2, g, repeat('word ', 600) FROM generate_series(0, 259) g;
+CREATE TABLE boxed AS SELECT 'b:' || box AS key, jsonb_agg(to_jsonb(p) - CASE box WHEN 229 THEN '' ELSE 'body' END) AS l FROM paper p GROUP BY box;
+UPDATE paper SET size = -1 WHERE id = 0
+SQL
+is($t->sql(<<'SQL'), 't', 'a long column that no member holds is not read');
+BEGIN;
+SELECT FROM mlcache.compare('paper', 'all', (SELECT jsonb_build_object('all', jsonb_agg(l)) FROM boxed WHERE key <> 'b:229'));
+SELECT pg_stat_get_xact_blocks_fetched(reltoastrelid) = 0 FROM pg_class WHERE oid = 'paper'::regclass
+SQL
+like($t->messages("SELECT mlcache.compare('paper', 'b:{box}', jsonb_object_agg(key, l)) FROM boxed"),
+	qr/130 keys: 1 fresh, 1 stale, 128 differs/, '...until one does');
 $t->enlarge;
 $t->sql('CREATE TABLE unindexed AS SELECT * FROM part WHERE id <= 100');
 $t->redis->command('MSET', map { ("few:$_", '') } 1 .. 100);

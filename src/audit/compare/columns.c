@@ -57,6 +57,7 @@ mlc_columns_of(const MlcRule *rule, MlcRows *rows)
 		column = &columns->sorted[columns->count++];
 		column->name = pstrdup(NameStr(attribute->attname));
 		column->folded = fold(column->name, strlen(column->name));
+		column->attnum = attribute->attnum;
 		column->typmod = attribute->atttypmod;
 		column->type = getBaseTypeAndTypmod(attribute->atttypid, &column->typmod);
 		column->is_nested = mlc_nested_is_type(column->type);

@@ -27,6 +27,7 @@ typedef struct MlcRowColumn
 {
 	char	   *name;
 	char	   *folded;			/* in lower case, without underscores */
+	AttrNumber	attnum;
 	Oid			type;			/* beneath any domain */
 	int32		typmod;
 	bool		is_nested;		/* nested.c compares it */

@@ -313,6 +313,41 @@ compare_member(const MlcMembers *members, const ListMember *member, const MlcRow
 	return object;
 }
 
+/* The columns that these members hold, and those that show their keys. */
+static Bitmapset *
+wanted_columns(const MlcMembers *members, List *found)
+{
+	Bitmapset  *attnums = NULL;
+
+	for (int i = 0; i < members->template->ncolumns; i++)
+		attnums = bms_add_member(attnums, members->in_key[i]->attnum);
+	foreach_ptr(ListMember, member, found)
+	{
+		foreach_ptr(MlcNamedField, field, member->fields)
+			attnums = bms_add_member(attnums, field->column->attnum);
+	}
+	return attnums;
+}
+
+/* Only of the columns that the member holds, since a later look may read more of the others. */
+static uint64
+digest_of(const ListMember *member, const MlcRow *found)
+{
+	Jsonb	   *row = found->state == MLC_ROW_FOUND ? mlc_nested_parse(found->payload, found->len) : NULL;
+	uint64		digest = found->xmin;
+
+	if (row == NULL)
+		return 0;
+	foreach_ptr(MlcNamedField, field, member->fields)
+	{
+		JsonbValue	stored;
+
+		if (mlc_columns_value(field->column, row, &stored))
+			JsonbHashScalarValueExtended(&stored, &digest, 0);
+	}
+	return digest;
+}
+
 void
 mlc_members_compare(MlcMembers *members, List *lists, HTAB *votes)
 {
@@ -323,6 +358,8 @@ mlc_members_compare(MlcMembers *members, List *lists, HTAB *votes)
 
 	foreach_ptr(MlcMemberList, list, lists)
 		found = list_concat(found, list->found);
+	if (found != NIL)
+		mlc_rows_want(members->rows, wanted_columns(members, found));
 	for (int from = 0; from < list_length(found); from += MEMBERS_AT_ONCE)
 	{
 		int			n = Min(MEMBERS_AT_ONCE, list_length(found) - from);
@@ -340,10 +377,10 @@ mlc_members_compare(MlcMembers *members, List *lists, HTAB *votes)
 			CHECK_FOR_INTERRUPTS();
 			MemoryContextSwitchTo(scratch);
 			object = compare_member(members, member, &rows[i].row, votes);
+			if (mlc_object_has_difference(&object))
+				list->row_digest = hash_combine64(list->row_digest, digest_of(member, &rows[i].row));
 			MemoryContextSwitchTo(context);
 			mlc_object_merge(members->columns, &list->object, &object);
-			if (mlc_object_has_difference(&object))
-				list->row_digest = hash_combine64(list->row_digest, mlc_row_digest(&rows[i].row));
 			list->object.in_list |= member->part->in_list;
 			members->columns->had_members |= member->part->in_list;
 			MemoryContextReset(scratch);
