@@ -105,7 +105,7 @@ $t->sql($cars);
 is($t->sql(given_as($_)), $stale, "the row is found in $_")
   for 'v', 'v::text', "v - 'id'", "jsonb_build_object('value', v::text)", 'jsonb_build_array(v)', 'jsonb_build_object(id, v)',
   q{v || '{"_id": 0, "maker": {"model": "x", "seats": 0, "day_rate": 0}}'}, q{jsonb_build_object('a', '{"model": "x", "seats": 0}'::jsonb, 'car', v)},
-  q{(repeat('[', 15) || v || repeat(']', 15))::jsonb};
+  "jsonb_build_object('id', id, 'Model', v -> 'Model', 'attributes', v - 'id')", q{(repeat('[', 15) || v || repeat(']', 15))::jsonb};
 like($t->messages(given_as($_)), qr/20 keys: 20 not comparable/, "but not in $_")
   for q{jsonb_build_array(v || '{"id": 0}')}, q{'{"id": 0, "seats": 4}'::jsonb}, "jsonb_build_array(v - 'id')", q{(repeat('[', 16) || v || repeat(']', 16))::jsonb}, q{repeat('[', 100000)},
   q{v || jsonb_build_object('pad', repeat('x', 1048576))}, q{'{"id": "\u0000"}'::text}, 'NULL::int';

@@ -21,6 +21,8 @@
 #define MOST_OBJECTS 64			/* of one value; each may cost as much as the
 								 * row is long */
 
+#define ATTRIBUTES "attributes"
+
 /* What the primary key and the template's columns in an object say. */
 typedef struct ObjectIdentity
 {
@@ -319,6 +321,22 @@ take_object(ObjectSearch *search, const MlcValuePart *part, List *fields)
 	return is_whole;
 }
 
+/* JSON:API keeps only id and type at the top, and the other columns in "attributes". */
+static List *
+append_attributes(const MlcRowColumns *columns, List *queue, const MlcValuePart *outer)
+{
+	JsonbValue	value;
+
+	if (!getKeyJsonValueFromContainer(outer->container, ATTRIBUTES, strlen(ATTRIBUTES), &value))
+		return queue;
+	foreach_ptr(MlcValuePart, inner, mlc_parts_append_inner(NIL, outer))
+	{
+		if (strcmp(mlc_scalar_text(&inner->name), ATTRIBUTES) == 0 && !mlc_columns_named(columns, outer->container, &inner->name))
+			queue = lappend(queue, inner);
+	}
+	return queue;
+}
+
 MlcRowObject
 mlc_object_compare(const MlcRowColumns *columns, MlcValuePart *root, Jsonb *row)
 {
@@ -330,6 +348,7 @@ mlc_object_compare(const MlcRowColumns *columns, MlcValuePart *root, Jsonb *row)
 	for (int i = 0; i < list_length(queue) && !is_over; i++)
 	{
 		MlcValuePart *part = list_nth(queue, i);
+		int			ncompared = search.ncompared;
 		List	   *fields;
 
 		CHECK_FOR_INTERRUPTS();
@@ -342,6 +361,8 @@ mlc_object_compare(const MlcRowColumns *columns, MlcValuePart *root, Jsonb *row)
 		MemoryContextSwitchTo(search.context);
 		if (list_length(fields) < MLC_OBJECT_LEAST_FIELDS)
 			queue = mlc_parts_append_inner(queue, part);
+		else if (search.ncompared > ncompared)
+			queue = append_attributes(columns, queue, part);
 	}
 	MemoryContextDelete(scratch);
 	if (search.found.matches != NIL)
