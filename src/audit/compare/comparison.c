@@ -18,10 +18,8 @@
 #include "postgres.h"
 
 #include "audit/compare/comparison.h"
-#include "audit/compare/fields.h"
-#include "audit/compare/nested.h"
 #include "audit/compare/values.h"
-#include "audit/compare/walk.h"
+#include "audit/compare/verdict.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -46,7 +44,7 @@ typedef struct ValueSuspect
 	uint64		row_digest;
 	MlcValueClass class;
 
-	/* of a confirmed one, as in ValueLook */
+	/* of a confirmed one, as in MlcValueLook */
 	bool		is_confirmed;
 	bool		is_incomplete;
 	bool		may_be_empty;
@@ -58,21 +56,6 @@ typedef struct ValueSuspect
 
 	char		key[FLEXIBLE_ARRAY_MEMBER]; /* then the marks and the matches */
 } ValueSuspect;
-
-/* What one look has found of a key. */
-typedef struct ValueLook
-{
-	MlcOutcome	outcome;
-	Jsonb	   *value;			/* NULL: not read */
-	Jsonb	   *row;			/* the key's only one, or NULL */
-	MlcMemberList *list;		/* NULL: the value is not taken for one */
-	MlcRowObject object;
-	MlcVerdict	plain;			/* by fields.c */
-	const char *plain_field;	/* the one that differs there */
-	uint64		row_digest;
-	bool		is_shared;		/* it may be the row of another table */
-	bool		may_be_empty;	/* an orphan, unless other values are lists */
-} ValueLook;
 
 void
 mlc_comparison_begin(MlcComparison *comparison)
@@ -117,254 +100,6 @@ read_page(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copies, int n)
 		comparison->review_rows(comparison->arg, copies, n);
 }
 
-/* Returns NULL for a value that is no JSON, or too large. */
-static Jsonb *
-value_of(const MlcComparison *comparison, const MlcCopy *copy)
-{
-	JsonbValue	value;
-
-	if (copy->decoded)
-		value = *copy->decoded;
-	else if (comparison->given)
-		(void) getKeyJsonValueFromContainer(&comparison->given->root, copy->key, (int) copy->keylen, &value);
-	else
-		return copy->entry && copy->entrylen <= MLC_VALUE_MAX_BYTES ? mlc_nested_parse(copy->entry, copy->entrylen) : NULL;
-	if (value.type == jbvString && value.val.string.len <= MLC_VALUE_MAX_BYTES)
-		return mlc_nested_parse(value.val.string.val, value.val.string.len);
-	return value.type == jbvBinary && value.val.binary.len <= MLC_VALUE_MAX_BYTES ? JsonbValueToJsonb(&value) : NULL;
-}
-
-static bool
-is_hash(const MlcCopy *copy)
-{
-	return copy->type && strcmp(copy->type, "hash") == 0;
-}
-
-static bool
-may_be_list(const MlcComparison *comparison, const MlcRow *row)
-{
-	if (comparison->members == NULL)
-		return false;
-	return row->state == MLC_ROW_FOUND || row->state == MLC_ROW_MANY || (row->state == MLC_ROW_NONE && !row->misspelled);
-}
-
-/* Other tables have columns of the same names, but hardly most of them and the template's too. */
-static bool
-is_of_this_table(const MlcRowColumns *columns, const MlcRowObject *object)
-{
-	for (int i = 0; i < columns->count; i++)
-	{
-		if (columns->sorted[i].in_template && !(object->marks[i] & MLC_MARK_HELD))
-			return false;
-	}
-	return object->is_whole;
-}
-
-/* Compares the value with the key's only row, and finds its members. */
-static ValueLook
-begin_look(const MlcComparison *comparison, const MlcCopy *copy)
-{
-	ValueLook	look = {.outcome.copy = copy,.plain = MLC_VERDICT_NOTHING};
-	bool		seeks_members = may_be_list(comparison, &copy->row);
-	MlcValuePart *root;
-
-	look.object = mlc_object_begin(comparison->columns);
-	look.row_digest = mlc_row_digest(&copy->row);
-	look.value = copy->row.state == MLC_ROW_FOUND || seeks_members ? value_of(comparison, copy) : NULL;
-	if (look.value == NULL)
-		return look;
-	look.row = copy->row.state == MLC_ROW_FOUND ? mlc_nested_parse(copy->row.payload, copy->row.len) : NULL;
-	if (look.row && !JB_ROOT_IS_OBJECT(look.row))
-		look.row = NULL;
-	root = mlc_parts_root(look.value, seeks_members && is_hash(copy));
-	if (look.row && comparison->by_vote)
-		look.object = mlc_object_compare(comparison->columns, root, look.row);
-	look.is_shared = mlc_walk_any_gives(comparison->sharing, copy);
-	if (look.is_shared && !is_of_this_table(comparison->columns, &look.object))
-		look.object = mlc_object_begin(comparison->columns);
-	if (!seeks_members)
-		return look;
-	look.list = mlc_members_of_value(comparison->members, copy, root);
-
-	/* If the value is the key's only row, most of its lists are associations. */
-	look.list->is_only_row = look.object.is_whole && !look.object.in_list && !(look.object.is_wrapped && look.list->has_several);
-	if (look.list->is_only_row && !look.list->has_children)
-		look.list = NULL;
-	return look;
-}
-
-/*
- * A query costs as much as its table has partitions, so the members of several keys share theirs.
- * Begins the looks at as many keys as fit into work_mem, in key_context, and returns their number.
- */
-static int
-begin_looks(const MlcComparison *comparison, const MlcCopy *copies, int n, bool is_first, ValueLook *looks)
-{
-	List	   *lists = NIL;
-	int			count = 0;
-
-	do
-	{
-		looks[count] = begin_look(comparison, &copies[count]);
-		if (looks[count].list)
-			lists = lappend(lists, looks[count].list);
-		count++;
-	} while (count < n && lists != NIL && MemoryContextMemAllocated(comparison->key_context, true) / 1024 < (Size) work_mem);
-	if (lists == NIL)
-		return count;
-	if (comparison->given == NULL)
-		mlc_copy_push_snapshot();
-	mlc_members_compare(comparison->members, lists, is_first ? comparison->votes : NULL);
-	if (comparison->given == NULL)
-		PopActiveSnapshot();
-	return count;
-}
-
-/* Takes the value for a list if it has members. */
-static bool
-take_members(ValueLook *look)
-{
-	const MlcRowObject *members = &look->list->object;
-	bool		has_more = look->list->has_several || look->list->has_children;
-
-	if (members->matches == NIL)
-	{
-		/*
-		 * The key's only row is in a list whose other objects may have lost
-		 * theirs.
-		 */
-		look->object.is_incomplete |= look->object.in_list && members->is_incomplete;
-		return false;
-	}
-
-	/* A single object is better compared with the key's only row. */
-	if (!members->in_list && look->object.matches != NIL && !(look->object.is_whole && has_more))
-		return false;
-	look->object = *members;
-	look->row_digest = look->list->row_digest;
-	return true;
-}
-
-static void
-finish_look(const MlcComparison *comparison, ValueLook *look)
-{
-	if (look->list && take_members(look))
-		return;
-
-	/* The "status" or "version" of an envelope is not the row's. */
-	if (look->row == NULL || comparison->plain_fields == NIL || look->is_shared || look->object.is_wrapped)
-		return;
-	look->plain = mlc_fields_compare(comparison->plain_fields, look->value, look->row, &look->plain_field);
-	if (look->object.matches == NIL)
-	{
-		MlcRowObject top = mlc_object_mark_top_level(comparison->columns, look->value, look->row, look->plain == MLC_VERDICT_FRESH);
-
-		mlc_object_merge(comparison->columns, &look->object, &top);
-	}
-}
-
-/* For a key without rows.  Where it could have several, it is right to have none. */
-static bool
-is_orphan(const MlcComparison *comparison, ValueLook *look)
-{
-	if (look->list == NULL)
-		return true;
-
-	/* It may hold only rows that all keys share. */
-	if (look->list->object.matches != NIL)
-		return mlc_object_has_difference(&look->list->object) || look->list->may_have_moved;
-
-	/* What an array or a hash lists may be the ids of rows. */
-	if (is_hash(look->outcome.copy) || (JB_ROOT_IS_ARRAY(look->value) && JB_ROOT_COUNT(look->value) > 0))
-		return true;
-	if (JB_ROOT_COUNT(look->value) == 0)
-		return false;
-
-	/* Only among lists can an object be the envelope of an empty one. */
-	look->may_be_empty = !look->list->may_hold_rows;
-	return !look->may_be_empty || !comparison->columns->had_members;
-}
-
-static void
-add_difference(MlcOutcome *outcome, MlcFieldMatch *match)
-{
-	foreach_ptr(MlcFieldMatch, other, outcome->differences)
-	{
-		if (other->column == match->column)
-			return;
-	}
-	outcome->differences = lappend(outcome->differences, match);
-}
-
-/* Only the second look has the whole vote, which tells stale values and the lists of other tables. */
-static MlcValueClass
-class_of(const MlcComparison *comparison, ValueLook *look, bool is_first)
-{
-	const MlcRowColumns *columns = comparison->columns;
-	MlcOutcome *outcome = &look->outcome;
-	const MlcFieldMatch *proof = is_first ? NULL : mlc_vote_stale_field(comparison->votes, look->object.matches);
-	bool		was_found = look->plain == MLC_VERDICT_FRESH;
-	bool		is_complete = !look->object.is_incomplete;
-
-	outcome->stale_field = look->plain_field;
-	if (proof)
-		add_difference(outcome, unconstify(MlcFieldMatch *, proof));
-	foreach_ptr(MlcFieldMatch, match, look->object.matches)
-	{
-		if (!is_first && mlc_vote_says_nothing(comparison->votes, match))
-		{
-			is_complete = false;
-			continue;
-		}
-		was_found = true;
-		if (!match->is_equal)
-			add_difference(outcome, match);
-	}
-	for (int i = 0; i < columns->count && was_found; i++)
-	{
-		if (look->object.marks[i] & MLC_MARK_UNREAD)
-			is_complete = false;
-		if (mlc_columns_is_missed(&columns->sorted[i], look->object.marks[i]))
-			add_difference(outcome, mlc_object_new_match(&columns->sorted[i], look->object.place));
-	}
-	if (look->plain == MLC_VERDICT_STALE)
-		return MLC_VALUE_STALE;
-	if (proof)
-	{
-		outcome->stale_field = proof->column->name;
-		return MLC_VALUE_STALE;
-	}
-	if (outcome->differences != NIL || outcome->stale_field)
-		return MLC_VALUE_DIFFERS;
-	return was_found && is_complete ? MLC_VALUE_FRESH : MLC_VALUE_INCOMPARABLE;
-}
-
-/* The first look casts the votes. */
-static void
-judge(const MlcComparison *comparison, ValueLook *look, bool is_first)
-{
-	const MlcCopy *copy = look->outcome.copy;
-	bool		has_no_row = mlc_row_is_absent(&copy->row);
-
-	if (copy->type && strcmp(copy->type, "none") == 0)
-		look->outcome.class = MLC_VALUE_CHANGED;
-	else if (has_no_row && is_orphan(comparison, look))
-		look->outcome.class = MLC_VALUE_ORPHAN;
-	else if (has_no_row && JB_ROOT_IS_ARRAY(look->value) && JB_ROOT_COUNT(look->value) == 0)
-		look->outcome.class = MLC_VALUE_FRESH;
-	else
-	{
-		finish_look(comparison, look);
-		look->outcome.class = class_of(comparison, look, is_first);
-	}
-	if (!is_first)
-		return;
-	foreach_ptr(MlcFieldMatch, match, look->object.matches)
-		mlc_vote_cast(comparison->votes, match);
-	for (int i = 0; i < comparison->columns->count; i++)
-		comparison->columns->sorted[i].marks |= look->object.marks[i];
-}
-
 static bool
 is_suspect(MlcValueClass class)
 {
@@ -372,7 +107,7 @@ is_suspect(MlcValueClass class)
 }
 
 static bool
-lacks_a_column(const MlcComparison *comparison, const ValueLook *look)
+lacks_a_column(const MlcComparison *comparison, const MlcValueLook *look)
 {
 	for (int i = 0; i < comparison->columns->count; i++)
 	{
@@ -383,7 +118,7 @@ lacks_a_column(const MlcComparison *comparison, const ValueLook *look)
 }
 
 static ValueSuspect *
-make_note(const MlcComparison *comparison, MlcRemote *remote, const ValueLook *look)
+make_note(const MlcComparison *comparison, MlcRemote *remote, const MlcValueLook *look)
 {
 	const MlcCopy *copy = look->outcome.copy;
 	size_t		size = sizeof(ValueSuspect) + copy->keylen + comparison->columns->count;
@@ -423,9 +158,9 @@ next_note(Tuplestorestate *notes, TupleTableSlot *slot)
 }
 
 static void
-report_or_note(MlcComparison *comparison, MlcRemote *remote, ValueLook *look)
+report_or_note(MlcComparison *comparison, MlcRemote *remote, MlcValueLook *look)
 {
-	judge(comparison, look, true);
+	mlc_verdict_judge(comparison, look, true);
 	if (is_suspect(look->outcome.class))
 	{
 		put_note(comparison, comparison->recent, make_note(comparison, remote, look));
@@ -440,17 +175,17 @@ report_or_note(MlcComparison *comparison, MlcRemote *remote, ValueLook *look)
 void
 mlc_comparison_look(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copies, int n)
 {
-	ValueLook  *looks;
+	MlcValueLook *looks;
 	MemoryContext old;
 
 	if (n == 0)
 		return;
-	looks = palloc(sizeof(ValueLook) * n);
+	looks = palloc(sizeof(MlcValueLook) * n);
 	read_page(comparison, remote, copies, n);
 	old = MemoryContextSwitchTo(comparison->key_context);
 	for (int from = 0, count; from < n; from += count)
 	{
-		count = begin_looks(comparison, copies + from, n - from, true, looks);
+		count = mlc_verdict_begin_looks(comparison, copies + from, n - from, true, looks);
 		for (int i = 0; i < count; i++)
 			report_or_note(comparison, remote, &looks[i]);
 		MemoryContextReset(comparison->key_context);
@@ -508,7 +243,7 @@ has_match(List *matches, const MlcFieldMatch *match)
 
 /* Returns the note unconfirmed if the look has too many kinds of matches. */
 static ValueSuspect *
-confirmed_note(ValueSuspect *before, const ValueLook *look)
+confirmed_note(ValueSuspect *before, const MlcValueLook *look)
 {
 	List	   *matches = NIL;
 	ValueSuspect *note;
@@ -540,11 +275,11 @@ confirmed_note(ValueSuspect *before, const ValueLook *look)
 }
 
 static void
-confirm(MlcComparison *comparison, ValueSuspect *before, ValueLook *look)
+confirm(MlcComparison *comparison, ValueSuspect *before, MlcValueLook *look)
 {
 	bool		is_same;
 
-	judge(comparison, look, false);
+	mlc_verdict_judge(comparison, look, false);
 	is_same = look->outcome.class != MLC_VALUE_CHANGED && before->value_digest == mlc_copy_digest(look->outcome.copy);
 	is_same &= before->row_digest == look->row_digest;
 
@@ -557,7 +292,7 @@ static void
 settle_confirmed(MlcComparison *comparison, ValueSuspect *note)
 {
 	MlcCopy		copy = {.key = note->key,.keylen = note->keylen,.row.xmin = note->xmin};
-	ValueLook	look = {.outcome.copy = &copy,.plain = note->plain,.plain_field = note->stale_field};
+	MlcValueLook look = {.outcome.copy = &copy,.plain = note->plain,.plain_field = note->stale_field};
 	size_t		size = sizeof(MlcFieldMatch) * note->nmatches;
 	MlcFieldMatch *matches = memcpy(palloc(size), (char *) note + VARSIZE(note) - size, size);
 
@@ -567,7 +302,7 @@ settle_confirmed(MlcComparison *comparison, ValueSuspect *note)
 	for (int i = 0; i < note->nmatches; i++)
 		look.object.matches = lappend(look.object.matches, &matches[i]);
 	if (note->class != MLC_VALUE_ORPHAN)
-		look.outcome.class = class_of(comparison, &look, false);
+		look.outcome.class = mlc_verdict_class(comparison, &look, false);
 	else
 		look.outcome.class = note->may_be_empty && comparison->columns->had_members ? MLC_VALUE_INCOMPARABLE : MLC_VALUE_ORPHAN;
 	comparison->report(comparison->arg, &look.outcome);
@@ -575,11 +310,11 @@ settle_confirmed(MlcComparison *comparison, ValueSuspect *note)
 }
 
 static void
-settle(MlcComparison *comparison, ValueSuspect *before, ValueLook *look)
+settle(MlcComparison *comparison, ValueSuspect *before, MlcValueLook *look)
 {
 	MlcOutcome *outcome = &look->outcome;
 
-	judge(comparison, look, false);
+	mlc_verdict_judge(comparison, look, false);
 
 	/*
 	 * If either side has changed since, the deletion for that may be on its
@@ -595,14 +330,14 @@ settle(MlcComparison *comparison, ValueSuspect *before, ValueLook *look)
 	mlc_progress_add(1);
 }
 
-typedef void (*SuspectStep) (MlcComparison *comparison, ValueSuspect *before, ValueLook *look);
+typedef void (*SuspectStep) (MlcComparison *comparison, ValueSuspect *before, MlcValueLook *look);
 
 /* The suspects are of one Redis. */
 static void
 read_again(MlcComparison *comparison, ValueSuspect **suspects, int n, SuspectStep step)
 {
 	MlcCopy    *copies = palloc(sizeof(MlcCopy) * n);
-	ValueLook  *looks = palloc(sizeof(ValueLook) * n);
+	MlcValueLook *looks = palloc(sizeof(MlcValueLook) * n);
 	MemoryContext old;
 
 	for (int i = 0; i < n; i++)
@@ -611,7 +346,7 @@ read_again(MlcComparison *comparison, ValueSuspect **suspects, int n, SuspectSte
 	old = MemoryContextSwitchTo(comparison->key_context);
 	for (int from = 0, count; from < n; from += count)
 	{
-		count = begin_looks(comparison, copies + from, n - from, false, looks);
+		count = mlc_verdict_begin_looks(comparison, copies + from, n - from, false, looks);
 		for (int i = 0; i < count; i++)
 			step(comparison, suspects[from + i], &looks[i]);
 		MemoryContextReset(comparison->key_context);
