@@ -15,7 +15,8 @@
 #include "postgres.h"
 
 #include "access/table.h"
-#include "audit/rows_internal.h"
+#include "audit/rows.h"
+#include "audit/rows_state.h"
 #include "base/list.h"
 #include "ddl/unique.h"
 #include "delivery/remote/tables.h"

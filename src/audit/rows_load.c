@@ -12,7 +12,8 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
-#include "audit/rows_internal.h"
+#include "audit/rows.h"
+#include "audit/rows_state.h"
 #include "base/compat.h"
 #include "base/redact.h"
 #include "base/subxact.h"

@@ -7,7 +7,8 @@
  */
 #include "postgres.h"
 
-#include "audit/rows_internal.h"
+#include "audit/rows.h"
+#include "audit/rows_state.h"
 #include "catalog/pg_type.h"
 #include "delivery/remote/tables.h"
 #include "miscadmin.h"

@@ -9,7 +9,8 @@
 
 #include "access/table.h"
 #include "access/tableam.h"
-#include "audit/rows_internal.h"
+#include "audit/rows.h"
+#include "audit/rows_state.h"
 #include "base/compat.h"
 #include "catalog/pg_inherits.h"
 #include "read/load.h"

@@ -10,72 +10,10 @@
 
 #include "postgres.h"
 
-#include "audit/compare/decoder.h"
-#include "audit/compare/members.h"
-#include "audit/compare/remote.h"
-#include "utils/tuplestore.h"
+#include "audit/compare/comparison_state.h"
 
 #define MLC_COMPARISON_PAGE 128 /* keys */
 #define MLC_COMPARISON_PAUSE 1000	/* ms for the application's own deletions */
-
-typedef enum MlcValueClass
-{
-	MLC_VALUE_FRESH,
-	MLC_VALUE_STALE,
-	MLC_VALUE_DIFFERS,
-	MLC_VALUE_ORPHAN,
-	MLC_VALUE_INCOMPARABLE,
-	MLC_VALUE_CHANGED,			/* or deleted, while it was looked at */
-	MLC_VALUE_CLASSES
-} MlcValueClass;
-
-typedef struct MlcOutcome
-{
-	const MlcCopy *copy;
-	MlcValueClass class;
-	List	   *differences;	/* of MlcFieldMatch, one for each column */
-	const char *stale_field;	/* under DIFFERS, a plain one that may be
-								 * stale */
-} MlcOutcome;
-
-typedef struct MlcComparison
-{
-	/* set by the caller */
-	MlcRows    *rows;
-	MlcRowColumns *columns;
-	MlcMembers *members;		/* NULL: a value stands for one row */
-	Jsonb	   *given;			/* an object of keys and values; NULL: they
-								 * are in Redis */
-	MlcDecoder *decoder;		/* of the values in Redis, or NULL */
-	bool		by_vote;		/* use object.c and vote.c */
-	List	   *plain_fields;	/* for fields.c, which needs no vote; or NIL */
-	List	   *sharing;		/* rules of other tables, whose rows some
-								 * values may be */
-
-	/* If set, it gets each page with its rows, and may change their states. */
-	void		(*review_rows) (void *arg, MlcCopy *copies, int n);
-
-	/*
-	 * Waits for pending deletions before suspects are confirmed during a
-	 * scan.  If it returns false, they all wait for the end.
-	 */
-	bool		(*catch_up) (void *arg);
-
-	/* Gets each key once.  The outcome lasts for the call. */
-	void		(*report) (void *arg, const MlcOutcome *outcome);
-	void	   *arg;
-
-	HTAB	   *votes;
-	int64		nsuspects;		/* keys that wait for the second look */
-	Tuplestorestate *recent;	/* suspects since waiting_since */
-	Tuplestorestate *waiting;	/* those before, until the pause is over */
-	int64		waiting_since;	/* ms */
-	Tuplestorestate *suspects;	/* the older ones, and in the end all */
-	Tuplestorestate *undecided; /* keys that lack a column which no value has
-								 * held so far */
-	TupleDesc	suspect_desc;
-	MemoryContext key_context;
-} MlcComparison;
 
 /* In the current context. */
 extern void mlc_comparison_begin(MlcComparison *comparison);

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "audit/compare/comparison.h"
+#include "audit/compare/comparison_state.h"
 
 /* What one look has found of a key. */
 typedef struct MlcValueLook

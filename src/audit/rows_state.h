@@ -1,19 +1,21 @@
 /*-------------------------------------------------------------------------
  *
- * audit/rows_internal.h
+ * audit/rows_state.h
  *	  What the files behind rows.h share.
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MLC_AUDIT_ROWS_INTERNAL_H
-#define MLC_AUDIT_ROWS_INTERNAL_H
+#ifndef MLC_AUDIT_ROWS_STATE_H
+#define MLC_AUDIT_ROWS_STATE_H
 
 #include "postgres.h"
 
-#include "audit/rows.h"
+#include "audit/copy.h"
+#include "delivery/remote/lookup.h"
 #include "delivery/remote/probe.h"
 #include "executor/spi.h"
 #include "rule/disguise.h"
+#include "rule/rule.h"
 #include "utils/rel.h"
 
 /* A column of the key. */
@@ -66,21 +68,21 @@ struct MlcRows
 #define JOIN_NUMBER 5
 
 /* Takes on the role and the settings for a query, until mlc_disguise_take_off(). */
-extern void mlc_rows_switch_role(MlcDisguise *disguise, MlcRows *rows);
+extern void mlc_rows_switch_role(MlcDisguise *disguise, struct MlcRows *rows);
 
 /* May the current role read the column? */
-extern bool mlc_rows_may_read(const MlcRows *rows, AttrNumber attnum);
+extern bool mlc_rows_may_read(const struct MlcRows *rows, AttrNumber attnum);
 
 /* An expression that gives the row r as JSON. */
-extern char *mlc_rows_texts_expression(const MlcRows *rows);
+extern char *mlc_rows_texts_expression(const struct MlcRows *rows);
 
 /* Returns the plan, and raises an error if there is none. */
-extern SPIPlanPtr mlc_rows_check_plan(MlcRows *rows, SPIPlanPtr plan);
+extern SPIPlanPtr mlc_rows_check_plan(struct MlcRows *rows, SPIPlanPtr plan);
 
 /* Sets rows->plan, unless a column of the key has no array type. */
-extern void mlc_rows_prepare_join(MlcRows *rows);
+extern void mlc_rows_prepare_join(struct MlcRows *rows);
 
 /* Of a tuple that begins with the attributes above.  The payload may point into it. */
 extern void mlc_rows_read_tuple(HeapTuple tuple, TupleDesc desc, MlcRow *row);
 
-#endif							/* MLC_AUDIT_ROWS_INTERNAL_H */
+#endif							/* MLC_AUDIT_ROWS_STATE_H */
