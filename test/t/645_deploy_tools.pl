@@ -137,6 +137,10 @@ my $signal = 'import shop.management, django.core.management.sql as sql; sql.emi
 like(run_tool([ $django[0], qw(-m django shell --settings settings -c), $signal ], $rules),
 	qr/^fare:\{id\} \d+ pric/, 'Django attaches in a database without migrations');
 
+$signal = "from django.db import transaction\nwith transaction.atomic(): $signal";
+like(run_tool([ $django[0], qw(-m django shell --settings settings -c), $signal ], $rules =~ s/fare:/atomic:/r),
+	qr/ atomic:\{id\} \d+$/, '...and inside a transaction');
+
 my ($export) = $guide =~ /`(psql [^`]*export_rules[^`]*)`/;
 run_tool([ 'sh', '-c', $export ], '');
 my $exported = slurp_file("$dir/rules.json");
