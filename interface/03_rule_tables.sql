@@ -131,7 +131,8 @@ CREATE TABLE mlcache.attached_table (
 	key text NOT NULL,
 	schema_name name NOT NULL,
 	table_name name NOT NULL,
-	owner name						-- of the table, once it is dropped
+	owner name,						-- of the table, once it is dropped
+	deletes boolean NOT NULL DEFAULT true	-- false once a rule with another action is dropped
 );
 COMMENT ON TABLE mlcache.attached_table
 IS 'the names that tables have had under rules with the action delete; by them health() finds the rules that a migration has taken away';

@@ -38,11 +38,14 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.apply_rules(jsonb, boolean, boolean)
 IS 'attaches and alters rules until they are as the array says. With prune, it detaches your other rules';
 
+-- A migration can give two rules one table and key, which a file must not repeat.
 CREATE FUNCTION mlcache.export_rules() RETURNS jsonb
 LANGUAGE sql STABLE PARALLEL RESTRICTED
 SET search_path = pg_catalog, pg_temp
 SET IntervalStyle = postgres
-AS $$SELECT coalesce(jsonb_agg(entry ORDER BY id), '[]') FROM mlcache.rule_entries$$;
+AS $$SELECT coalesce(jsonb_agg(entry ORDER BY id), '[]')
+FROM (SELECT DISTINCT ON (relation, entry -> 'key', entry -> 'tag') id, entry FROM mlcache.rule_entries
+	  ORDER BY relation, entry -> 'key', entry -> 'tag', id) e$$;
 COMMENT ON FUNCTION mlcache.export_rules()
 IS 'returns your rules, oldest first, as apply_rules() takes them';
 

@@ -57,6 +57,16 @@ WHERE id OPERATOR(pg_catalog.>) 0
 		OR (SELECT pg_catalog.pg_has_role(relowner, 'USAGE') FROM pg_catalog.pg_class
 			WHERE oid OPERATOR(pg_catalog.=) relation::oid));
 
+ALTER TABLE mlcache.attached_table ADD deletes boolean NOT NULL DEFAULT true;
+
+CREATE OR REPLACE FUNCTION mlcache.export_rules() RETURNS jsonb
+LANGUAGE sql STABLE PARALLEL RESTRICTED
+SET search_path = pg_catalog, pg_temp
+SET IntervalStyle = postgres
+AS $$SELECT coalesce(jsonb_agg(entry ORDER BY id), '[]')
+FROM (SELECT DISTINCT ON (relation, entry -> 'key', entry -> 'tag') id, entry FROM mlcache.rule_entries
+	  ORDER BY relation, entry -> 'key', entry -> 'tag', id) e$$;
+
 CREATE OR REPLACE VIEW mlcache.rule_entries WITH (security_barrier) AS
 SELECT r.id, r.relation, pg_catalog.jsonb_strip_nulls(pg_catalog.jsonb_build_object(
 		'relation', CASE WHEN d.rule IS NULL THEN r.relation END,

@@ -101,7 +101,7 @@ MLC_FINDING(DROPPED, "query dropped", RULES, WARNING, NO_ALERT, 0,
 			"[A migration](migrations.md#what-ddl-does) has dropped the view of a query with the action "
 			"`delete`.")
 MLC_FINDING(LEFT_BEHIND, "rule lost in a migration", RULES, WARNING, NO_ALERT, 0,
-			"A rule with the action `delete` was dropped by DDL, or another table has its table's name now. "
+			"DDL has dropped a rule that is still needed, or another table has its table's name now. "
 			"[Attach it again](your-cache.md#rules-that-delete-nothing).")
 MLC_FINDING(UNMATCHED, "rule matches nothing", RULES, WARNING, NO_ALERT, 0,
 			"No key matches a rule with the action `delete`, and its keys seem to have [another spelling or "

@@ -13,16 +13,60 @@
 
 #include "base/dry_run.h"
 #include "base/subxact.h"
+#include "catalog/pg_type.h"
 #include "ddl/drift.h"
 #include "ddl/locks.h"
 #include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
+#include "parser/parse_coerce.h"
+#include "utils/lsyscache.h"
 
 typedef struct DriftCall
 {
 	const MlcRule *rule;
 	MlcBoundKind kind;
 	bool		differs;		/* the result */
+	bool		has_renamed_table;	/* does the bound query use a table that
+									 * the text does not name? */
 } DriftCall;
+
+/* A literal such as 'now' gives another constant each time that it is parsed. */
+static bool
+clear_times(Node *node, void *context)
+{
+	if (node && IsA(node, Query))
+		return query_tree_walker((Query *) node, clear_times, context, 0);
+	if (node && IsA(node, Const) && TypeCategory(exprType(node)) == TYPCATEGORY_DATETIME)
+		((Const *) node)->constisnull = true;
+	return expression_tree_walker(node, clear_times, context);
+}
+
+static char *
+printed(const MlcRule *rule, Query *query)
+{
+	(void) clear_times((Node *) query, NULL);
+	return mlc_bound_deparse(rule, query);
+}
+
+static bool
+uses_renamed_table(Query *query, const char *text)
+{
+	List	   *relations;
+	List	   *functions;
+	bool		has_policies;
+	ListCell   *lc;
+
+	extract_query_dependencies((Node *) query, &relations, &functions, &has_policies);
+	foreach(lc, relations)
+	{
+		const char *name = get_rel_name(lfirst_oid(lc));
+
+		if (name && strcasestr(text, name) == NULL)
+			return true;
+	}
+	return false;
+}
 
 /* A dump or an ALTER TABLE parses the printed query again, which can move its casts. */
 static char *
@@ -37,12 +81,15 @@ compare(void *arg)
 	DriftCall  *call = arg;
 	const MlcRule *rule = call->rule;
 	MlcBoundSource *source = mlc_bound_source(rule, call->kind);
+	Query	   *query;
 	char	   *written;
 	char	   *bound;
 
 	mlc_locks_limit_waits(1);
-	written = mlc_bound_deparse(rule, mlc_bound_parse(source));
-	bound = mlc_bound_deparse(rule, mlc_bound_query(rule, call->kind));
+	query = mlc_bound_query(rule, call->kind);
+	call->has_renamed_table = call->kind == MLC_BOUND_LOADER && uses_renamed_table(query, source->text);
+	written = printed(rule, mlc_bound_parse(source));
+	bound = printed(rule, query);
 	if (!OidIsValid(mlc_bound_function(rule, call->kind)))
 		call->differs = true;
 	else if (strcmp(written, bound) != 0)
@@ -71,6 +118,11 @@ mlc_drift_of(const MlcRule *rule, MlcBoundKind kind)
 	if (error == NULL)
 		drift.differs = call.differs;
 	else if (!mlc_subxact_is_transient(error))
+	{
 		drift.error = error;
+
+		/* The text got past its tables, so another one has the former name. */
+		drift.has_other_table = call.has_renamed_table && error->sqlerrcode != ERRCODE_UNDEFINED_TABLE;
+	}
 	return drift;
 }

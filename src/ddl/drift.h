@@ -16,6 +16,8 @@ typedef struct MlcDrift
 {
 	bool		differs;		/* the text would be bound otherwise now */
 	ErrorData  *error;			/* or else why it cannot be parsed, or NULL */
+	bool		has_other_table;	/* is that error due to a table that was
+									 * swapped, and not to a mere rename? */
 } MlcDrift;
 
 /*

@@ -13,6 +13,7 @@
  *
  * A rule with another action gets a row only when its table leaves a name, and takes its rows
  * along when it goes.  If another table gets that name, reads would show the old one in silence.
+ * Dropping the old one then leaves the row, since reads of a tag or a shared key do not fail.
  *
  *-------------------------------------------------------------------------
  */
@@ -45,6 +46,12 @@ static bool
 has_table(const char *name)
 {
 	return OidIsValid(get_relname_relid(name, get_rel_namespace(mlc_rule_relid())));
+}
+
+static bool
+has_column(const char *table, const char *column)
+{
+	return get_attnum(get_relname_relid(table, get_rel_namespace(mlc_rule_relid())), column) != InvalidAttrNumber;
 }
 
 /* Only inserts, so it waits for no other migration.  rules is a condition on "r". */
@@ -91,15 +98,43 @@ static void
 record_owner(const MlcRule *rule, const char *table, const char *condition)
 {
 	/* The column came with version 1.8. */
-	if (get_attnum(get_relname_relid(table, get_rel_namespace(mlc_rule_relid())), "owner") != InvalidAttrNumber)
+	if (has_column(table, "owner"))
 		(void) mlc_spi_run(psprintf("UPDATE mlcache.%s SET owner = pg_get_userbyid("
 									"coalesce((SELECT relowner FROM pg_class WHERE oid = %u::oid), %u::oid)) WHERE %s",
 									table, rule->relid, GetUserId(), condition));
 }
 
+/* Marks the rows of a rule with another action whose table is dropped after a swap. */
+static void
+keep_if_swapped(const MlcRule *rule)
+{
+	/* The column came with version 1.9. */
+	if (!has_column("attached_table", "deletes"))
+		return;
+	if (mlc_spi_run(psprintf("UPDATE mlcache.attached_table SET deletes = false, key = %s WHERE ctid IN"
+							 " (SELECT a.ctid FROM mlcache.attached_table a" WITH_NAMESAKE " WHERE a.rule = %d AND c.oid IS NOT NULL"
+							 "  AND NOT EXISTS (SELECT FROM mlcache.rule r WHERE r.relation = c.oid AND coalesce(r.key, r.tag) IN (a.key, %s)))"
+							 " RETURNING 1", mlc_spi_text(rule->key), rule->id, mlc_spi_text(rule->key))) == NIL)
+		return;
+	record_owner(rule, "attached_table", psprintf("rule = %d", rule->id));
+	ereport(WARNING,
+			(errmsg("cache rule '%s' is dropped with its table, whose former name another table has", rule->key),
+			 errhint("Deploy your rules again, or attach that table.")));
+}
+
+void
+mlc_ended_replaced(Oid relid, const char *key)
+{
+	if (has_column("attached_table", "deletes"))
+		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM mlcache.attached_table a" WITH_NAMESAKE
+									" WHERE NOT a.deletes AND a.key = %s AND c.oid = %u::oid)", mlc_spi_text(key), relid));
+}
+
 void
 mlc_ended_table(const MlcRule *rule)
 {
+	if (!rule->document && !rule->template->verbatim)
+		keep_if_swapped(rule);
 	if (mlc_rule_is_source(rule))
 		rule = mlc_rule_read(rule->document);
 
@@ -174,7 +209,8 @@ mlc_ended_forget_former_names(const MlcRule *rule)
 static void
 forget_rule(const MlcRule *rule)
 {
-	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %d", rule->id));
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %d%s", rule->id,
+								has_column("attached_table", "deletes") ? " AND deletes" : ""));
 }
 
 void
@@ -254,7 +290,8 @@ mlc_ended_prune(void)
 List *
 mlc_ended_rules(void)
 {
-	const char *query = "SELECT DISTINCT ON (a.rule) a.rule, a.key, a.schema_name, a.table_name, c.oid, " IS_GONE
+	const char *query = "SELECT DISTINCT ON (a.rule) a.rule, a.key, a.schema_name, a.table_name, c.oid, " IS_GONE ","
+	" coalesce((to_jsonb(a) ->> 'deletes')::bool, true)"	/* 1.8 lacks the column */
 	" FROM mlcache.attached_table a" WITH_NAMESAKE
 	" WHERE NOT EXISTS (SELECT FROM mlcache.rule r WHERE r.relation = c.oid "
 	"  AND coalesce(r.key, r.tag) IN (a.key, (SELECT coalesce(key, tag) FROM mlcache.rule WHERE id = a.rule)))"
@@ -273,6 +310,7 @@ mlc_ended_rules(void)
 		rule->table = quote_qualified_identifier(row[2], row[3]);
 		rule->namesake = row[4] ? atooid(row[4]) : InvalidOid;
 		rule->is_gone = row[5][0] == 't';
+		rule->deletes = row[6][0] == 't';
 		rules = lappend(rules, rule);
 	}
 	return rules;

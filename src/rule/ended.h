@@ -41,6 +41,9 @@ extern void mlc_ended_record(const MlcRule *rule);
 extern void mlc_ended_attached(const MlcRule *rule);
 extern void mlc_ended_detached(List *rules);
 
+/* A user has attached this key or tag to a table, which may have the name of a dropped one. */
+extern void mlc_ended_replaced(Oid relid, const char *key);
+
 /* Forgets the current role's rules that DDL has dropped.  Needs version 1.8 of the extension. */
 extern void mlc_ended_prune(void);
 
@@ -55,6 +58,7 @@ typedef struct MlcEndedRule
 	const char *table;			/* the name that it had, quoted */
 	Oid			namesake;		/* the table that has that name now, if any */
 	bool		is_gone;		/* or else it is still on the former table */
+	bool		deletes;		/* if it is gone: was its action "delete"? */
 } MlcEndedRule;
 
 extern List *mlc_ended_rules(void);

@@ -174,6 +174,7 @@ mlc_attach(PG_FUNCTION_ARGS)
 	mlc_eviction_survey();
 	doubts = mlc_takeover_sample(&attach, NULL);
 	rule = mlc_attach_rule(&attach, result_row(fcinfo));
+	mlc_ended_replaced(attach.relid, attach.key ? attach.key : attach.tag);
 	mlc_takeover_check(&attach, doubts);
 	mlc_eviction_warn(&attach);
 	PG_RETURN_DATUM(rule);

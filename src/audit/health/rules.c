@@ -181,7 +181,7 @@ check_text(List **findings, const MlcRule *rule, MlcBoundKind kind)
 		return;
 	}
 	drift = mlc_drift_of(rule, kind);
-	if (!drift.differs && drift.error == NULL)
+	if (!drift.differs && !drift.has_other_table)
 		return;
 	mlc_finding_add(findings, MLC_FINDING_RULE_DRIFT, rule->key,
 					drift.differs ? psprintf("Its %s still uses the tables, columns and functions that its text named before a migration.", name) :
@@ -252,11 +252,14 @@ add_ended(List **findings, const MlcEndedRule *rule)
 	/* A rule that lives on needs its other names for the next migration. */
 	const char *of_name = rule->is_gone ? "" :
 	psprintf(" AND format('%%I.%%I', schema_name, table_name) = %s", quote_literal_cstr(rule->table));
+	const char *remedy = "Deploy your rules again, or attach the rule anew;";
 
+	if (rule->deletes)
+		remedy = psprintf("SELECT mlcache.attach(%s, %s, action => 'delete');",
+						  OidIsValid(rule->namesake) ? quote_literal_cstr(rule->table) : "'...'", quote_literal_cstr(rule->key));
 	mlc_finding_add(findings, MLC_FINDING_LEFT_BEHIND, rule->key,
 					psprintf("%s. No change of %s deletes these keys.", fate, rule->table),
-					psprintf("SELECT mlcache.attach(%s, %s, action => 'delete'); -- or, if they are no longer cached: DELETE FROM mlcache.attached_table WHERE rule = %d%s;",
-							 OidIsValid(rule->namesake) ? quote_literal_cstr(rule->table) : "'...'", quote_literal_cstr(rule->key), rule->id, of_name));
+					psprintf("%s -- or, if they are no longer cached: DELETE FROM mlcache.attached_table WHERE rule = %d%s;", remedy, rule->id, of_name));
 }
 
 static void
