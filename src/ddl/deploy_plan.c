@@ -14,15 +14,14 @@
 
 #include "base/list.h"
 #include "ddl/check.h"
+#include "ddl/deploy_extra.h"
 #include "ddl/deploy_plan.h"
 #include "ddl/document.h"
 #include "ddl/drift.h"
 #include "ddl/renamed.h"
-#include "miscadmin.h"
 #include "rule/ended.h"
 #include "rule/spi.h"
 #include "rule/template.h"
-#include "utils/lsyscache.h"
 
 /* ---- entries and their rules ---- */
 
@@ -183,64 +182,9 @@ is_superseded(const MlcFileEntry *stored, const char *new_key, List *ended, List
 /* ---- rules that share their keys ---- */
 
 static bool
-has_older_sharer(const MlcDeployStep *extra, List *listed)
-{
-	foreach_ptr(MlcDeployStep, step, listed)
-	{
-		if (step->change != MLC_DEPLOY_ATTACH && step->age > extra->age && strcmp(step->entry->pattern, extra->entry->pattern) == 0)
-			return true;
-	}
-	return false;
-}
-
-/* Can the entry take over the keys of this rule, which the file lacks? */
-static bool
-can_replace(const MlcFileEntry *entry, const MlcFileEntry *extra)
-{
-	/* A release that is still running may store these keys itself. */
-	if (mlc_template_is_verbatim(extra->values[MLC_ENTRY_ACTION]))
-		return false;
-
-	/* Writes to these keys must go on working. */
-	return extra->values[MLC_ENTRY_MERGE] == NULL || entry->values[MLC_ENTRY_MERGE] != NULL;
-}
-
-/* The oldest rule of a key loads it, and that must be one of the file.  Another is detached or refused. */
-static void
-remove_shadows(const MlcFileEntry *entry, List *listed, List *unlisted, bool moves_keys)
-{
-	const char *key = entry->values[MLC_ENTRY_KEY];
-
-	CHECK_FOR_INTERRUPTS();
-	if (key == NULL)
-		return;
-	foreach_ptr(MlcDeployStep, extra, unlisted)
-	{
-		if (extra->change != MLC_DEPLOY_EXTRA || strcmp(entry->pattern, extra->entry->pattern) != 0)
-			continue;
-		if (has_older_sharer(extra, listed))
-			continue;
-		if (moves_keys && can_replace(entry, extra->entry))
-			extra->change = MLC_DEPLOY_DETACH;
-		else if (!mlc_template_is_verbatim(entry->values[MLC_ENTRY_ACTION]))
-			ereport(ERROR,
-					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("entry %d, field \"key\": a rule that is not in the file would load '%s' from \"%s\"",
-							entry->number, key, get_rel_name(extra->entry->relid)),
-					 errhint("Add that rule to the file, or pass prune => true.")));
-	}
-}
-
-static bool
 changes_whether(const MlcDeployStep *step, MlcEntryField field, const char *value)
 {
 	return (strcmp(step->entry->values[field], value) == 0) != (strcmp(step->stored->values[field], value) == 0);
-}
-
-static bool
-has_loader(const MlcFileEntry *entry)
-{
-	return entry->values[MLC_ENTRY_LOADER] || entry->values[MLC_ENTRY_QUERY];
 }
 
 /*
@@ -252,7 +196,7 @@ static bool
 is_in_the_way(const MlcDeployStep *step, const MlcDeployStep *first)
 {
 	const char *const *values = first->entry->values;
-	bool		is_to_load = first->stored == NULL || has_loader(first->entry) || !has_loader(step->entry);
+	bool		is_to_load = first->stored == NULL || mlc_rule_file_has_loader(first->entry) || !mlc_rule_file_has_loader(step->entry);
 
 	if (is_to_load && step->age > first->age && !mlc_template_is_verbatim(values[MLC_ENTRY_ACTION]))
 		return true;
@@ -260,14 +204,21 @@ is_in_the_way(const MlcDeployStep *step, const MlcDeployStep *first)
 		changes_whether(step, MLC_ENTRY_ON_UNREACHABLE, "degrade");
 }
 
+/* A rule that makes way for an entry is committed with that one. */
+static const char *
+pattern_of(const MlcDeployStep *step)
+{
+	return step->successor ? step->successor->pattern : step->entry->pattern;
+}
+
 static int
 compare_patterns(const ListCell *a, const ListCell *b)
 {
-	const MlcFileEntry *left = ((MlcDeployStep *) lfirst(a))->entry;
-	const MlcFileEntry *right = ((MlcDeployStep *) lfirst(b))->entry;
-	int			order = strcmp(left->pattern, right->pattern);
+	const MlcDeployStep *left = lfirst(a);
+	const MlcDeployStep *right = lfirst(b);
+	int			order = strcmp(pattern_of(left), pattern_of(right));
 
-	return order != 0 ? order : left->number - right->number;
+	return order != 0 ? order : left->entry->number - right->entry->number;
 }
 
 /* Has those rules attached anew, and returns the steps that detach them.  Rules that merge stay. */
@@ -360,7 +311,7 @@ check_steps(List *steps)
 
 /* Gives the steps of the file their stored rules, and returns steps for the other rules. */
 static List *
-match_stored(List *listed, bool prune)
+match_stored(List *listed, bool prune, bool moves_keys)
 {
 	List	   *sorted = sort_steps(listed);
 	Bitmapset  *renamed = mlc_renamed_rules();
@@ -380,7 +331,9 @@ match_stored(List *listed, bool prune)
 			step->has_former_names = bms_is_member(stored->rule, renamed) || bms_is_member(stored->rule, moved);
 			continue;
 		}
-		step = new_step(prune || is_superseded(stored, replaced_key(stored, renamed), ended, sorted) ? MLC_DEPLOY_DETACH : MLC_DEPLOY_EXTRA, stored);
+		step = new_step(MLC_DEPLOY_EXTRA, stored);
+		if (prune || (moves_keys && is_superseded(stored, replaced_key(stored, renamed), ended, sorted)))
+			step->change = MLC_DEPLOY_DETACH;
 		step->age = age;
 		unlisted = lappend(unlisted, step);
 	}
@@ -404,13 +357,9 @@ mlc_deploy_plan(Jsonb *file, bool prune, bool moves_keys)
 
 		listed = lappend(listed, new_step(MLC_DEPLOY_ATTACH, mlc_rule_file_read(object, i + 1)));
 	}
-	unlisted = match_stored(listed, prune);
+	unlisted = match_stored(listed, prune, moves_keys);
 	renewed = renew_sharers(listed);
-	foreach_ptr(MlcDeployStep, step, listed)
-	{
-		if (step->stored == NULL)
-			remove_shadows(step->entry, listed, unlisted, moves_keys);
-	}
+	mlc_deploy_extra_resolve(listed, unlisted, moves_keys);
 	steps = list_concat(list_concat(unlisted, renewed), listed);
 	check_steps(steps);
 	return steps;
@@ -440,13 +389,50 @@ mlc_deploy_groups(List *steps)
 	{
 		if (!mlc_deploy_step_changes(step) && !step->has_former_names)
 			continue;
-		if (pattern == NULL || strcmp(pattern, step->entry->pattern) != 0)
+		if (pattern == NULL || strcmp(pattern, pattern_of(step)) != 0)
 			groups = lappend(groups, NIL);
-		pattern = step->entry->pattern;
+		pattern = pattern_of(step);
 		llast(groups) = lappend(llast(groups), step);
 	}
 	list_sort(groups, compare_groups);
 	return groups;
+}
+
+/* Can the new rule be attached while the stored one is still there? */
+static bool
+can_coexist(const MlcFileEntry *entry, const MlcFileEntry *stored)
+{
+	if (strcmp(entry->identity, stored->identity) == 0 || entry->values[MLC_ENTRY_MERGE])
+		return false;
+
+	/* Two rules that refresh must have the same loader. */
+	if (strcmp(entry->values[MLC_ENTRY_ACTION], "refresh") == 0 && strcmp(stored->values[MLC_ENTRY_ACTION], "refresh") == 0)
+		return false;
+	return !mlc_deploy_extra_conflicts(entry, stored);
+}
+
+List *
+mlc_deploy_attach_first(List *group)
+{
+	List	   *detaching = NIL;
+
+	foreach_ptr(MlcDeployStep, step, group)
+	{
+		if (step->change == MLC_DEPLOY_DETACH)
+		{
+			detaching = lappend(detaching, step->entry);
+			continue;
+		}
+		if (step->change != MLC_DEPLOY_ATTACH)
+			return group;
+		foreach_ptr(MlcFileEntry, stored, detaching)
+		{
+			if (!can_coexist(step->entry, stored))
+				return group;
+		}
+		return lcons(step, list_delete_ptr(list_copy(group), step));
+	}
+	return group;
 }
 
 void
@@ -456,6 +442,11 @@ mlc_deploy_warn(List *steps)
 	{
 		const MlcFileEntry *entry = step->entry;
 
+		if (step->successor)
+			ereport(WARNING,
+					(errmsg("entry %d ('%s') replaces the rule '%s', which is not in the file", step->successor->number,
+							mlc_rule_file_name(step->successor), mlc_rule_file_name(entry)),
+					 errhint("If that rule is still in use, give the entry a key with another beginning.")));
 		if (step->unfit)
 			ereport(WARNING,
 					(errmsg("entry %d ('%s') does not fit the schema: %s", entry->number, mlc_rule_file_name(entry), step->unfit->message),

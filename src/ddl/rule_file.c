@@ -278,9 +278,7 @@ complete_fields(MlcFileEntry *entry)
 static const char *
 pattern_of(const MlcFileEntry *entry)
 {
-	const char *key = entry->values[MLC_ENTRY_KEY];
-	MlcKeyError error;
-	MlcTemplate *template = key ? mlc_key_parse_any(key, &error) : NULL;
+	const MlcTemplate *template = entry->template;
 	StringInfo	pattern;
 
 	if (template == NULL)
@@ -294,6 +292,17 @@ pattern_of(const MlcFileEntry *entry)
 		appendStringInfo(pattern, "%d:%.*s", len, len, part->text);
 	}
 	return pattern->data;
+}
+
+static const char *
+sample_key_of(const MlcTemplate *template)
+{
+	const char *values[MLC_KEY_MAX_COLUMNS];
+	StringInfo	key = makeStringInfo();
+
+	for (int i = 0; i < template->ncolumns; i++)
+		values[i] = "~";
+	return mlc_key_render(template, values, key) == MLC_RENDER_OK ? key->data : NULL;
 }
 
 char *
@@ -311,6 +320,7 @@ read_entry(void *arg)
 	JsonbValue	value;
 	const char *key;
 	const char *tag;
+	MlcKeyError error;
 
 	require(is_object(reading->object), "a JSON object is expected");
 	iterator = JsonbIteratorInit(reading->object->val.binary.data);
@@ -332,6 +342,8 @@ read_entry(void *arg)
 	require((key == NULL) != (tag == NULL), "either \"key\" or \"tag\" is expected");
 	complete_fields(entry);
 	entry->identity = mlc_rule_file_identity(entry->relid, tag != NULL, key ? key : tag);
+	entry->template = key ? mlc_key_parse_any(key, &error) : NULL;
+	entry->sample_key = entry->template ? sample_key_of(entry->template) : NULL;
 	entry->pattern = pattern_of(entry);
 }
 
@@ -404,14 +416,22 @@ describe(const MlcFileEntry *entry)
 	return attach;
 }
 
-static MlcRule *
-check_query(MlcFileEntry *entry, const MlcAttach *attach)
+static MlcDeclaration
+declare(const MlcFileEntry *entry, const MlcAttach *attach)
 {
 	MlcDeclaration declaration = {.rule = *attach,.query = entry->values[MLC_ENTRY_QUERY],.shape = entry->values[MLC_ENTRY_SHAPE]};
 
 	declaration.has_reads = entry->values[MLC_ENTRY_READS] != NULL;
 	foreach_ptr(char, relid, entry->elements[MLC_ENTRY_READS])
 		declaration.reads = lappend_oid(declaration.reads, atooid(relid));
+	return declaration;
+}
+
+static MlcRule *
+check_query(MlcFileEntry *entry, const MlcAttach *attach)
+{
+	MlcDeclaration declaration = declare(entry, attach);
+
 	entry->field = "key";
 	(void) mlc_view_parse_key(attach->key, mlc_template_is_verbatim(attach->action));
 	entry->field = "query";
@@ -523,6 +543,40 @@ mlc_rule_file_check(MlcFileEntry *entry, const MlcRule *former)
 
 	mlc_rule_file_run(entry, check_and_unlock, &check);
 	return check.rule;
+}
+
+typedef struct EntryTables
+{
+	const MlcFileEntry *entry;
+	List	   *tables;			/* the result */
+} EntryTables;
+
+static void
+list_sources(void *arg)
+{
+	EntryTables *call = arg;
+	MlcAttach	attach = describe(call->entry);
+	MlcDeclaration declaration = declare(call->entry, &attach);
+
+	foreach_ptr(MlcSource, source, mlc_document_explain(&declaration))
+		call->tables = lappend_oid(call->tables, source->relid);
+}
+
+static void
+list_and_unlock(void *call)
+{
+	mlc_dry_run(list_sources, call);
+}
+
+List *
+mlc_rule_file_tables(MlcFileEntry *entry)
+{
+	EntryTables call = {.entry = entry};
+
+	if (entry->values[MLC_ENTRY_QUERY] == NULL)
+		return list_make1_oid(entry->relid);
+	mlc_rule_file_run(entry, list_and_unlock, &call);
+	return call.tables;
 }
 
 void

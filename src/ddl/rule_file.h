@@ -47,6 +47,10 @@ typedef struct MlcFileEntry
 	const char *table_name;		/* as it is written; NULL for a query */
 	const char *identity;		/* the same for two entries of one rule */
 	const char *pattern;		/* the same for rules that share their keys */
+	MlcTemplate *template;		/* without types; NULL for a tag or an invalid
+								 * key */
+	const char *sample_key;		/* its key for values that no literal is
+								 * likely to have, or NULL */
 	const char *field;			/* the one being read or checked, or NULL */
 
 	/* As the argument's type reads it, or its default, which may be NULL. */
@@ -66,6 +70,13 @@ mlc_rule_file_name(const MlcFileEntry *entry)
 	return entry->values[entry->values[MLC_ENTRY_KEY] ? MLC_ENTRY_KEY : MLC_ENTRY_TAG];
 }
 
+/* Does it say itself what its keys hold? */
+static inline bool
+mlc_rule_file_has_loader(const MlcFileEntry *entry)
+{
+	return entry->values[MLC_ENTRY_LOADER] || entry->values[MLC_ENTRY_QUERY];
+}
+
 extern const char *mlc_rule_file_field_name(MlcEntryField field);
 
 /* The identity of an entry with this table, and this key or tag. */
@@ -82,6 +93,9 @@ extern bool mlc_rule_file_differs(const MlcFileEntry *entry, const MlcFileEntry 
  * former is the rule that is to be altered, or NULL.  Returns the rule as it would be.  Keeps no lock.
  */
 extern MlcRule *mlc_rule_file_check(MlcFileEntry *entry, const MlcRule *former);
+
+/* The Oid of the entry's table, or those of its query's.  Raises the errors of an invalid query.  Keeps no lock. */
+extern List *mlc_rule_file_tables(MlcFileEntry *entry);
 
 /* Raises 40001 if the name of the entry's table has come to mean another table. */
 extern void mlc_rule_file_check_table(const MlcFileEntry *entry);

@@ -355,7 +355,7 @@ deploy_group(Deploy *deploy, List *group)
 		commit_steps(deploy, group);
 		return;
 	}
-	foreach_ptr(MlcDeployStep, step, group)
+	foreach_ptr(MlcDeployStep, step, mlc_deploy_attach_first(group))
 	{
 		take_planned_steps(list_make1(step));
 		commit_steps(deploy, list_make1(step));

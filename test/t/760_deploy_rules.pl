@@ -144,8 +144,9 @@ UPDATE a SET n = n WHERE id = :client_id;
 \endif
 SELECT nextval('commits');
 COMMIT;
+SELECT mlcache.get('s:9');
 SQL
-$t->sql('CREATE SEQUENCE commits');
+$app->run($_) for 'CREATE SEQUENCE commits', deploy([ { relation => 'a', key => 's:{id}' } ]);
 my $load = IPC::Run::start([ qw(pgbench -n -c 8 -T 3600 -f), $script, $t->node->connstr('postgres') ], '>&', \my $errors);
 
 END { local $? = $?; $load->kill_kill if $load }
@@ -160,7 +161,7 @@ $t->is_soon("SELECT count(*) FROM mlcache.health() WHERE subject = 'both:{id}'",
 $load->signal('TERM');
 $load->finish;
 undef $load;
-unlike($errors, qr/error/i, 'no writer has failed');
+unlike($errors, qr/error/i, 'no write or read has failed');
 is(read_key('s:9') . read_key('both:9'), '{"id":9,"n":2,"name":null}3', 'the keys are loaded as the files say');
 for ([ a => 4 ], [ b => 5 ])
 {
@@ -216,8 +217,30 @@ is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding ~ '^rule'"), 0, 
 $writer->run('BEGIN; LOCK b');
 is($t->sql($drifted), '', 'health() does not wait for a migration');
 $writer->run('ALTER FUNCTION f RENAME TO h; COMMIT');
-is($t->sql($drifted), 'l:{id} l:{id}', 'it reports a text that no longer fits');
-like($t->messages(deploy(\@file)), qr/^[^\n]*WARNING:  entry 1 .* does not fit the schema(?!.*ERROR)/s, '...which a deploy keeps, with a warning');
+is($t->sql($drifted), '', 'a mere rename is no finding');
+like($t->messages(deploy(\@file)), qr/^[^\n]*WARNING:  entry 1 .* does not fit the schema(?!.*ERROR)/s, '...and a deploy keeps the rule, with a warning');
+$app->run('ALTER FUNCTION h RENAME TO f; ALTER TABLE b RENAME n TO m');
+is($t->sql($drifted), '', "nor is a column's");
+$app->run('ALTER TABLE b RENAME m TO n; ALTER TABLE b RENAME TO away');
+is($t->sql($drifted), '', "...or a table's");
+$app->run('CREATE TABLE b (id int)');
+is($t->sql($drifted), 'l:{id} l:{id}', '...until one that does not fit takes its name');
+$app->run('DROP TABLE b; ALTER TABLE away RENAME TO b');
+
+@file = ({ relation => 'a', key => 'now:{id}', loader => "SELECT \$1, (SELECT timestamptz 'now')" });
+$app->run(deploy(\@file, 'prune'));
+is($t->sql($drifted) . $t->messages(deploy(\@file)), '', "a loader with 'now' has not drifted");
+
+my $lost = "SELECT string_agg(subject, ' ' ORDER BY subject) FROM mlcache.health() WHERE finding ~ '^rule lost' AND advice ~ '^Deploy'";
+
+@file = ({ relation => 'a', key => 'l:{id}' }, { relation => 'c', key => 'l:{id}' }, { relation => 'c', tag => 'tag:{id}' });
+$app->run($_) for deploy(\@file, 'prune'), 'DROP TABLE old_c; ' . swap('c', 5);
+is($t->sql("SELECT change FROM mlcache.apply_rules('" . encode_json([ $file[2] ]) . "', dry_run => true) WHERE relation = 'old_c'::regclass"),
+	"extra\nextra", 'apply_rules detaches nothing without prune');
+like($t->messages('DROP TABLE old_c'), qr/WARNING:  cache rule 'tag:\{id\}' is dropped/, 'dropping a table that was swapped out warns');
+is($t->sql($lost), 'l:{id} tag:{id}', '...and leaves a finding');
+$app->run($_) for deploy(\@file), "SELECT mlcache.detach('c')";
+is($t->sql($lost), '', '...which the same file ends for good');
 
 $app->run('CREATE SCHEMA live CREATE TABLE d (id int PRIMARY KEY, n int); CREATE SCHEMA next CREATE TABLE d (LIKE live.d INCLUDING ALL)');
 @file = map { +{ relation => 'live.d', $_ => 'd:{id}' } } qw(key tag);
@@ -252,17 +275,61 @@ for ([ invalidate => 'CALL mlcache.deploy_rules' ], [ delete => 'SELECT mlcache.
 my %moved = (key => 'm:{id}', shape => 'value');
 my $deleting = { relation => 'c', key => 'm:{n}', action => 'delete' };
 
-$app->run(deploy([ $on_a, { relation => 'a', key => 'm:{id}' } ]));
+my ($from_a, $from_b, $from_c) = map { +{ relation => $_, key => 'm:{id}' } } qw(a b c);
+my $loading = { %$from_a, loader => 'SELECT $1 + 12' };
+my $join = { %moved, query => 'SELECT 11 FROM a JOIN c USING (id) WHERE id = {id}' };
+my $tables = "SELECT string_agg(relation::text, ' ' ORDER BY id) FROM mlcache.rules";
+
+$app->run(deploy([ $on_a, $from_a ]));
 for ([ 'a query', { %moved, query => 'SELECT 11 FROM a WHERE id = {id}' }, 11 ],
 	[ 'another parameter', { %moved, key => 'm:{i}', query => 'SELECT 12 FROM a WHERE id = {i}' }, 12 ],
-	[ 'a table', { relation => 'c', key => 'm:{id}', loader => 'SELECT $1 + 12' }, 13 ],
-	[ 'another column', { relation => 'c', key => 'm:{n}', loader => 'SELECT $1 + 13' }, 14 ])
+	[ 'a rule', $loading, 13 ],
+	[ 'another column', { relation => 'a', key => 'm:{n}', loader => 'SELECT $1 + 13' }, 14 ])
 {
 	my ($what, $entry, $value) = @$_;
 
-	is($app->error_of(deploy([$entry])) . read_key('m:1') . $t->sql($rules), "${value}a:{id} $entry->{key}", "a key moves to $what without prune");
+	like($t->messages(deploy([$entry])), qr/WARNING:  entry 1 .* replaces the rule/, "a key moves to $what without prune");
+	is(read_key('m:1') . $t->sql($rules), "${value}a:{id} $entry->{key}", '...and is loaded by it');
 }
 is($app->error_of(deploy([ +{ %$deleting, relation => 'a' } ])), '', '...or to a rule that deletes');
+
+$app->run('CREATE SCHEMA tenant CREATE TABLE a (LIKE public.a INCLUDING ALL)');
+for ([ "another table's loader", [$loading], $from_c ],
+	[ 'a query that reads more tables', [$join], { %$loading, relation => 'c' } ],
+	[ 'a query, to show whole rows', [$join], $from_a ],
+	[ 'a loader, to show whole rows', [$loading], { %$from_a, key => 'm:{n}' } ],
+	[ "another tenant's table", [$from_a], { %$from_a, relation => 'tenant.a' } ],
+	[ 'a table that its query does not read', [$from_b], $join ],
+	[ 'another table with a shorter template', [ +{ %$from_a, key => 'm:{name}' } ], { %$from_c, key => 'm:v2-{id}' } ],
+	[ 'an older table with other columns', [ $from_a, $from_c ], $from_c ],
+	[ 'an older copy with a loader', [ $loading, $from_b ], $from_b ],
+	[ 'a table that invalidates its loader', [ $loading, $from_c ], { %$loading, consistency => 'strong' } ])
+{
+	my ($what, $before, $entry) = @$_;
+
+	$app->run(deploy($before, 'prune'));
+	like($app->error_of(deploy([$entry])), qr/not in the file/, "an entry takes no key from $what");
+}
+for ([ 'a copy that had the key too', [ $from_a, $from_b ], [$from_b], 'b' ],
+	[ 'a table that is listed first', [$from_a], [ $from_c, $from_a ], 'c a' ],
+	[ 'the rules of its tables', [$join], [ $loading, $from_c ], 'a c' ],
+	[ 'a strong rule', [ $from_a, $from_c ], [ +{ %$from_a, consistency => 'strong' } ], 'a' ],
+	[ 'a rule that updates', [ $from_a, $from_c ], [ +{ %$from_a, action => 'update' } ], 'a' ],
+	[ 'nobody, beside a rule that invalidates', [ $loading, $from_c ], [$loading], 'a c' ],
+	[ 'nobody, beside a longer template', [ +{ %$from_a, key => 'm:{name}.json' } ], [ +{ %$from_b, key => 'm:{name}' } ], 'a b' ],
+	[ 'nobody, beside a template of numbers', [$from_a], [ +{ %$from_b, key => 'm:v2-{id}' } ], 'a b' ])
+{
+	my ($what, $before, $after, $expected) = @$_;
+
+	$app->run(deploy($before, 'prune'));
+	is($app->error_of(deploy($after)) . $t->sql($tables), $expected, "a key goes to $what");
+}
+$app->run("UPDATE a SET name = 'y' WHERE id = 3");
+for my $source ({ relation => 'a' }, { query => 'SELECT name FROM a WHERE name = {name}' })
+{
+	$app->run($_) for deploy([ +{ %$source, key => 'm:{name}' } ], 'prune'), deploy([ +{ %$source, key => 'm:v2-{name}' } ]);
+	like(read_key('m:v2-y'), qr/"name": ?"y"/, 'a new version of a key is not read through the old template');
+}
 $app->run(deploy([ $deleting ], 'prune'));
 like($app->error_of(deploy([ { relation => 'a', key => 'm:{id}' } ])), qr/not in the file/, 'a rule that deletes is not replaced');
 
@@ -270,7 +337,7 @@ my $merging = { relation => 'c', key => 'm:{id}', merge => { n => 'sum' } };
 
 $app->run(deploy([$merging], 'prune'));
 like($app->error_of(deploy([ { relation => 'a', key => 'm:{id}' } ])), qr/not in the file/, 'nor is one that merges');
-$app->run('DROP TABLE old_c; ' . swap('c', 6));
+$app->run(swap('c', 6));
 is($app->error_of(deploy([$merging])) . $t->sql($drifted), '', '...unless the entry merges too');
 
 # ---------- rules that the file never had ----------
@@ -278,6 +345,7 @@ is($app->error_of(deploy([$merging])) . $t->sql($drifted), '', '...unless the en
 $app->run('CREATE TABLE e (slug int, slug2 int)');
 $app->run(deploy([ map { +{ relation => 'e', key => "e:{$_}", action => 'delete' } } qw(slug slug2) ], 'prune'));
 $app->run('ALTER TABLE e DROP slug; ALTER TABLE e RENAME slug2 TO slug');
+is($t->sql('SELECT jsonb_array_length(mlcache.export_rules())'), 1, 'an export repeats no rule');
 is($app->error_of(deploy([], 'prune')) . $t->sql($rules), '', 'prune detaches two rules that a migration has made equal');
 $app->run('DROP TABLE e');
 
