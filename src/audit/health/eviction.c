@@ -17,7 +17,6 @@
 #include "access/xact.h"
 #include "audit/health/eviction.h"
 #include "audit/health/history.h"
-#include "audit/health/look.h"
 #include "audit/keys/preview.h"
 #include "base/compat.h"
 #include "base/list.h"
@@ -26,7 +25,7 @@
 #include "ddl/locks.h"
 #include "ddl/ready.h"
 #include "miscadmin.h"
-#include "redis/command.h"
+#include "redis/maxmemory.h"
 #include "rule/hint.h"
 #include "rule/template.h"
 #include "utils/builtins.h"
@@ -71,32 +70,6 @@ note_master(ServerMemory *memory, int64 maxmemory, const char *policy)
 		strlcpy(memory->policy, policy, sizeof(memory->policy));
 }
 
-/* "" if Redis does not tell. */
-static const char *
-ask_setting(MlcConn *conn, const char *name)
-{
-	MlcReply   *reply = mlc_command_simple(conn, "CONFIG", "GET", name, NULL);
-
-	return reply && reply->nelements == 2 && reply->elements[1]->type == MLC_REPLY_STRING ? pstrdup(reply->elements[1]->str) : "";
-}
-
-/* Hosted services hide CONFIG, and an ACL may lack either command. */
-static void
-ask_master(ServerMemory *memory, MlcConn *conn)
-{
-	MlcReply   *reply = mlc_command_simple(conn, "INFO", "memory", NULL);
-	const char *info = reply && reply->type == MLC_REPLY_STRING ? reply->str : "";
-	const char *maxmemory = mlc_look_field(info, "maxmemory");
-	const char *policy = mlc_look_field(info, "maxmemory_policy");
-
-	if (reply && (maxmemory[0] == '\0' || policy[0] == '\0'))
-	{
-		maxmemory = ask_setting(conn, "maxmemory");
-		policy = ask_setting(conn, "maxmemory-policy");
-	}
-	note_master(memory, strtoll(maxmemory, NULL, 10), policy);
-}
-
 static void
 ask_server(void *arg)
 {
@@ -109,8 +82,10 @@ ask_server(void *arg)
 	foreach_ptr(MlcRedisOptions, options, mlc_ready_nodes(server))
 	{
 		MlcConn    *conn = mlc_ready_connect(server, options);
+		MlcMaxmemory maxmemory;
 
-		ask_master(memory, conn);
+		(void) mlc_maxmemory_ask(conn, &maxmemory);
+		note_master(memory, maxmemory.bytes, maxmemory.policy);
 		mlc_conn_close(conn);
 	}
 }

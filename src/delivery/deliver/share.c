@@ -17,72 +17,27 @@
 #include "delivery/deliver/stream.h"
 #include "miscadmin.h"
 #include "redis/calls_state.h"
+#include "redis/maxmemory.h"
 #include "shm/trouble.h"
 
 #define PARTS 5					/* as in lua/share.lua */
-#define INFO_FIELD "\nmaxmemory:"
 
-/* In the order in which they are tried. */
-typedef enum ShareSource
-{
-	SOURCE_INFO,
-	SOURCE_CONFIG,
-	SOURCE_NONE
-} ShareSource;
-
-/* By the target's number. */
-static ShareSource sources[MLC_MAX_TARGETS];
-static int64 maxmemories[MLC_MAX_TARGETS];	/* bytes; 0: no limit is known */
-
-static MlcCall *
-question(ShareSource source)
-{
-	MlcCall    *call = source == SOURCE_INFO ? mlc_call_plain("INFO", "s") : mlc_call_plain("CONFIG", "S");
-
-	if (source == SOURCE_CONFIG)
-		mlc_command_add_cstr(&call->cmd, "GET");
-	mlc_command_add_cstr(&call->cmd, source == SOURCE_INFO ? "memory" : "maxmemory");
-	return call;
-}
-
-/* Returns false if the reply to a question() does not tell maxmemory. */
-static bool
-note_maxmemory(const MlcTarget *target, const MlcReply *reply)
-{
-	const char *field = reply->type == MLC_REPLY_STRING ? strstr(reply->str, INFO_FIELD) : NULL;
-
-	if (field)
-		maxmemories[target->number] = strtoi64(field + strlen(INFO_FIELD), NULL, 10);
-	else if (mlc_call_fits(reply, "[ss"))
-		maxmemories[target->number] = strtoi64(reply->elements[1]->str, NULL, 10);
-	else
-		return false;
-	return true;
-}
+static MlcMaxmemory maxmemories[MLC_MAX_TARGETS];	/* by the target's number */
 
 static MlcCall *
 fit_call(const MlcTarget *target)
 {
-	return mlc_call_stream_fit(target->server->ns, target->server->stream, maxmemories[target->number]);
+	return mlc_call_stream_fit(target->server->ns, target->server->stream, maxmemories[target->number].bytes);
 }
 
 bool
 mlc_share_connect(MlcTarget *target)
 {
-	ShareSource *source = &sources[target->number];
-
-	maxmemories[target->number] = 0;
+	maxmemories[target->number].bytes = 0;
 	if (target->server->stream == 0)
 		return true;
-	for (*source = SOURCE_INFO; *source != SOURCE_NONE; (*source)++)
-	{
-		MlcReply   *reply = mlc_call_ask(target->conn, question(*source));
-
-		if (reply == NULL)
-			return mlc_target_good(target, NULL, NULL);
-		if (note_maxmemory(target, reply))
-			break;
-	}
+	if (!mlc_maxmemory_ask(target->conn, &maxmemories[target->number]))
+		return mlc_target_good(target, NULL, NULL);
 	return !mlc_stream_is_at(target) || mlc_target_call(target, fit_call(target)) != NULL;
 }
 
@@ -109,8 +64,8 @@ static bool
 read_maxmemory(MlcTarget *target, MlcReply *reply, void *arg)
 {
 	if (reply->error == MLC_REDIS_NOPERM)
-		sources[target->number]++;
-	(void) note_maxmemory(target, reply);
+		maxmemories[target->number].source++;
+	(void) mlc_maxmemory_read(reply, &maxmemories[target->number]);
 	mlc_pipeline_ask(target, fit_call(target), read_fit, NULL);
 	(void) mlc_pipeline_push(target);
 	return true;
@@ -119,16 +74,18 @@ read_maxmemory(MlcTarget *target, MlcReply *reply, void *arg)
 void
 mlc_share_review(MlcTarget *target)
 {
-	if (target->server->stream == 0 || sources[target->number] >= SOURCE_NONE || !mlc_stream_is_at(target))
+	MlcMaxmemorySource source = maxmemories[target->number].source;
+
+	if (target->server->stream == 0 || source >= MLC_MAXMEMORY_UNTOLD || !mlc_stream_is_at(target))
 		return;
-	mlc_pipeline_ask(target, question(sources[target->number]), read_maxmemory, NULL);
+	mlc_pipeline_ask(target, mlc_maxmemory_question(source), read_maxmemory, NULL);
 	(void) mlc_pipeline_push(target);
 }
 
 bool
 mlc_share_fits(const MlcTarget *target, size_t bytes)
 {
-	int64		maxmemory = maxmemories[target->number];
+	int64		maxmemory = maxmemories[target->number].bytes;
 
 	return maxmemory == 0 || (int64) bytes <= maxmemory / PARTS;
 }
