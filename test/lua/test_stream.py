@@ -1,6 +1,7 @@
 """Appending to the stream, and the record of what it has."""
 import redis
 from harness import LibraryTest, V
+from mlctest import until
 
 STREAM = "mlc:events"
 
@@ -47,61 +48,122 @@ class Stream(LibraryTest):
         self.assertIn(self.r.xlen(STREAM), range(1000, 1200))
 
     def test_namespaces_have_one_share_between_them(self):
-        self.addCleanup(self.r.config_set, "maxmemory", 0)
-        self.r.config_set("maxmemory", 20_000_000)
+        self.limit(20_000_000)
         for i in range(200):
-            self.fcall("mlc_stream_add", [STREAM], ("db", "other")[i % 2], "", 0, 1000, V(100), "",
-                       "update key 1 2 1", V(200), "k", "x" * 50_000)
+            self.fill(1, 50_000, ("db", "other")[i % 2])
             # A lower cap trims nothing until its namespace appends.
-            self.assertEqual(self.fcall("mlc_stream_fit", [], "idle", 1, 20_000_000), 0)
-        self.assertEqual(self.r.xlen(STREAM), 79)
-        self.assertEqual(self.fcall("mlc_stream_fit", [], "db", 1000, 20_000_000), 79)
+            self.assertEqual(self.fit(20_000_000, "idle", cap=1), 0)
+        self.assertIn(self.r.xlen(STREAM), (78, 79))
+        self.assertEqual(self.fit(20_000_000), self.r.xlen(STREAM))
+
+    def limit(self, maxmemory):
+        self.addCleanup(self.r.config_set, "maxmemory", 0)
+        self.r.config_set("maxmemory", maxmemory)
+
+    def connect(self, **options):
+        r = redis.Redis(unix_socket_path=self.server.socket, **options)
+        self.addCleanup(r.close)
+        return r
 
     def fill(self, count, width, ns="db", r=None):
+        """Returns the last id.  Later events have a later time."""
         step = 500_000 // (width + 500)
         for done in range(0, count, step):
             now = min(step, count - done)
             self.fcall("mlc_stream_add", [STREAM], ns, "", 0, 100_000, V(100), "",
                        f"update key 1 2 {now}", V(200), *["k", "x" * width] * now, r=r)
+        last_id = (r or self.r).xrevrange(STREAM, count=1)[0][0]
+        until(lambda: self.now() > int(last_id.split(b"-")[0]))
+        return last_id
 
-    def fit(self, maxmemory, ns="db", r=None):
-        return self.fcall("mlc_stream_fit", [], ns, 100_000, maxmemory, r=r)
+    def fit(self, maxmemory, ns="db", r=None, cap=100_000):
+        db = (r or self.r).get_connection_kwargs().get("db", 0)
+        serial = self.fcall("mlc_claims", [], ns, db, r=r)[0]
+        self.fcall("mlc_claim", [], ns, db, serial, ns + "-1", "label", 1, "v1", 0, "", r=r)
+        return self.fcall("mlc_stream_fit", [], ns, cap, maxmemory, r=r)
 
-    def test_a_new_library_cuts_no_stream_that_fits(self):
-        self.fill(1000, 1)
+    def test_a_new_library_cuts_only_what_the_share_asks(self):
         self.fill(20, 100_000)
+        self.fill(1000, 1)
+        self.fit(0)
         self.load(self.r)
-        maxmemory = 4 * self.r.memory_usage(STREAM, samples=0) + 1000
-        self.assertEqual((self.fit(maxmemory), self.r.xlen(STREAM)), (0, 1020))
+        self.assertEqual((self.fit(11_000_000), self.r.xlen(STREAM)), (0, 1020))
+        self.assertEqual((self.fit(7_000_000), self.r.xlen(STREAM)), (1012, 1012))
+        self.load(self.r)
+        self.assertEqual([self.fit(7_000_000), self.fit(8_000_000)], [1012, 0])
 
-    def test_pending_entries_of_a_group_cut_nothing(self):
+    def test_a_former_master_takes_the_later_ledger(self):
+        self.fill(20, 100_000)
+        self.fit(0)
+        later = self.r.hget("mlc:state:db", "stream ledger")
+        self.r.hdel("mlc:state:db", "stream ledger")
+        self.load(self.r)
+        self.fit(0)
+        self.r.hset("mlc:state:db", "stream ledger", later)
+        self.assertEqual((self.fit(7_000_000), self.r.xlen(STREAM)), (12, 12))
+
+    def test_events_that_the_ledger_lacks_go_last(self):
+        self.fill(20, 100_000)
+        for _ in range(300):
+            self.r.xadd(STREAM, {"op": "invalidate"})
+        self.fill(4, 100_000)
+        self.fit(5_000_000)
+        self.assertEqual(self.r.xlen(STREAM), 308)
+
+    def test_a_group_takes_nothing_of_the_share(self):
         self.fill(4000, 1)
         self.r.xgroup_create(STREAM, "search", "0")
-        self.r.xreadgroup("search", "worker", {STREAM: ">"})
-        for _ in "without totals", "with them":
+        for worker in range(1000):
+            self.r.xreadgroup("search", worker, {STREAM: ">"}, count=4)
+        for _ in "without a copy of the ledger", "with one":
             self.load(self.r)
             self.assertEqual((self.fit(2_000_000), self.r.xlen(STREAM)), (0, 4000))
 
-    def test_a_stream_that_has_room_again_is_not_short(self):
+    def test_without_xtrim_only_a_lower_maxmemory_announces_a_gap(self):
+        self.addCleanup(self.r.execute_command, "ACL", "DELUSER", "old")
+        self.r.execute_command("ACL", "SETUSER", "old", "on", ">secret", "~*", "+@all", "-xtrim")
+        old = self.connect(username="old", password="secret")
+        other = self.connect(db=1, username="old", password="secret")
+        self.limit(11_000_000)
         self.fill(20, 100_000)
-        self.fill(1000, 1)
-        self.load(self.r)
-        self.assertEqual([self.fit(7_000_000) > 0 for _ in range(2)], [True, False])
+        self.fit(11_000_000, "other", other)
+        self.fill(8, 100_000, "other", other)
+        self.assertEqual((self.fit(11_000_000, r=old), self.r.xlen(STREAM)), (0, 20))
+        self.fill(1, 1, r=old)
+        self.assertEqual((self.fit(11_000_000, r=old), self.r.xlen(STREAM)), (13, 13))
+        self.fit(5_000_000, r=old)
+        self.assertEqual([entry[b"op"] for _, entry in self.r.xrange(STREAM)],
+                         [b"update"] * 5 + [b"invalidate_pattern"])
 
     def test_numbered_databases_have_one_share_between_them(self):
-        self.addCleanup(self.r.config_set, "maxmemory", 0)
-        self.r.config_set("maxmemory", 20_000_000)
-        other = redis.Redis(unix_socket_path=self.server.socket, db=1)
-        self.addCleanup(other.close)
-        serial = self.fcall("mlc_claims", [], "other", 1, r=other)[0]
-        self.fcall("mlc_claim", [], "other", 1, serial, "b-1", "label", 1, "v1", 0, "", r=other)
+        self.limit(20_000_000)
+        other = self.connect(db=1)
         self.fit(20_000_000, "other", other)
-        self.fill(100, 50_000)
-        self.assertGreater(self.r.xlen(STREAM), 70)
         self.fill(100, 50_000, "other", other)
-        self.fit(20_000_000)
+        self.assertGreater(other.xlen(STREAM), 70)
+        self.fill(100, 50_000)
+        self.fit(20_000_000)        # The other's relay has stopped.
         lengths = self.r.xlen(STREAM), other.xlen(STREAM)
         self.assertTrue(min(lengths) >= 30 and sum(lengths) < 80, lengths)
+        other.delete(STREAM)
+        self.fit(20_000_000)
+        self.fill(100, 50_000)
+        self.assertGreater(self.r.xlen(STREAM), 70)
+
+    def test_a_reader_learns_of_wide_events_ahead(self):
+        self.limit(50_000_000)
+        self.fit(50_000_000)
+        before_wide = self.fill(300, 1)
+        before_small = self.fill(20, 100_000)
+        end = self.fill(3000, 1)
+
+        def length(after):
+            return self.fcall("mlc_state", [], "db", after)[5]
+
+        self.assertEqual((length(before_wide), length(end)), (10, 0))
+        self.assertGreater(length(before_small), 3000)
+        self.fit(0)
+        self.assertEqual(length(before_wide), 0)
 
     def test_a_call_waits_for_its_turn(self):
         self.refuses("MLCCAS", *self.call(2))

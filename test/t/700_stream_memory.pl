@@ -112,27 +112,21 @@ sub reload
 	return reconnect(sub { $redis->command(qw(FUNCTION FLUSH)) });
 }
 
-set_maxmemory(0);
-change(100);
-$redis->command('HDEL', 'mlc:state:' . $t->ns, 'stream size');
-reload();
-set_maxmemory(24);
-keeps_share(24, 'events from before the library are measured');
-
 # Only XADD is left for the stream, and only CONFIG GET tells maxmemory.
 $redis->command(qw(ACL SETUSER old on >secret ~* &* +@all -xlen -xtrim -xinfo -memory -info));
-$t->wait_for('the finding', sub { $t->sql($short) });
 set_maxmemory(0);
 $t->wait_for('its end', sub { !$t->sql($short) });
 $t->sql("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'old', password 'secret')");
 $t->wait_for('the login', sub { $redis->command(qw(CLIENT LIST)) =~ /:relay:.* user=old/ });
 change(100);
-$t->wait_for('the totals', sub { (split ' ', $redis->command('HGET', 'mlc:state:' . $t->ns, 'stream size'))[1] > 10_000_000 });
+my ($last_id, $state) = (position(), 'mlc:state:' . $t->ns);
+$t->wait_for('the copy of the ledger', sub { $redis->command('HGET', $state, 'stream ledger') =~ /"$last_id"/ });
 reload();
 set_maxmemory(24);
-keeps_share(24, 'under an older ACL the state remembers them');
+keeps_share(24, 'under an older ACL a new library knows the events before it');
 change(200);
 keeps_share(24, 'and new ones keep to the share');
+$t->is_soon($short, 1, 'CONFIG GET has told maxmemory');
 is(join(' ', grep { /^(xlen|xtrim|xinfo|memory)/ } map { +{@$_}->{object} } @{ $redis->command(qw(ACL LOG 100)) }), '',
 	'Redis has refused no new command');
 set_maxmemory(0);

@@ -55,6 +55,7 @@ local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
 
 local armed = {}
 local terms = {}			-- of armings that run out
+local share = {}			-- the stream's part of maxmemory (share.lua)
 local claims = {}			-- whose the namespaces are
 local announced = {}		-- the relay's last applying, to spare releases a read of the state
 local waivers = {}			-- the nonce under which a master is not told of every batch (waiver.lua)
@@ -563,9 +564,10 @@ end
 -- 0 keys; ns [, follower, its last event] -> {sysid, applied, applying, nonce, armed};
 -- '' for what is missing; armed is 1 when this process serves hits, leases and fills.
 -- For a near cache that names itself (stream.lua), it is 0 behind a barrier too.
+-- With ns and an event alone, a sixth value says how many to read after it (share.lua).
 local function mlc_state(keys, args)
 	need_keys(keys, 0, 0)
-	need_args(args, 1, args[3] and 3 or 1)
+	need_args(args, 1, 3)
 	local state = redis.pcall('HMGET', state_key(args[1]), 'sysid', 'applied', 'applying', 'nonce')
 	if state.err then
 		state = {}
@@ -579,6 +581,10 @@ local function mlc_state(keys, args)
 		state[i] = state[i] or ''
 	end
 	state[5] = serves and 1 or 0
+	if #args == 2 then
+		local ms = tonumber(match(args[2], '^(%d+)%-%d+$')) or arg_error('expected the id of an event')
+		state[6] = share.page_length(args[1], ms)
+	end
 	return state
 end
 
