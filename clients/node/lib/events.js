@@ -8,7 +8,9 @@ const { clearTimeout, setTimeout } = require('node:timers');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { NO_SERVER } = require('./postgres');
 const { isReply, messageOf } = require('./redis');
-const { BEGINNING, FIRST_PAGE, STREAM, countThatFits, fields, readExtent, readPage, sizeOf } = require('./stream');
+const {
+  BEGINNING, FIRST_PAGE, STREAM, countThatFits, fields, limitPage, readExtent, readPage, sizeOf,
+} = require('./stream');
 const { StreamLink } = require('./streamlink');
 
 /** @import { CacheEvent } from './index' */
@@ -322,10 +324,11 @@ class Follower {
 
   /** Also sizes the next page by the widest entry of this one. @param {string} after */
   async #readPage(after) {
+    this.#count = await limitPage(this.#link, this.#namespace, after, this.#count);
     const entries = await readPage(this.#link, after, 0, this.#count + 1);
     const last = entries.at(-1);
     this.#isAtEnd = entries.length <= this.#count;
-    this.#count = Math.min(MAX_PAGE, 4 * this.#count, countThatFits(entries));
+    this.#count = Math.min(MAX_PAGE, 4 * this.#count, Math.max(FIRST_PAGE, 4 * entries.length), countThatFits(entries));
     this.#nextRead = performance.now() + Math.max(CHECK_EVERY, last ? sizeOf(last) / IDLE_BYTES : 0);
     return entries;
   }

@@ -8,7 +8,7 @@ const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { ANY_TAG, Lines } = require('./lines');
 const { messageOf } = require('./redis');
-const { FIRST_PAGE, countThatFits, fields, readExtent, readPage } = require('./stream');
+const { FIRST_PAGE, countThatFits, fields, limitPage, readExtent, readPage } = require('./stream');
 
 /** @import { Redis } from './redis' */
 /**
@@ -110,6 +110,7 @@ class Near {
     this.#servesUntil = asked + nearSilence;
     let [count, atEnd] = [FIRST_PAGE, true];
     while (!this.#closed) {
+      count = await limitPage(link, this.#namespace, lastId, count);
       const events = await readPage(link, lastId, atEnd ? wait : 0, count);
       for (const [id, event] of events) {
         this.#apply(fields(event));

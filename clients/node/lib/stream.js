@@ -1,6 +1,6 @@
 'use strict';
 // The commands that read the stream mlc:events, for the near cache and for events().
-const { messageOf } = require('./redis');
+const { isReply, messageOf } = require('./redis');
 
 /** @import { Redis } from './redis' */
 
@@ -22,6 +22,18 @@ const sizeOf = ([, pairs]) => pairs.reduce((sum, text) => sum + text.length, 0);
 
 /** How many entries a page may have if they are like the widest of these. @param {[string, string[]][]} entries */
 const countThatFits = (entries) => Math.ceil(PAGE_BYTES / Math.max(1, ...entries.map(sizeOf)));
+
+/**
+ * Lowers the count of a long page if Redis knows of wide entries after lastId.
+ * @param {Pick<Redis, 'send'>} redis @param {string} namespace @param {string} lastId @param {number} count
+ */
+async function limitPage(redis, namespace, lastId, count) {
+  if (count <= FIRST_PAGE) return count;
+  // An older library refuses the question, and 0 means any number.
+  const fitting = await redis.send(['fcall', 'mlc_state', 0, namespace || '-', lastId], STREAM).then(
+    (state) => Number(state[5]), (error) => (isReply(error) ? 0 : Promise.reject(error)));
+  return fitting ? Math.min(count, Math.max(FIRST_PAGE, fitting)) : count;
+}
 
 /**
  * The entries after lastId, each an id and a list of pairs. Waits so many ms for the first.
@@ -48,4 +60,4 @@ async function readExtent(redis) {
   }
 }
 
-module.exports = { BEGINNING, FIRST_PAGE, STREAM, countThatFits, fields, readExtent, readPage, sizeOf };
+module.exports = { BEGINNING, FIRST_PAGE, STREAM, countThatFits, fields, limitPage, readExtent, readPage, sizeOf };

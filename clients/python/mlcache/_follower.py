@@ -17,7 +17,8 @@ from ._gateway import Gateway
 from ._interrupts import let_through, tolerated
 from ._io import REDIS_ERRORS
 from ._postgres import Server
-from ._stream import BEGINNING, FIRST_PAGE, STREAM, count_that_fits, read_extent, read_page, size_of
+from ._stream import (BEGINNING, FIRST_PAGE, STREAM, count_that_fits, limit_page, read_extent,
+                      read_page, size_of)
 
 MAX_PART = 2 ** 64 - 1      # of an id
 MAX_PAGE = 250              # entries
@@ -274,10 +275,12 @@ class Follower:
 
     async def _read_page(self, after: str) -> Any:
         """Also sizes the next page by the widest entry of this one."""
+        self.count = await limit_page(self.io, self.namespace, after, self.count)
         entries = await read_page(self.io, after, count=self.count + 1)
         last_size = size_of(entries[-1]) if entries else 0
         self.is_at_end = len(entries) <= self.count
-        self.count = min(MAX_PAGE, 4 * self.count, count_that_fits(entries))
+        wanted = max(FIRST_PAGE, 4 * len(entries))
+        self.count = min(MAX_PAGE, 4 * self.count, wanted, count_that_fits(entries))
         self.next_read = time.monotonic() + max(CHECK_EVERY, last_size / IDLE_BYTES)
         return entries
 

@@ -14,7 +14,7 @@ from . import _clock as time
 from ._io import REDIS_ERRORS, Io, log
 from ._lines import Line, Lines
 from ._options import Options
-from ._stream import FIRST_PAGE, count_that_fits, fields, read_extent, read_page
+from ._stream import FIRST_PAGE, count_that_fits, fields, limit_page, read_extent, read_page
 
 MAX_PAGE = 1000         # entries
 ANY_TAG = ""            # stands for tags whose names the reader does not know
@@ -100,6 +100,7 @@ class Near:
         self.serves_until = asked + silence
         wait, count, at_end = min(silence, self.io.timeout, 1) / 4, FIRST_PAGE, True
         while not self.closed:
+            count = await limit_page(self.io, self.namespace, last_id, count)
             events = await read_page(self.io, last_id, wait if at_end else 0, count=count)
             for last_id, event in events:
                 self._apply(fields(event))

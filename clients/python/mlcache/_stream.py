@@ -25,6 +25,17 @@ def count_that_fits(entries: list[Any]) -> int:
     return 1 + PAGE_BYTES // max(map(size_of, entries), default=1)
 
 
+async def limit_page(io: Io, namespace: str | None, last_id: str, count: int) -> int:
+    """Lowers the count of a long page if Redis knows of wide entries after last_id."""
+    if count <= FIRST_PAGE:
+        return count
+    state, = await io.pipeline(STREAM, [("FCALL", "mlc_state", 0, namespace or "-", last_id)])
+    # An older library refuses the question, and 0 means any number.
+    if isinstance(state, ResponseError) or not state[5]:
+        return count
+    return min(count, max(FIRST_PAGE, int(state[5])))
+
+
 async def read_page(io: Io, last_id: str, wait: float = 0, *, count: int) -> Any:
     """The entries after last_id, each an id and a list of pairs.  Waits so long for the first."""
     block: list[Argument] = ["BLOCK", ms(wait)] if wait else []

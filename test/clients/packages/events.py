@@ -252,6 +252,31 @@ class OneRedis(Anywhere):
         until(lambda: WIRE.count(end))
         self.assertLessEqual(self.largest_page(), 10)
 
+    def set_small_then_wide(self):
+        """The first page is full of small events, so the second would have 40 entries."""
+        self.addCleanup(REDIS.config_set, "maxmemory", 0)
+        REDIS.config_set("maxmemory", 2 ** 30)
+        start = self.end()
+        for count, width in (12, 1), (12, 200_000):
+            applied("SELECT count(mlcache.set('wide:' || n, repeat('x', %s))) "
+                    "FROM generate_series(1, %s) n", width, count)
+        until(lambda: REDIS.fcall("mlc_state", 0, "-", start)[5])
+        WIRE.commands.clear()
+
+    def test_small_events_do_not_lengthen_the_page_of_wide_ones(self):
+        self.set_small_then_wide()
+        self.take(24)
+        self.assertLess(self.largest_page(), 40)
+
+    def test_nor_do_they_for_a_near_cache(self):
+        self.cache.get(self.key, near=True)
+        with WIRE.holding(b"xread") as held:
+            until(held)
+            self.set_small_then_wide()
+        end = self.end().encode()
+        until(lambda: WIRE.count(end))
+        self.assertLess(self.largest_page(), 40)
+
     def test_it_ends_only_a_transaction_that_it_has_begun(self):
         state = "SELECT state FROM pg_stat_activity WHERE application_name = %s"
         self.reopen(pool=False, postgres={"autocommit": False, "application_name": self.client})
