@@ -7,11 +7,14 @@
  * alias is the name that all spellings of the key have in common.
  *
  * The name comes first, so where all spell a key alike, the alias is free and nobody loses a place.
- * But the alias' holder may go on to ask for that name.  So we wait only briefly for the alias, and
- * then release the name and queue for the alias.
+ * But the alias' holder may go on to ask for that name.  So we wait only briefly for the alias, or
+ * not at all if it has a queue, and then release the name and queue for the alias.
  *
- * With the alias in hand, we poll for the name.  Queuing for it would close a cycle, and however
- * brief that is, the deadlock check of a third session can find it.
+ * With the alias in hand, we poll for the name, which other callers give up in time.  Queuing for it
+ * would close a cycle, and however brief that is, the deadlock check of a third session can find it.
+ *
+ * If polling fails, lock() or a program has the name, and only its queue leads to it.  So we poll no
+ * more, and with the name in hand we wait for the alias twice as long in each round.
  *
  * Locks: none of its own.
  *
@@ -29,10 +32,11 @@
 
 /*
  * Waits for the second name in ms, well below the usual deadlock_timeout.  They differ so that of
- * two sessions with one name each, the one with the alias wins and keeps its place.
+ * two sessions with one name each, the one with the alias wins, unless the other has polled in vain.
  */
-#define WAIT_FOR_ALIAS 20
-#define WAIT_FOR_NAME 200
+#define WAIT_FOR_ALIAS 10
+#define WAIT_FOR_NAME 30
+#define WAIT_AFTER_POLLING 50
 #define POLL_PAUSE 2
 
 /* A hash stands for a text that cannot name a lock. */
@@ -64,15 +68,26 @@ acquire_first(const MlcLockRequest *request, int64 *token)
 	return was_held ? NULL : mlc_held_find(request->name);
 }
 
+/* How many ms to wait for the second name, after so many rounds through both queues. */
+static int64
+patience_for(const MlcLockRequest *second, int rounds)
+{
+	if (!second->is_alias)
+		return rounds == 0 ? WAIT_FOR_NAME : 0;
+	if (rounds > 0)
+		return (int64) WAIT_AFTER_POLLING << (rounds - 1);
+	return mlc_manager_is_contended(second->name) ? 0 : WAIT_FOR_ALIAS;
+}
+
 /* Asks for the second name on behalf of a caller that will release the first if it returns 0. */
 static int64
-try_second(MlcLockRequest request)
+try_second(MlcLockRequest request, int64 patience)
 {
-	int64		until = mlc_clock_ms() + Min(request.wait, WAIT_FOR_NAME);
+	int64		until = mlc_clock_ms() + Min(request.wait, patience);
 	int64		token;
 
 	request.is_tentative = true;
-	request.wait = request.is_alias ? WAIT_FOR_ALIAS : 0;
+	request.wait = request.is_alias ? patience : 0;
 	while ((token = mlc_lock_acquire(&request)) == 0)
 	{
 		if (request.is_alias || ms_until(until) == 0)
@@ -93,10 +108,12 @@ mlc_pair_acquire(const MlcLockRequest *request, const char *alias, MlcNamedToken
 	requests[1].is_alias = true;
 	tokens[0].name = requests[0].name;
 	tokens[1].name = requests[1].name;
-	for (int turn = 0;; turn = 1 - turn)
+	for (int step = 0;; step++)
 	{
+		int			turn = step % 2;
 		MlcLockRequest first = requests[turn];
 		MlcLockRequest second = requests[1 - turn];
+		int64		patience;
 		bool		may_yield;
 		MlcHeld    *added;
 
@@ -109,10 +126,11 @@ mlc_pair_acquire(const MlcLockRequest *request, const char *alias, MlcNamedToken
 		if (second.is_alias && !mlc_fence_is_shared(tokens[0].token))
 			second.shared = false;
 		second.wait = ms_until(deadline);
+		patience = patience_for(&second, step / 2);
 
 		/* The last moments of the wait are spent in the queue of the alias. */
-		may_yield = added != NULL && (!second.is_alias || second.wait > WAIT_FOR_ALIAS);
-		tokens[1 - turn].token = may_yield ? try_second(second) : mlc_lock_acquire(&second);
+		may_yield = added != NULL && (!second.is_alias || second.wait > patience);
+		tokens[1 - turn].token = may_yield ? try_second(second, patience) : mlc_lock_acquire(&second);
 
 		/*
 		 * Somebody may have had the second since the first's token was drawn,

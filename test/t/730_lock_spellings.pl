@@ -143,6 +143,24 @@ SQL
 command_like([ qw(pgbench -n -c 8 -t 10 -f), $race, $t->node->connstr('postgres') ],
 	qr{processed: 80/80}, 'single calls in three spellings never deadlock');
 
+# Each of the two names is handed on in its queue, and is never free.
+my @takers = map { MlcJob->new($t) } 1 .. 6;
+
+$t->sql('CREATE TABLE served (value text)');
+$holder->run("BEGIN; SELECT mlcache.get_locked('int:01')");
+$takers[$_]->start(<<"SQL") for keys @takers;
+DO \$\$ BEGIN
+	WHILE NOT EXISTS (TABLE served) LOOP
+		PERFORM mlcache.lock('int:' || repeat('0', $_ % 2) || '1', wait => '1 h'), pg_sleep(0.05);
+		COMMIT;
+	END LOOP;
+END \$\$
+SQL
+$other->start("INSERT INTO served SELECT mlcache.get_locked('int:01', wait => '1 h')");
+$holder->run('COMMIT');
+is(join('', map { $_->finish } $other, @takers), '', 'a call gets its turn while others keep both its names busy');
+$_->terminate for @takers;
+
 # ---------- fence_guard() ----------
 
 $t->apply(<<'SQL');
