@@ -40,6 +40,7 @@
 #define LEASE_MARGIN 4000		/* ms that a lease outlasts a row's timeout */
 #define ROW_OVERHEAD 256		/* bytes in Redis, with the guard */
 #define MEMORY_SHARE 0.95		/* of maxmemory; the rest is left to the relay */
+#define ALL_THE_ROOM (ROUND_BYTES + (double) MaxAllocSize)
 
 /* By its first word lua/keys.lua knows that the spelling of the key is right. */
 char *
@@ -159,25 +160,63 @@ info_number(const char *info, const char *field)
 }
 
 /*
- * The bytes that may still be stored.  A full Redis holds up delivery, unless it
- * can evict these entries, which takes a ttl.  One that does not tell is taken to have room.
+ * The share of keys that have a ttl, in all databases of a master.  The round's
+ * leases have one, but are about to become entries that have none.
  */
 static double
-room_of(MlcLink *node, const MlcRule *rule)
+expiring_share(MlcRefillRound *round, MlcLink *node)
+{
+	MlcReply   *info = mlc_command_simple(node->conn, "INFO", "keyspace", NULL);
+	double		keys = 0;
+	double		expiring = 0;
+
+	if (info == NULL || info->type != MLC_REPLY_STRING)
+		return 0;
+	for (const char *line = strstr(info->str, "\ndb"); line; line = strstr(line + 1, "\ndb"))
+	{
+		keys += info_number(line, ":keys=");
+		expiring += info_number(line, ",expires=");
+	}
+	for (int i = 0; i < round->nrows; i++)
+		if (round->rows[i].node == node && round->rows[i].leased)
+			expiring--;
+	return expiring > 0 ? expiring / keys : 0;
+}
+
+/*
+ * The bytes that may still be stored.  A full Redis holds up delivery, unless it has
+ * something to evict.  One that does not tell is taken to have room.
+ */
+static double
+room_of(MlcRefillRound *round, MlcLink *node)
 {
 	MlcReply   *info = mlc_command_simple(node->conn, "INFO", "memory", NULL);
+	double		room;
+	double		dataset;
 
-	if (info == NULL || info->type != MLC_REPLY_STRING || info_number(info->str, "\nmaxmemory:") == 0 ||
-		(rule->ttl > 0 && strstr(info->str, "\nmaxmemory_policy:volatile-")))
-		return ROUND_BYTES + (double) MaxAllocSize;
-	return info_number(info->str, "\nmaxmemory:") * MEMORY_SHARE - info_number(info->str, "\nused_memory:");
+	if (info == NULL || info->type != MLC_REPLY_STRING || info_number(info->str, "\nmaxmemory:") == 0)
+		return ALL_THE_ROOM;
+	room = info_number(info->str, "\nmaxmemory:") * MEMORY_SHARE - info_number(info->str, "\nused_memory:");
+	if (strstr(info->str, "\nmaxmemory_policy:volatile-") == NULL)
+		return room;
+
+	/* Redis can evict these very entries. */
+	if (round->rule->ttl > 0)
+		return ALL_THE_ROOM;
+
+	/*
+	 * It does not tell the size of the keys that it can evict, so take them
+	 * to be average.
+	 */
+	dataset = info_number(info->str, "\nused_memory_dataset:");
+	return room + dataset * expiring_share(round, node);
 }
 
 /* Queues the fills of one master, and takes the payload from the rows that get none. */
 static void
 queue_fills(MlcRefillRound *round, MlcLink *node)
 {
-	double		room = room_of(node, round->rule);
+	double		room = room_of(round, node);
 
 	for (int i = 0; i < round->nrows; i++)
 	{

@@ -245,5 +245,12 @@ $t->sql("SELECT mlcache.alter_rule('big', ttl => '1 h')");
 wait_complete('big:{id}');
 cmp_ok($redis->info('stats', 'evicted_keys'), '>', 0, '...and with one it lets Redis evict');
 
+# The steady state of a cache: full, with keys that expire.
+$t->apply("SELECT mlcache.detach('big')");
+$t->wait_for('no rows', sub { count('big:*') == 0 });
+$redis->command('SET', "page:$_", 'x' x 2000, 'EX', 86400) for 1 .. 3000;
+$t->sql("DELETE FROM big WHERE id > 300; SELECT mlcache.attach('big', key => 'big:{id}', action => 'replicate')");
+$t->is_soon(sub { count('big:*') }, 300, "a table without a ttl takes the room of others' keys that have one");
+
 $t->stop;
 done_testing();
