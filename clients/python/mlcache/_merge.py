@@ -13,10 +13,11 @@ from ._io import REDIS_ERRORS, Unsent
 from ._postgres import select
 from ._reader import Reader
 
-MERGE = "SELECT mlcache.merge(%s, %s::jsonb)"
+# As text, or a codec that asyncpg has for jsonb would encode the JSON again.
+MERGE = "SELECT mlcache.merge(%s, %s::text::jsonb)"
 # Through Redis, a time without a zone is UTC.  So the session's zone is set aside for the call.
 MERGE_IN_UTC = """SELECT set_config('TimeZone', zone, true) FROM (
-    SELECT zone, mlcache.merge(%s, %s::jsonb) FROM (
+    SELECT zone, mlcache.merge(%s, %s::text::jsonb) FROM (
         SELECT zone, set_config('TimeZone', 'UTC', true)
         FROM current_setting('TimeZone') zone OFFSET 0
     ) utc OFFSET 0) merged"""

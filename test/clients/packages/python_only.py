@@ -153,6 +153,24 @@ class Python(unittest.TestCase):
 
         self.assertEqual([asyncio.run(read()), REDIS.get("numbered")], ["old%s"] * 2)
 
+    def test_asyncpg_merges_despite_a_codec_for_jsonb(self):
+        sql("CREATE TABLE page (id int PRIMARY KEY, views int, seen timestamptz)")
+        applied("""SELECT mlcache.attach('page', 'page:{id}',
+                                         merge => '{"views": "sum", "seen": "greatest"}')""")
+
+        async def merge():
+            async with (asyncpg.create_pool(min_size=1) as pool, pool.acquire() as connection,
+                        mlcache.AsyncCache(None, connection) as cache):
+                await connection.set_type_codec("jsonb", encoder=json.dumps, decoder=json.loads,
+                                                schema="pg_catalog")
+                await cache.merge("page:1", {"views": 1})
+                await cache.merge("page:1", {"views": 2, "seen": "2030-06-01 12:00"})
+
+        sql("INSERT INTO page VALUES (1, 0)")
+        asyncio.run(merge())
+        sql("SELECT mlcache.flush('page')")
+        self.assertEqual(sql("SELECT views FROM page"), 3)
+
     def test_asyncpg_fits_a_float_to_its_place(self):
         async def read():
             async with (asyncpg.create_pool(min_size=1) as pool,
