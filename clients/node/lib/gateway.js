@@ -57,6 +57,7 @@ class Gateway {
   /** @param {Database} database */
   async lookUp(database = this.database) {
     const server = { generation: this.generation(), ...await lookUpServer(database, this.settings.server) };
+    this.redis.databaseNumbers = server.databaseNumbers;
     // Reads are gathered by this object, and many may have looked it up at once.
     if (!this.server || !isDeepStrictEqual(server, this.server)) this.server = server;
     this.#nextLookup = performance.now() + this.settings.retryAfter;

@@ -12,7 +12,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { OwnStorage } = require('./context');
 const { checkInteger } = require('./options');
 const { currentLoan, hasRoom, isPool } = require('./pool');
-const { select } = require('./postgres');
+const { DATABASE_NUMBERS, select } = require('./postgres');
 const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 
@@ -149,6 +149,7 @@ class Lock {
     this.token = this.#hold = null;
     acquiring += 1;
     try {
+      if (this.#redis.hidesDatabase) this.#redis.databaseNumbers ??= await select(this.#database, DATABASE_NUMBERS);
       this.#namespace = await select(this.#database, 'mlcache.lock_namespace()');
       const hold = await this.#join() ?? await this.#contend();
       if (hold) this.#take(hold);

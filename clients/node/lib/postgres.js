@@ -5,7 +5,9 @@ const { callLoader, currentLoan, isPool, mayBeInTransaction, withConnection } = 
 /** @import { Database, Loader } from './index' */
 /**
  * claim is how this database's name begins in Redis, or empty if that is not known.
- * @typedef {{namespace: string, cluster: boolean, stream: boolean, claim: string}} Server
+ * databaseNumbers are those of the databases of Redis that any server uses.
+ * @typedef {{namespace: string, cluster: boolean, stream: boolean, claim: string,
+ *   databaseNumbers: string[]}} Server
  */
 /**
  * bound is the version to fill the value with, if it is safe to cache.
@@ -13,10 +15,15 @@ const { callLoader, currentLoan, isPool, mayBeInTransaction, withConnection } = 
  */
 
 const NO_SERVER = 'this database has no mlcache server';
+const DATABASE_NUMBERS = `ARRAY(
+SELECT DISTINCT coalesce(substring(option, '(?:^url=rediss?://[^/]*/|[?&]db=)([0-9]{1,9})')::int, 0)::text
+FROM pg_foreign_server JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, unnest(srvoptions) option
+WHERE fdwname = 'mlcache' AND option ~ '^url=(redis|unix)' ORDER BY 1)`;
 const SERVER = `
 SELECT coalesce(o ->> 'namespace', 'db' || d.oid) AS namespace,
        coalesce((o ->> 'cluster')::boolean, false) AS cluster,
        coalesce((o ->> 'stream')::int, 0) > 0 AS stream,
+       ${DATABASE_NUMBERS} AS database_numbers,
        to_regprocedure('mlcache.claim_prefix()') IS NOT NULL AS has_prefix,
        has_function_privilege('pg_control_system()', 'EXECUTE') AS has_control
 FROM pg_foreign_server s JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, pg_database d,
@@ -48,10 +55,10 @@ async function hasOwnView(database) {
 const lookUpServer = (database, name) => withConnection(database, async (connection) => {
   const [row] = (await connection.query(SERVER, [name])).rows;
   if (!row && name) throw new Error(`${NO_SERVER} ${name}`);
-  if (!row) return { namespace: '', cluster: false, stream: false, claim: '' };
+  if (!row) return { namespace: '', cluster: false, stream: false, claim: '', databaseNumbers: [] };
   const prefix = row.has_prefix ? 'mlcache.claim_prefix()' : row.has_control && OLD_CLAIM_PREFIX;
-  const { namespace, cluster, stream } = row;
-  return { namespace, cluster, stream, claim: prefix ? await select(connection, prefix) : '' };
+  const { namespace, cluster, stream, database_numbers: databaseNumbers } = row;
+  return { namespace, cluster, stream, databaseNumbers, claim: prefix ? await select(connection, prefix) : '' };
 });
 
 /**
@@ -82,4 +89,4 @@ function load(database, loader, { params, minVersion }, toFill) {
   });
 }
 
-module.exports = { NO_SERVER, hasOwnView, load, lookUpServer, select };
+module.exports = { DATABASE_NUMBERS, NO_SERVER, hasOwnView, load, lookUpServer, select };

@@ -26,12 +26,23 @@ const IDLE_AFTER = 100;
 /** A command that ACLs let every reader send, unlike PING. */
 const PROBE = ['time'];
 
+/**
+ * The database that a client of ioredis has selected. While it reconnects, prevCondition has
+ * the one that it will select again.
+ * @param {any} client @returns {number}
+ */
+const databaseOf = (client) => (client.prevCondition ?? client.condition)?.select ?? client.options.db;
+
 /** Redis has not answered in time. */
 class Silence extends Error {}
 
 class Redis {
   #onEnd = () => {};
   #peeksReadOnly = false; // ACLs may allow only one of FCALL and FCALL_RO.
+  /** Those of mlcache's servers, once PostgreSQL has been asked. @type {string[] | undefined} */
+  databaseNumbers;
+  /** Is this a link that may be in another database than the application's connection? */
+  isGuess = false;
 
   /** @param {any} client null if there is none @param {number} timeout */
   constructor(client, timeout) {
@@ -46,6 +57,8 @@ class Redis {
     this.isIoredis = typeof client?.call === 'function';
     this.isCluster = client !== null && (Boolean(client.isCluster) || 'getSlotMaster' in client);
     this.keepsOrder = client !== null && !('totalClients' in client); // A pool of node-redis does not.
+    // node-redis does not tell which database select() has chosen.
+    this.hidesDatabase = !this.isIoredis && !this.isCluster;
   }
 
   /** @param {string} name @param {string[]} keys @param {(string | number)[]} args */
@@ -90,6 +103,12 @@ class Redis {
   /** For a command without keys. @param {(string | number)[]} command @param {string} key */
   async sendToMaster(command, key) {
     return new Redis(await this.master(key), this.timeout).send(command);
+  }
+
+  /** What changes when the driver replaces its connection to the key's master. @param {string} key */
+  async connectionTo(key) {
+    const master = await this.master(key);
+    return this.isIoredis ? master?.stream : master;
   }
 
   /** Waits for the key's master to answer, for as long as the driver does. @param {string} key */
@@ -154,17 +173,22 @@ class Redis {
     return this.send(['get', `mlc:state:{${key}}`]);
   }
 
-  /** Opens a link: another connection to a master, which never reconnects. @param {any} master */
+  /**
+   * Opens a link: another connection to a master, which never reconnects. The drivers' duplicate()
+   * does not copy the database that select() has chosen.
+   * @param {any} master
+   */
   async openLink(master) {
     if (!master?.duplicate) throw new Error('the driver has no client for the master');
     const client = master.duplicate(this.isIoredis
-      ? { lazyConnect: true, retryStrategy: null }
+      ? { lazyConnect: true, retryStrategy: null, db: databaseOf(master) }
       : { socket: { ...master.options?.socket, reconnectStrategy: false } });
     const link = new Redis(client, this.timeout);
     // The commands under way fail with the error.
     client.on('error', () => link.#onEnd()).on('end', () => link.#onEnd());
     try {
       await this.#inTime(client.connect());
+      if (this.hidesDatabase) await link.#guessDatabase(this.databaseNumbers ?? []);
     } catch (error) {
       await link.disconnect();
       throw error;
@@ -173,6 +197,12 @@ class Redis {
   }
 
   // The methods below are for links.
+
+  /** If no server uses the database in the options, the application must have selected another. @param {string[]} numbers */
+  async #guessDatabase(numbers) {
+    this.isGuess = numbers.length > 0 && !numbers.includes(String(this.client.options?.database ?? 0));
+    if (this.isGuess && numbers.length === 1) await this.send(['select', numbers[0]]);
+  }
 
   /** @param {() => void} listener */
   onEnd(listener) {

@@ -4,6 +4,7 @@
 // A load balancer may forget an idle connection, and the drivers keep one that has gone silent.
 // It is not ours to close, so commands go over a link to the same master until it answers again.
 // A connection that is reset is opened again by the driver, and the command is sent once more.
+const { setTimeout: sleep } = require('node:timers/promises');
 const { IDLE_AFTER, PROBE, Redis, Silence, isDriverTimeout, isReply, messageOf } = require('./redis');
 
 class SharedRedis extends Redis {
@@ -42,7 +43,9 @@ class SharedRedis extends Redis {
       await this.sendToMaster(PROBE, key).catch(() => Promise.all(
         [this.#openings.get(this.masterName(key)), this.#probeIdleClients()]));
     }
-    const send = (/** @type {Redis} */ { client }) => new Redis(client, timeout).send(command, key);
+    // Redis grants a lock in any database, so a wrong guess would give it a second holder.
+    const send = (/** @type {Redis} */ { client, isGuess }) => (
+      new Redis(isGuess ? this.client : client, timeout).send(command, key));
     try {
       return await (once ? this.#attempt(key, send) : this.#repeatAfterReset(key, send));
     } finally {
@@ -115,16 +118,29 @@ class SharedRedis extends Redis {
 
   /**
    * Only the driver follows a failover, so the link goes as soon as the application's connection
-   * has answered or ended.
+   * has ended, or answers promptly. One that answers late may be busy with the application's
+   * blocking commands, and would hold up the next read.
    * @param {string} key @param {string} name
    */
   async #returnToDriver(key, name) {
-    let isSilent;
+    const silent = await this.#driver.connectionTo(key).catch(() => null);
+    let isSlow;
     do {
-      isSilent = await this.#driver.awaitAnswer(key).then(() => false, isDriverTimeout);
+      isSlow = await this.#isSlow(key, silent).catch(isDriverTimeout);
       await this.#openings.get(name);
-    } while (isSilent && this.#links.has(name));
+    } while (isSlow && this.#links.has(name));
     await this.#links.get(name)?.retire();
+  }
+
+  /** Does the driver still have that connection, and answer late? @param {string} key @param {unknown} silent */
+  async #isSlow(key, silent) {
+    const asked = performance.now();
+    await this.#driver.awaitAnswer(key);
+    if (performance.now() < asked + this.timeout / 4) return false;
+    if (await this.#driver.connectionTo(key) !== silent) return false;
+    // The next probe must not slip in between two blocking commands.
+    await sleep(this.timeout / 2, undefined, { ref: false });
+    return true;
   }
 }
 
