@@ -27,6 +27,7 @@ T = TypeVar("T")
 
 # Hits do not suspend, so a loop of them would keep invalidations, and with them writers, waiting.
 READS_IN_A_TURN = 256
+CLOSE_WAIT = 0.05       # seconds for which we wait for a connection to close
 
 
 async def cancellable(step: Coroutine[Any, Any, T],
@@ -37,8 +38,17 @@ async def cancellable(step: Coroutine[Any, Any, T],
     as the sending ends, so there the step gets a task of its own.  undo takes the result of a
     step that has succeeded for a caller who is cancelled.
     """
-    if sys.version_info >= (3, 12):
-        return await step
+    try:
+        return await (step if sys.version_info >= (3, 12) else _in_own_task(step, undo))
+    except RuntimeError as error:
+        # uvloop raises this for a write to a connection that was reset while idle.
+        if "the handler is closed" in str(error):
+            raise driver.ConnectionError(str(error)) from error
+        raise
+
+
+async def _in_own_task(step: Coroutine[Any, Any, T],
+                       undo: Callable[[T], Awaitable[object]] | None) -> T:
     task = asyncio.create_task(step, name="mlcache")
     try:
         return await asyncio.shield(task)
@@ -50,10 +60,15 @@ async def cancellable(step: Coroutine[Any, Any, T],
         raise
 
 
+async def give_up(disconnect: Coroutine[Any, Any, None]) -> None:
+    """With TLS, redis-py would wait for a dead peer to close.  The loop finishes that alone."""
+    with contextlib.suppress(*REDIS_ERRORS, asyncio.TimeoutError):
+        await cancellable(asyncio.wait_for(disconnect, CLOSE_WAIT))
+
+
 async def close_idle(pool: Any) -> None:
     if can_spare_busy(driver, pool):
-        with contextlib.suppress(*REDIS_ERRORS):    # they are given up either way
-            await pool.disconnect(inuse_connections=False)
+        await give_up(pool.disconnect(inuse_connections=False))
 
 
 class LoopClient:
@@ -147,7 +162,7 @@ class AsyncIo(Exchanges):
     async def _give_back(self, link: Link, is_finished: bool) -> None:
         try:
             if not is_finished:
-                await link.connection.disconnect()
+                await give_up(link.connection.disconnect())
         finally:        # a second cancel only cuts short the wait for the closed socket
             await link.pool.release(link.connection)
 

@@ -11,6 +11,7 @@ import os
 import random
 import secrets
 import threading
+import weakref
 from collections import OrderedDict
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -32,6 +33,10 @@ MOVE_PAUSE = 0.02       # seconds between tries while the locks move in a cluste
 # Before 1.4, a free key is NULL for a version that the relay has not applied yet.
 PRESENT = """SELECT CASE WHEN extversion !~ '^1[.][0-3]$' THEN mlcache.fill_version() ELSE '' END
 FROM pg_extension WHERE extname = 'mlcache'"""
+DATABASE_NUMBERS = """SELECT array_agg(coalesce(
+    substring(option, '(?:^url=rediss?://[^/]*/|[?&]db=)([0-9]{1,9})')::int, 0))
+FROM pg_foreign_server JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, unnest(srvoptions) option
+WHERE fdwname = 'mlcache' AND option ~ '^url=(redis|unix)'"""
 
 
 class LockError(Exception):
@@ -64,6 +69,7 @@ class Hold:
 
 _holds: OrderedDict[tuple[str, str, str], Hold] = OrderedDict()     # last renewed last
 _own: ContextVar[tuple[Hold, ...]] = ContextVar("mlcache.holds", default=())
+_checked: weakref.WeakSet[Io] = weakref.WeakSet()       # by _check_database()
 _mutex = threading.Lock()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_mutex.acquire, after_in_parent=_mutex.release,
@@ -160,6 +166,7 @@ class BaseLock:
         self._granted = False
         try:
             self._namespace, = await select(self._io, "SELECT mlcache.lock_namespace()")
+            await self._check_database()
             if hold := await self._join() or await self._contend():
                 self._take(hold)
             look_again()
@@ -244,6 +251,18 @@ class BaseLock:
             await self._io.sleep(pause * random.uniform(0.5, 1))
             pause = min(pause * 2, 0.02)
 
+    async def _check_database(self) -> None:
+        """Our connections have the client's settings, but not a database that it has selected."""
+        io = self._io
+        if isinstance(io.given, str) or io.is_cluster or io in _checked:
+            return
+        number = int(io.given.get_connection_kwargs().get("db") or 0)
+        numbers, = await select(io, DATABASE_NUMBERS)
+        _checked.add(io)
+        if numbers and number not in numbers:
+            log.warning("locks go to database %d of Redis, where they do not exclude PostgreSQL's "
+                        "sessions; choose the database with db=, not with select()", number)
+
     async def _draw_token(self) -> int:
         """The tokens of sharers do not fence each other off.  Version 1.0 has no such tokens."""
         shared = self._mode == "S" and (await select(
@@ -306,20 +325,26 @@ class BaseLock:
         key = f"mlc:lock:{self._namespace}:retry"
         while True:
             try:
-                return await self._send(function, 1, key, self._namespace, *args)
+                return await self._send(function, key, self._namespace, *args)
             except REDIS_ERRORS as error:
                 if not (self._granted and _is_moving(error)) or time.monotonic() >= give_up:
                     raise
             await self._io.sleep(MOVE_PAUSE)
 
-    async def _send(self, function: str, *args: Argument) -> Any:
+    async def _send(self, function: str, key: str, *args: Argument) -> Any:
         """Tries once more if no answer comes, since the connection may have been forgotten."""
         # A second release would report the lock as lost, or end the owner's next hold.
         once = function == "mlc_unlock"
         try:
-            return await self._io.redis("FCALL", function, *args, once=once)
+            if function == "mlc_lock":      # it may arrive after the release of its repetition
+                async with self._io.link(key, is_tested=True):
+                    pass
+            return await self._io.redis("FCALL", function, 1, key, *args, once=once)
         except REDIS_ERRORS as error:
             let_through(error)
             if isinstance(error, ResponseError) or once and not isinstance(error, Unsent):
                 raise
-        return await self._io.redis("FCALL", function, *args, once=once)
+            if function == "mlc_lock" and not isinstance(error, Unsent):
+                log.warning("lock %r is asked for again, and may stay taken for its ttl if the "
+                            "first request arrives late: %s", self.name, error)
+        return await self._io.redis("FCALL", function, 1, key, *args, once=once)
