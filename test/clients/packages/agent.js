@@ -15,6 +15,11 @@ const translate = (options) => Object.fromEntries(Object.entries(options).map(([
 async function connect(address, username) {
   if (address.sentinel) return require('../history/sentinel').connect(process.argv[2], address.sentinel);
   if (address.commandTimeout) return new (require('ioredis').Redis)(address.url, { commandTimeout: address.commandTimeout });
+  if (address.select) {
+    const client = await connect(address.url);
+    await client.select(address.select);
+    return client;
+  }
   if (address.minimum) return require('redis').createClientPool({ url: address.url }, { minimum: address.minimum }).connect();
   const login = username ? { username, password: 'secret' } : {};
   const node = typeof address === 'number' && { host: '127.0.0.1', port: address };
@@ -54,6 +59,11 @@ const agent = {
     await Promise.all(endings);
   },
   warnings: () => warnings,
+  /** Takes jobs on the client that the cache has, until one is "last". */
+  takeJobs(list) {
+    const take = () => (redis.call ? redis.call('blpop', list, 0) : redis.sendCommand(['blpop', list, '0']));
+    (async () => { while ((await take())[1] !== 'last'); })();
+  },
   async sql(query) { await database.query(query); },
   byQuery: (...args) => cache.getOrLoad(...args),
   byFunction: (name, text, options) => cache.getOrLoad(name,

@@ -1,18 +1,24 @@
 """Every client outlives connections that a load balancer has forgotten."""
+import asyncio
 import contextlib
 import json
 import select
 import signal
 import socket
+import struct
+import subprocess
 import sys
 import threading
 import time
+import types
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import mlcache
 import psycopg
 import psycopg_pool
+import redis
+import uvloop
 from mlctest import PATIENCE, TIMEOUTS, main, quiesce, until
 from rig import HERE, Agent, Failed, sql
 from scenarios import CLIENTS, TIMES
@@ -32,7 +38,7 @@ class Balancer:
         self.ports: dict[int, int] = {}
         self.flows: set[socket.socket] = set()
         self.forgotten: dict[socket.socket, str] = {}
-        self.dropped = 0        # packets that have met silence
+        self.dropped: list[bytes] = []      # packets that have met silence
         for server in servers:
             self.ports[server.port] = port = sentinel.free_port()
             listener = socket.create_server(("127.0.0.1", port))
@@ -42,6 +48,15 @@ class Balancer:
         """What each connection carries next meets a "reset", or else "silence"."""
         time.sleep(IDLE)
         self.forgotten.update(dict.fromkeys(list(self.flows), how))
+
+    def reset(self) -> None:
+        """Ends each connection now, with a reset."""
+        flows = set(self.flows)
+        for client in flows:
+            with contextlib.suppress(OSError):      # it may just have ended
+                client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                client.shutdown(socket.SHUT_RD)
+        until(lambda: not flows & self.flows, "the resets")
 
     def _accept(self, listener: socket.socket, port: int) -> None:
         while True:
@@ -56,7 +71,7 @@ class Balancer:
                 if client in self.forgotten:
                     if self.forgotten[client] == "reset":
                         break
-                    self.dropped += 1
+                    self.dropped.append(data)
                 elif source is client:
                     server.sendall(data)
                 else:
@@ -70,24 +85,25 @@ class Balancer:
         return data
 
 
+def open_database(name: str, options: str) -> psycopg.Connection:
+    sql(f"CREATE DATABASE {name}")
+    session = psycopg.connect(dbname=name, autocommit=True)
+    session.execute(f"""CREATE EXTENSION mlcache;
+        CREATE SERVER redis FOREIGN DATA WRAPPER mlcache
+            OPTIONS ({options}, stream '100', {TIMEOUTS});
+        CREATE TABLE item (id int PRIMARY KEY, views int); INSERT INTO item VALUES (1, 0)""")
+    session.execute("""SELECT mlcache.attach('item', 'item:{id}', merge => '{"views": "sum"}')""")
+    quiesce(session.execute)
+    return session
+
+
 class Idle:
     """The clients take each step side by side, since they wait for their timeouts."""
 
     @classmethod
     def begin(cls, options: str) -> None:
         cls.database = cls.__name__.lower()
-        sql(f"CREATE DATABASE {cls.database}")
-        cls.session = psycopg.connect(dbname=cls.database, autocommit=True)
-        cls.session.execute(f"""CREATE EXTENSION mlcache;
-            CREATE SERVER redis FOREIGN DATA WRAPPER mlcache
-                OPTIONS ({options}, stream '100', {TIMEOUTS});
-            CREATE TABLE item (id int PRIMARY KEY, views int); INSERT INTO item VALUES (1, 0)""")
-        cls.applied("""SELECT mlcache.attach('item', 'item:{id}', merge => '{"views": "sum"}')""")
-
-    @classmethod
-    def applied(cls, change: str) -> None:
-        cls.session.execute(change)
-        quiesce(cls.session.execute)
+        cls.session = open_database(cls.database, options)
 
     def place(self, client: str) -> dict[str, str]:
         return {"database" if "redis" in client else "dbname": self.database}
@@ -233,15 +249,155 @@ class OneRedis(Idle, unittest.TestCase):
         with self.forgotten_node("ioredis", PATIENCE, commandTimeout=1000) as cache:
             self.assertTrue(cache.on_lock("lock", "acquire"))
             link = self.balancer.flows - set(self.balancer.forgotten)
-            enough = self.balancer.dropped + 2      # each follows a timeout of the driver
-            until(lambda: self.balancer.dropped >= enough, "more probes")
+            enough = len(self.balancer.dropped) + 2      # each follows a timeout of the driver
+            until(lambda: len(self.balancer.dropped) >= enough, "more probes")
             cache.on_lock("lock", "release")
             self.assertEqual(self.balancer.flows - set(self.balancer.forgotten), link)
+
+    def test_node_stays_away_from_a_client_that_blocks_again(self) -> None:
+        def is_probed():
+            """Does a probe wait behind the BLPOP?"""
+            return not self.server.llen(jobs) and any(
+                "b" in each["flags"] and each["cmd"] == "blpop" and int(each["qbuf"])
+                for each in self.server.client_list())
+
+        for client in {"ioredis", "node-redis"} & set(CLIENTS):
+            cache, jobs, others = AGENTS[client], f"jobs:{client}", set(self.balancer.flows)
+            cache.open(self.address, self.place(client), False, None, **{**TIMES, "timeout": 2})
+            cache.hold(jobs, "SELECT")
+            own = self.balancer.flows - others
+            cache.take_jobs(jobs)
+            time.sleep(IDLE)
+            cache.hold(jobs, "SELECT")
+            link, = self.balancer.flows - others - own
+            until(is_probed)
+            time.sleep(1)       # so that its answer is late
+            self.server.rpush(jobs, "first")
+            until(lambda: is_probed() or link not in self.balancer.flows, "the next probe")
+            self.assertIn(link, self.balancer.flows, client)
+            self.server.rpush(jobs, "last")
+            until(lambda: link not in self.balancer.flows, "the end of the link")
+            cache.end()
+
+    def test_a_lock_is_not_sent_on_an_idle_connection_that_is_silent(self) -> None:
+        """It might arrive after its release."""
+        with mlcache.Cache(self.address, self.session, mlcache.Options(timeout=2)) as cache:
+            with cache.lock("late"):
+                self.balancer.dropped.clear()
+            self.balancer.forget("silence")
+            with cache.lock("late"):
+                self.assertNotIn(b"mlc_lock", b"".join(self.balancer.dropped))
+
+    def test_uvloop_outlives_a_reset(self) -> None:
+        async def reset():
+            self.balancer.reset()
+            await asyncio.sleep(IDLE)
+
+        async def work():
+            async with (await psycopg.AsyncConnection.connect(
+                            dbname=self.database, autocommit=True) as session,
+                        mlcache.AsyncCache(self.address, session,
+                                           mlcache.Options(timeout=PATIENCE)) as cache):
+                await cache.get("item:1")
+                await reset()
+                self.assertIn("views", await cache.get("item:1"))
+                await reset()
+                async with cache.lock("uvloop"):
+                    await reset()
+                # The pool of redis-py 4 lends no connection that was reset, so reset a lent one.
+                with self.assertRaises(redis.ConnectionError):
+                    async with cache._io.link() as link:
+                        await reset()
+                        await cache._io.send(link, "TIME")
+
+        with contextlib.closing(uvloop.new_event_loop()) as loop:
+            loop.run_until_complete(work())
 
     def test_a_pool_of_node_redis_gets_its_first_lock(self) -> None:
         with self.forgotten_node("node-redis", 2, minimum=5) as cache:
             self.assertTrue(cache.on_lock("lock", "acquire"))
             cache.on_lock("lock", "release")
+
+
+class Selected(unittest.TestCase):
+    """The application has chosen database 2 with select()."""
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.server = sentinel.Server()
+        cls.balancer = Balancer(cls.server)
+        cls.url = f"redis://127.0.0.1:{cls.balancer.ports[cls.server.port]}"
+        cls.session = open_database("selected", f"url 'redis://127.0.0.1:{cls.server.port}/2'")
+
+    def open(self, client: str) -> Agent:
+        if client not in CLIENTS:
+            self.skipTest(f"{client} is not among MLC_CLIENTS")
+        AGENTS[client].open({"url": self.url, "select": 2}, {"database": "selected"}, False, None,
+                            **{**TIMES, "timeout": 2})
+        self.addCleanup(AGENTS[client].end)
+        return AGENTS[client]
+
+    def test_ioredis_is_followed(self) -> None:
+        cache = self.open("ioredis")
+        until(lambda: cache.merge("item:1", {"views": 0}) == "redis")
+        cache.new_lock("lock", "payout")
+        with self.session.transaction():
+            self.session.execute("SELECT mlcache.lock('payout')")
+            self.balancer.forget("silence")
+            self.assertFalse(cache.on_lock("lock", "acquire"))
+        until(lambda: cache.on_lock("lock", "acquire"))
+        cache.on_lock("lock", "release")
+
+    def test_node_redis_locks_only_on_its_own_connection(self) -> None:
+        cache = self.open("node-redis")
+        cache.new_lock("lock", "refund")
+        self.balancer.forget("silence")
+        with self.assertRaisesRegex(Failed, "did not answer"):
+            cache.on_lock("lock", "acquire")
+        until(lambda: cache.get("item:1") and cache.stats()["hits"])
+        until(lambda: cache.merge("item:1", {"views": 0}) == "redis")
+
+    def test_python_warns(self) -> None:
+        def lock(client):
+            with (client, mlcache.Cache(client, self.session) as cache, cache.lock("python")):
+                pass
+
+        with self.assertNoLogs("mlcache"):
+            lock(redis.Redis(port=self.server.port, db=2, socket_timeout=PATIENCE))
+        client = redis.Redis(port=self.server.port, socket_timeout=PATIENCE)
+        client.select(2)
+        with self.assertLogs("mlcache") as logs:
+            lock(client)
+        self.assertIn("not with select()", logs.output[0])
+
+
+class Tls(unittest.TestCase):
+    def test_asyncio_does_not_wait_for_dead_connections_to_close(self) -> None:
+        async def job(cache):
+            async with cache.lock("tls", shared=True):
+                pass
+
+        async def work():
+            async with (await psycopg.AsyncConnection.connect(
+                            dbname="tls", autocommit=True) as session,
+                        mlcache.AsyncCache(url, session) as cache):
+                while len(balancer.flows) < 2:
+                    await asyncio.gather(job(cache), cache.get("item:1"))
+                async with cache.lock("tls"):
+                    balancer.forget("silence")
+                await job(cache)
+
+        subprocess.run("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes "
+                       "-subj /CN=redis -addext subjectAltName=IP:127.0.0.1 "
+                       "-keyout key.pem -out cert.pem".split(), check=True, capture_output=True)
+        port = sentinel.free_port()
+        server = sentinel.Server(f"tls-port {port}\ntls-cert-file cert.pem\n"
+                                 "tls-key-file key.pem\ntls-auth-clients no\n")
+        balancer = Balancer(types.SimpleNamespace(port=port))
+        open_database("tls", f"url 'redis://127.0.0.1:{server.port}'").close()
+        url = (f"rediss://127.0.0.1:{balancer.ports[port]}?ssl_ca_certs=cert.pem"
+               f"&socket_timeout=2&socket_connect_timeout={10 * PATIENCE}")
+        asyncio.run(asyncio.wait_for(work(), PATIENCE))
 
 
 class Sentinel(Idle, unittest.TestCase):
