@@ -47,6 +47,10 @@ def sending(headers, view):
     return outer
 
 
+def cors(rest):
+    return sending({"Vary": "Origin", "Cache-Control": "public"}, rest)
+
+
 def missing(model=Product, error=Http404):
     raise error(model.objects.count())
 
@@ -60,15 +64,19 @@ def falling_back(view, instead):
 
 
 class Gateways(Case):
+    def assert_no_lifetime(self, response):
+        for name in filter(response.has_header, LIFETIMES):
+            self.assertEqual(response[name],
+                             "0" if name == "X-Accel-Expires" else "no-store, max-age=0")
+
     def assert_withheld(self, response):
         control = "no-store, private" if response.status_code == 200 else "private"
         self.assertEqual(response["Cache-Control"], control)
-        self.assertEqual([name for name in LIFETIMES if name in response], [])
-        self.assertNotIn("#p", response.get("Surrogate-Key", ""))
+        self.assert_no_lifetime(response)
 
     def assert_private(self, response):
         self.assertIn("private", response["Cache-Control"])
-        self.assertEqual([name for name in LIFETIMES if name in response], [])
+        self.assert_no_lifetime(response)
 
     def assert_kept(self, response, keys):
         self.assertEqual({name: response.get(name) for name in LIFETIMES}, LIFETIMES)
@@ -77,7 +85,7 @@ class Gateways(Case):
     def test_each_status_gets_keys(self):
         inner = memoize(vary=())(lambda: Product.objects.count())
         self.cached(inner)
-        for status, read in itertools.product((200, 203, 301, 302, 404, 410, 503),
+        for status, read in itertools.product((200, 203, 301, 302, 410, 503),
                                               (lambda: Product.objects.count(), inner)):
             url = url_of(sending(SHARED, answering(status, read=read)))
             for response in Client().get(url), Client().get(url):
@@ -106,7 +114,7 @@ class Gateways(Case):
         self.assertNotIn("Surrogate-Key", response)
         self.assert_kept(Client().get(url), "#p")
 
-    def test_the_response_to_http404_has_the_keys(self):
+    def test_the_response_to_http404_is_private_and_has_the_keys(self):
         async def later(_):
             await sync_to_async(missing)()
 
@@ -114,11 +122,12 @@ class Gateways(Case):
             for view in answering(200, read=missing), cache_view(vary=())(later):
                 response = get(url_of(view))
                 self.assertRegex(response["Surrogate-Key"], "^#p:[0-9a-f]{32} #p$")
-                self.assertNotIn("Cache-Control", response)
+                self.assert_withheld(response)
             for view in (answering(200, vary=lambda request: missing()),
                          answering(200, read=lambda: missing(Draft)),
                          answering(200, read=lambda: missing(error=PermissionDenied))):
-                self.assert_withheld(get(url_of(view)))
+                self.assert_withheld(response := get(url_of(view)))
+                self.assertNotIn("Surrogate-Key", response)
 
     def test_what_replaces_a_404_inherits_from_it(self):
         own = {**SHARED, "Cache-Control": "s-maxage=99", "Surrogate-Key": "own"}
@@ -133,7 +142,7 @@ class Gateways(Case):
             def flat(_):
                 return HttpResponse(headers=own)
 
-            cached = answering(404, SHARED)
+            cached = answering(200, SHARED)
             for response in get(flat):
                 self.assert_kept(response, "^own #p:[0-9a-f]{32} #p$")
             for response in get(cached):
@@ -149,16 +158,40 @@ class Gateways(Case):
                 def found(_, status=status):
                     return HttpResponse(status=status, headers=SHARED)
 
-                self.assert_withheld(Client().get(url_of(falling_back(view, found))))
+                for instead in found, falling_back(answering(404), found):
+                    self.assert_withheld(Client().get(url_of(falling_back(view, instead))))
 
-    def test_a_404_is_withheld_if_a_new_redirect_or_flatpage_would_replace_it(self):
-        client = Client()
-        client.handler.load_middleware()    # the project has not the tables of these two
-        for name in "redirects.middleware.Redirect", "flatpages.middleware.Flatpage":
-            with override_settings(MIDDLEWARE=[f"django.contrib.{name}FallbackMiddleware"]):
-                self.assert_withheld(client.get(url_of(answering(200, read=missing))))
-                self.assert_private(client.get(url_of(answering(404, SHARED))))
-                self.assert_kept(client.get(url_of(answering(410, SHARED))), "#p")
+    def test_a_404_needs_keys_of_its_own_since_a_new_redirect_may_replace_it(self):
+        def not_found(_):
+            return HttpResponse(status=404)
+
+        for view in (answering(404), falling_back(answering(200, read=missing), answering(404)),
+                     falling_back(answering(200), not_found)):
+            self.assert_withheld(Client().get(url_of(sending(SHARED, view))))
+            url = url_of(sending({**SHARED, "Surrogate-Key": "own"}, view))
+            for _ in range(2):
+                self.assert_kept(Client().get(url), "^own #p:")
+
+    def test_a_404_without_a_query_leaves_it_to_the_next_view(self):
+        view = answering(404, read=str)
+        url = url_of(falling_back(view, answering(200, SHARED)))
+        for _ in range(2):
+            self.assert_kept(Client().get(url), "^#p:[0-9a-f]{32} #p$")
+        self.assert_withheld(Client().get(url_of(
+            falling_back(view, lambda _: HttpResponse(headers=SHARED)))))
+
+    def test_a_page_of_many_cached_views_needs_keys_of_its_own(self):
+        card = cache_view(vary=())(lambda _, number: HttpResponse(Product.objects.count()))
+
+        def get(count, headers):
+            return Client().get(url_of(lambda request: HttpResponse(
+                [card(request, number).content for number in range(count)], headers=headers)))
+
+        self.assert_kept(get(19, SHARED), "^#p:[0-9a-f]{32} #p( #p:[0-9a-f]{32}){18}$")
+        with self.assertLogs("mlcache", "WARNING") as logs:
+            self.assert_withheld(get(20, SHARED))
+        self.assertIn("too many cached views", str(logs.output))
+        self.assert_kept(get(20, {**SHARED, "Surrogate-Key": "own"}), "^own$")
 
     def test_keys_from_a_decorator_keep_a_page_that_never_has_ours(self):
         own = {**LIFETIMES, "Surrogate-Key": "own"}
@@ -181,15 +214,36 @@ class Gateways(Case):
             request.user = User(username=request.headers["Authorization"])
             return view(request)
 
-        for own, vary in (({}, "Authorization"), ({"Vary": "Authorization"}, "Authorization"),
-                          ({"Vary": "Origin, Cookie"}, "Origin, Cookie, Authorization"),
-                          ({"Vary": "X-Tenant"}, "X-Tenant"), ({"Cache-Control": "public"}, "")):
+        both = "Authorization, Cookie"
+        for own, vary in (({}, both), ({"Vary": "Authorization"}, both),
+                          ({"Vary": "HX-Request"}, "HX-Request, " + both),
+                          ({"Cache-Control": "public"}, "")):
             url = url_of(sending(own, by_token))
             for _ in range(2):
                 response = Client().get(url, HTTP_AUTHORIZATION="acme")
                 self.assert_kept(response, "#p")
                 named = [name for name in response["Vary"].split(", ") if name != "Accept-Language"]
                 self.assertEqual(", ".join(named), vary)
+
+    def test_only_public_overrides_private(self):
+        view = answering(200, vary=lambda: "tenant")
+        for own, control in ("s-maxage=99", "s-maxage=99, private"), ("public", "public"):
+            url = url_of(sending({"Cache-Control": own}, view))
+            for _ in range(2):
+                self.assertEqual(Client().get(url)["Cache-Control"], control)
+
+    @override_settings(MIDDLEWARE=["__main__.cors", *settings.MIDDLEWARE])
+    def test_an_assigned_vary_does_not_replace_ours(self):
+        for read, vary in ((lambda request: request.headers.get("X-Tenant"), "Origin, X-Tenant"),
+                           (lambda request: request.COOKIES.get("tenant"), "Origin, Cookie"),
+                           (lambda request: request.session.session_key, "Origin")):
+            view = cache_view(vary=())(lambda request, read=read: HttpResponse(
+                [read(request), Product.objects.count()]))
+            for outer in view, falling_back(view, lambda _: HttpResponse(status=304)):
+                url = url_of(outer)
+                for _ in range(2):
+                    named = Client().get(url)["Vary"].replace(", Accept-Language", "")
+                    self.assertEqual(named, vary)
 
     def test_own_keys_share_no_private_page(self):
         own = {**LIFETIMES, "Surrogate-Key": "own"}
@@ -210,13 +264,23 @@ class Gateways(Case):
         url = url_of(answering(200, LIFETIMES, vary=lambda: "tenant"))
         for response in Client().get(url), Client().get(url):
             self.assertEqual(response["Cache-Control"], "private")
-            self.assertEqual([name for name in LIFETIMES if name in response], [])
+            self.assert_no_lifetime(response)
         self.assert_kept(Client().get(url_of(answering(200, SHARED, vary=lambda: "tenant"))), "#p")
 
-    def test_esi_is_still_asked_for(self):
-        view = answering(200, {"Surrogate-Control": 'max-age=99, content="ESI/1.0"'}, str)
-        self.assertEqual(Client().get(url_of(view))["Surrogate-Control"],
-                         'no-store, content="ESI/1.0"')
+    def test_a_lifetime_becomes_a_prohibition_and_other_directives_stay(self):
+        for name, sent, expected in (
+                ("X-Accel-Expires", "0", "0"), ("X-Accel-Expires", "@2000000000", "0"),
+                ("Surrogate-Control", "no-store", "no-store"),
+                ("Surrogate-Control", 'max-age=30+60, content="ESI/1.0"',
+                 'no-store, max-age=0, content="ESI/1.0"'),
+                ("CDN-Cache-Control", "private", "no-store, private"),
+                ("CDN-Cache-Control", 'public, max-age="9"', "no-store, max-age=0"),
+                ("Edge-Control", "!no-store, cache-maxage=1d, dca=esi",
+                 "no-store, cache-maxage=0, dca=esi")):
+            for view in answering(200, read=str), answering(200, vary=lambda: "tenant"):
+                self.assertEqual(Client().get(url_of(sending({name: sent}, view)))[name], expected)
+        url = url_of(answering(301, {"Cache-Control": "max-age=9, s-maxage=0"}, str))
+        self.assertEqual(Client().get(url)["Cache-Control"], "max-age=9, s-maxage=0, private")
 
     def test_own_keys_suffice_only_for_a_page_that_never_has_ours(self):
         own = {**LIFETIMES, "Surrogate-Key": "own"}

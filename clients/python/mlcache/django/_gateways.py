@@ -3,15 +3,14 @@ import re
 import weakref
 from typing import Any, Callable
 
-from django.conf import settings
 from django.utils.cache import patch_cache_control, patch_vary_headers
 
 from ._settings import say_once
 
 KEY_HEADERS = ("Surrogate-Key", "Cache-Tag", "xkey")
 SHARING = {"public", "s-maxage"}    # directives of Cache-Control
-NO_TENANT = re.compile("accept.*|cookie|origin|user-agent", re.I)   # usual in Vary, on any site
-FALLBACKS = ("FlatpageFallbackMiddleware", "RedirectFallbackMiddleware")
+SECONDS = re.compile(r'(^@?|(?<==)"?)\d[\w+]*"?')   # as in 60, max-age=30+60 or cache-maxage=1d
+MOST_KEYS = 20      # of ours in one response; nginx answers 502 beyond 4 kB of headers
 
 # By request: one for each cached view that it has reached, such as a second in handler404.
 _verdicts: "weakref.WeakKeyDictionary[Any, list[Verdict]]" = weakref.WeakKeyDictionary()
@@ -30,11 +29,8 @@ def _name_of(directive: str) -> str:
 
 
 def _has_own_keys(response: Any) -> bool:
-    return any(key.partition(":")[0] != "#p" for key in _all_keys(response))
-
-
-def _all_keys(response: Any) -> set[str]:
-    return {key for header in KEY_HEADERS for key in _keys_in(response, header)}
+    return any(key.partition(":")[0] != "#p"
+               for header in KEY_HEADERS for key in _keys_in(response, header))
 
 
 def _keys_in(response: Any, header: str) -> list[str]:
@@ -42,83 +38,93 @@ def _keys_in(response: Any, header: str) -> list[str]:
 
 
 class Verdict:
-    """Whether shared caches may keep a view's response, or whichever takes its place.
+    """What a cached view asks of the final response, which may be another than its own.
 
-    Decorators and middleware may add headers after cache_view(), or replace the response.  So
-    the last step comes after them all.  It forbids, unless a method has said otherwise.
+    Decorators and middleware may change headers after cache_view(), or replace the response.  So
+    conclude() applies it after them all.  It forbids, unless a method has said otherwise.
     """
 
     def __init__(self, request: Any, label: str) -> None:
         self.label = label
         self.is_by_user = False     # has the view's scope read the user?
-        self.last_step: Callable[[Any], None] = _forbid
+        self.is_withheld = True
+        self.needs_own_keys = False
+        self.is_missing = False     # has the view answered 404?
+        self.is_private = False
+        self.vary: list[str] = []
+        self.keys: list[str] = []
+        self.if_kept: Callable[[], object] = lambda: None
         _verdicts.setdefault(request, []).append(self)
 
     def withhold(self, response: Any) -> None:
         _forbid(response)
 
-    def release(self, response: Any, keys: list[str], if_kept: Callable[[], object]) -> None:
+    def release(self, response: Any, keys: list[str], if_kept: Callable[[], object],
+                reads_cookies: bool) -> None:
         """A shared cache may keep the response under these keys, unless it is private.
 
         if_kept is called if the response ends up with a lifetime that only shared caches read.
         """
         _add_keys(response, keys)
-        pass_on, label = _heritage(response, keys), self.label
-        was_missing = response.status_code == 404
+        self.allow(response)
+        self.keys, self.if_kept = keys, if_kept
+        if not reads_cookies:
+            # It has only looked for a login, and found none.  The site may show that to anyone.
+            self.vary = [name for name in self.vary if name.lower() != "cookie"]
 
-        def last_step(final: Any) -> None:
-            if was_missing and _is_looked_up(final) and _all_keys(final) <= set(keys):
-                _forbid(final)
-                return
-            pass_on(final)
-            if "private" in directives(final):
-                _keep_private(final, label)
-            elif "s-maxage" in directives(final) or _lifetime_headers(final):
-                if_kept()
-
-        self.last_step = last_step
-
-    def leave_to_own_keys(self, response: Any) -> None:
-        """A shared cache may keep the response if the site gives it keys, unless it is private."""
-        pass_on, label = _heritage(response, []), self.label
-
-        def last_step(final: Any) -> None:
-            pass_on(final)
-            if final.status_code != 304 and not _has_own_keys(final):
-                _forbid(final)
-            elif "private" in directives(final):
-                _keep_private(final, label)
-
-        self.last_step = last_step
-
-    def leave(self) -> None:
-        """The site's own headers decide."""
-        self.last_step = lambda final: None
+    def allow(self, response: Any, needs_own_keys: bool = False) -> None:
+        """A shared cache may keep the final response, if that is as private as this one."""
+        self.is_withheld, self.needs_own_keys = False, needs_own_keys
+        self.is_missing = response.status_code == 404
+        self.is_private = "private" in directives(response)
+        self.vary = words(response, "Vary")
 
 
 def conclude(request: Any, response: Any) -> Any:
     """Takes the response after all middleware, and returns it."""
-    for verdict in _verdicts.pop(request, ()):
-        verdict.last_step(response)
-        if verdict.is_by_user:
-            _vary_by_token(response)
+    verdicts = _verdicts.pop(request, None)
+    if not verdicts:
+        return response
+    for verdict in verdicts:
+        _keep_visitors_apart(response, verdict)
+    # The keys of a 304 would replace those of the stored page.
+    is_purged = response.status_code == 304 or _give_keys(response, verdicts)
+    if not is_purged or any(verdict.is_withheld for verdict in verdicts):
+        _forbid(response)
+    elif "private" in directives(response):
+        _keep_private(response, verdicts[-1].label)
+    elif _shared_lifetimes(response):
+        for verdict in verdicts:
+            verdict.if_kept()
     return response
 
 
-def _is_looked_up(final: Any) -> bool:
-    """Does the answer to a view's 404 depend on what middleware has read?  That is not recorded."""
-    if final.status_code == 404:    # a new row of theirs would replace it
-        return any(name.endswith(FALLBACKS) for name in settings.MIDDLEWARE)
-    return bool(final.status_code != 304)
+def _keep_visitors_apart(final: Any, verdict: Verdict) -> None:
+    """The site may have assigned its own Vary or Cache-Control.  Only "public" overrides ours."""
+    vary = verdict.vary
+    if "public" not in directives(final):
+        if verdict.is_private:
+            patch_cache_control(final, private=True)
+        if verdict.is_by_user:      # "private" would cost it the hits of anonymous visitors too
+            vary = [*vary, "Authorization", "Cookie"]
+    if final.status_code == 304 and not final.has_header("Vary"):
+        return      # it leaves that of the stored page
+    if vary:
+        patch_vary_headers(final, list(dict.fromkeys(vary)))
 
 
-def _vary_by_token(final: Any) -> None:
-    """For a session, Django adds Cookie.  "private" would cost such a site its hits."""
-    vary = words(final, "Vary")
-    if "public" in directives(final) or not all(map(NO_TENANT.fullmatch, vary)):
-        return      # the site tells its visitors apart
-    if vary or final.status_code != 304:    # a 304 without Vary leaves that of the stored page
-        patch_vary_headers(final, ["Authorization"])
+def _give_keys(final: Any, verdicts: list[Verdict]) -> bool:
+    """Adds the views' keys.  Returns whether the response then has all that it needs."""
+    keys = list(dict.fromkeys(key for verdict in verdicts for key in verdict.keys))
+    if len(keys) > MOST_KEYS:
+        say_once(f"a page calls too many cached views, such as {verdicts[-1].label}, to carry "
+                 "their surrogate keys.  Put cache_view() on the page itself.")
+        return _has_own_keys(final)
+    _add_keys(final, keys)
+    # After a 404, middleware may look for a redirect or a flatpage.  That is not recorded.
+    if final.status_code == 404 or verdicts[-1].is_missing:
+        return _has_own_keys(final)
+    return _has_own_keys(final) or not any(verdict.needs_own_keys for verdict in verdicts)
 
 
 def _add_keys(response: Any, keys: list[str]) -> None:
@@ -127,43 +133,20 @@ def _add_keys(response: Any, keys: list[str]) -> None:
             response[header] = separator.join(filter(None, [response.get(header), *new]))
 
 
-def _heritage(response: Any, keys: list[str]) -> Callable[[Any], None]:
-    """Returns a function that gives the keys to the final response.
-
-    If that is a replacement, it gets Vary and "private" too.
-    """
-    original = weakref.ref(response)    # a response may hold its request
-    vary, is_private = words(response, "Vary"), "private" in directives(response)
-
-    def pass_on(final: Any) -> None:
-        # The headers of a 304 would replace those of the stored page.
-        if final.status_code == 304:
-            return
-        _add_keys(final, keys)      # the site may have assigned its own to the header
-        if final is original():
-            return
-        if vary:
-            patch_vary_headers(final, vary)
-        if is_private and "public" not in directives(final):
-            patch_cache_control(final, private=True)
-
-    return pass_on
-
-
 def _keep_private(response: Any, label: str) -> None:
-    if names := _lifetime_headers(response):
-        say_once(f"{label} is private, so HTTP caches do not get its {min(names)}.  "
+    if names := _shared_lifetimes(response):
+        say_once(f"{label} is private, so HTTP caches do not keep it despite its {min(names)}.  "
                  'Send "Cache-Control: public" if they can tell its visitors apart.')
-    _remove_lifetimes(response)
+    _end_lifetimes(response)
 
 
 def _forbid(response: Any) -> None:
     # Fastly may obey only "private".  Browsers may keep a redirect or an error, as the site says.
     added = ["no-store", "private"] if response.status_code == 200 else ["private"]
     kept = [word for word in words(response, "Cache-Control")
-            if _name_of(word) not in {*SHARING, *added}]
+            if _name_of(word) not in {*SHARING, *added} or word == "s-maxage=0"]
     response["Cache-Control"] = ", ".join(kept + added)
-    _remove_lifetimes(response)
+    _end_lifetimes(response)
 
 
 def _lifetime_headers(response: Any) -> list[str]:
@@ -174,10 +157,21 @@ def _lifetime_headers(response: Any) -> list[str]:
             or name.endswith("-cache-control")]     # as CDN-Cache-Control, RFC 9213
 
 
-def _remove_lifetimes(response: Any) -> None:
-    processing = [word for word in words(response, "Surrogate-Control")
-                  if _name_of(word) == "content"]   # as content="ESI/1.0"
+def _shared_lifetimes(response: Any) -> list[str]:
+    """Names what gives it a lifetime above 0 that only shared caches read."""
+    values = {name: response[name] for name in _lifetime_headers(response)}
+    values.update({"s-maxage": word for word in words(response, "Cache-Control")
+                   if _name_of(word) == "s-maxage"})
+    return [name for name, value in values.items() if SECONDS.sub("0", value) != value]
+
+
+def _end_lifetimes(response: Any) -> None:
+    """The headers stay, since without them a gateway falls back to a lifetime of its own."""
     for header in _lifetime_headers(response):
-        del response[header]
-    if processing:
-        response["Surrogate-Control"] = ", ".join(["no-store", *processing])
+        if header == "x-accel-expires":
+            response[header] = "0"
+            continue
+        # Akamai's "!no-store" allows.  Others, such as content="ESI/1.0", are still needed.
+        kept = [SECONDS.sub("0", word) for word in words(response, header)
+                if word.lower() not in ("public", "no-store") and not word.startswith("!")]
+        response[header] = ", ".join(["no-store", *kept])
