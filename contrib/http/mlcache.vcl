@@ -45,9 +45,11 @@ sub vcl_recv {
 }
 
 # A cache in front would keep a page that was purged softly.  This runs after the
-# site's vcl_recv, which may set a grace of its own.
+# site's vcl_recv, which may set a grace of its own.  While the backend is sick that
+# grace stands, and vcl_deliver keeps the cache in front from storing the page.
 sub vcl_hash {
-    if (req.http.Mlcache-Keys && var.global_get("mlcache_soft") ~ ".") {
+    if (req.http.Mlcache-Keys && var.global_get("mlcache_soft") ~ "." &&
+        std.healthy(req.backend_hint)) {
         set req.grace = 0s;
     }
 }
@@ -101,6 +103,20 @@ sub vcl_hit {
 
 sub vcl_deliver {
     unset resp.http.mlcache-indexed;
+
+    # An expired page may have been purged softly, and the cache in front after it.
+    if (req.http.Mlcache-Keys && var.global_get("mlcache_soft") ~ "." &&
+        obj.hits > 0 && obj.ttl <= 0s) {
+        set resp.http.Cache-Control = "no-store, private, max-age=0";
+        set resp.http.X-Accel-Expires = "0";
+        set resp.http.CDN-Cache-Control = "no-store";
+        unset resp.http.Cloudflare-CDN-Cache-Control;
+        if (resp.http.Surrogate-Control) {
+            set resp.http.Surrogate-Control = "no-store, " +
+                regsuball(resp.http.Surrogate-Control, "=[0-9+]+", "=0");
+        }
+    }
+
     if (!req.http.Mlcache-Keys) {
         unset resp.http.xkey;
         unset resp.http.Surrogate-Key;

@@ -114,8 +114,14 @@ class Gateway:
     def load_vcl(self, edit):
         name = f"vcl{uuid.uuid4().hex}"
         for command in (["vcl.load", name, self.configure(edit)], ["vcl.use", name]):
-            subprocess.run(["varnishadm", "-t", "90", "-n", self.home, *command],
-                           check=True, stdout=subprocess.DEVNULL)
+            self.varnishadm(*command)
+
+    def set_health(self, health):
+        self.varnishadm("backend.set_health", "shop", health)
+
+    def varnishadm(self, *command):
+        subprocess.run(["varnishadm", "-t", "90", "-n", self.home, *command],
+                       check=True, stdout=subprocess.DEVNULL)
 
     def workers(self):
         found = subprocess.run(["pgrep", "-P", str(self.process.pid)], stdout=subprocess.PIPE)

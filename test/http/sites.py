@@ -325,6 +325,24 @@ class Chains(Site):
         applied(change(1))
         self.assertEqual(int(back.ask("/1", headers={"X-Vinyl": "1"}).text.split()[0]), old + 1)
 
+    def test_in_an_outage_a_cache_in_front_gets_a_stale_page_but_may_not_keep_it(self):
+        back = self.gateway("varnish", lambda text: text + """
+            sub vcl_backend_response { set beresp.grace = 1h; }""")
+        self.define(back, soft=True)
+        front = self.gateway("nginx", nginx_with(
+            "proxy_ignore_headers Cache-Control; proxy_cache_valid 1h;"), back)
+        page = Page(("Surrogate-Key", "a"), ("Surrogate-Control", "max-age=99"), body="old")
+        back.ask(page.path)
+        back.set_health("sick")
+        page.body = "new"
+        applied(invalidate("a"))
+        stale = front.ask(page.path)
+        self.assertEqual((stale.text, stale.headers["Cache-Control"],
+                          stale.headers["Surrogate-Control"]),
+                         ("old", "no-store, private, max-age=0", "no-store, max-age=0"))
+        back.set_health("healthy")
+        until("the new page", lambda: front.ask(page.path).text == "new")
+
     def test_a_varnish_under_another_name_gets_the_keys(self):
         back = self.gateway("nginx")
         self.assertIn("Surrogate-Key", back.ask("/1", headers={"X-Vinyl": "1"}).headers)
