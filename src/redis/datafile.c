@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * redis/datafile.c
- *	  Small files in the directory "mlcache" of the data directory.
+ *	  Small files in the data directory, most of them in its directory "mlcache".
  *
  * Locks: none.  A file is replaced by a rename, so a reader sees all of one version.
  *

@@ -9,8 +9,8 @@
  * at another address may or may not be the same standby.  We then go on waiting, but report nothing.
  *
  * A restart of PostgreSQL disconnects them all, so they are kept in a file.  A promoted standby or
- * a restored backup must not wait for them.  So the file lies in the slot's directory, which no
- * base backup has, and is named after the timeline, since a snapshot of the disk has it.
+ * a restored backup must not wait for them.  So the file has a name that base backups leave out,
+ * and begins with the timeline, since a snapshot of the disk has it.  All databases share it.
  *
  *-------------------------------------------------------------------------
  */
@@ -30,6 +30,7 @@
 #include "delivery/deliver/standbys.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "redis/datafile.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
 #include "shm/trouble.h"
@@ -39,10 +40,11 @@
 #include "utils/memutils.h"
 
 #define ADDRESS_LEN 64
+#define STANDBYS_FILE PGSTAT_STAT_PERMANENT_DIRECTORY "/pgsql_tmp.mlcache_standbys"
 #define FILE_OF_1_8 PGSTAT_STAT_PERMANENT_DIRECTORY "/mlcache.standbys"
 #define RECORD_OF_1_8 (NAMEDATALEN + ADDRESS_LEN + 4)	/* "name at address" */
 
-/* The file is an array of these. */
+/* The file has an array of these. */
 typedef struct StandbyIdentity
 {
 	NameData	slot;			/* empty: none, or a temporary one */
@@ -83,13 +85,7 @@ add_standby(const StandbyIdentity *identity, int64 now)
 	return standby;
 }
 
-static char *
-file_path(void)
-{
-	return psprintf("pg_replslot/%s/mlcache_standbys_%u", mlc_slot_name(MyDatabaseId), GetWALInsertionTimeLine());
-}
-
-/* A new slot has a file of its own at once.  But a promoted standby may have a copy of the slot, and of this file. */
+/* A new slot writes our file at once.  But a promoted standby may have a copy of the slot, and of this file. */
 static bool
 owns_file_of_1_8(void)
 {
@@ -122,33 +118,32 @@ load_standbys_of_1_8(int64 now)
 void
 mlc_standbys_load(void)
 {
-	FILE	   *file = AllocateFile(file_path(), PG_BINARY_R);
+	StringInfo	content = mlc_datafile_read(STANDBYS_FILE);
+	TimeLineID	timeline = GetWALInsertionTimeLine();
 	StandbyIdentity identity;
 
-	if (file == NULL)
+	has_file = content->len >= (int) sizeof(timeline) && memcmp(content->data, &timeline, sizeof(timeline)) == 0;
+	if (!has_file)
 		return;
-	has_file = true;
-	while (fread(&identity, sizeof(identity), 1, file) == 1)
+	for (size_t at = sizeof(timeline); at + sizeof(identity) <= (size_t) content->len; at += sizeof(identity))
 	{
+		memcpy(&identity, content->data + at, sizeof(identity));
 		NameStr(identity.slot)[NAMEDATALEN - 1] = NameStr(identity.name)[NAMEDATALEN - 1] = '\0';
 		identity.address[ADDRESS_LEN - 1] = '\0';
 		(void) add_standby(&identity, 0);
 	}
-	FreeFile(file);
 }
 
 void
 mlc_standbys_save(void)
 {
-	char	   *path = file_path();
-	char	   *temporary = psprintf("%s.tmp", path);
-	FILE	   *file = AllocateFile(temporary, PG_BINARY_W);
-	bool		is_written = file != NULL;
+	StringInfo	content = makeStringInfo();
+	TimeLineID	timeline = GetWALInsertionTimeLine();
 
+	appendBinaryStringInfo(content, (char *) &timeline, sizeof(timeline));
 	foreach_ptr(Standby, standby, standbys)
-		is_written = is_written && fwrite(&standby->identity, sizeof(StandbyIdentity), 1, file) == 1;
-	if (file == NULL || FreeFile(file) != 0 || !is_written || rename(temporary, path) != 0)
-		ereport(LOG, (errcode_for_file_access(), errmsg("mlcache: could not write file \"%s\": %m", path)));
+		appendBinaryStringInfo(content, (char *) &standby->identity, sizeof(StandbyIdentity));
+	mlc_datafile_write(STANDBYS_FILE, psprintf(STANDBYS_FILE ".%u", MyDatabaseId), content);
 	has_file = true;
 }
 
@@ -161,7 +156,7 @@ begin_looking(int64 now)
 	if (has_file)
 		return;
 
-	/* The file of 1.8 stays for other databases.  Ours marks it as read. */
+	/* Our file marks that of 1.8 as read. */
 	load_standbys_of_1_8(now);
 	mlc_standbys_save();
 }

@@ -19,10 +19,10 @@
  */
 extern XLogRecPtr mlc_standbys_replayed(XLogRecPtr decoded);
 
-/* Reads the standbys from the slot's directory.  Call it once, before a lost slot is dropped. */
+/* Reads the stored standbys.  Call it once. */
 extern void mlc_standbys_load(void);
 
-/* Writes the standbys that we know into the slot's directory.  Call it when the slot was made anew. */
+/* Stores the standbys that we know.  Call it when the slot was made anew, as in a restored backup. */
 extern void mlc_standbys_save(void);
 
 /* Does the action "delete" wait for a standby that lacks this position? */

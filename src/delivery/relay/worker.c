@@ -62,10 +62,7 @@ turn_alone(void)
 		return false;
 	}
 	if (mlc_targets != NIL && mlc_slot_skip_backlog())
-	{
-		mlc_standbys_save();
 		mlc_feed_rewind();
-	}
 	return true;
 }
 
