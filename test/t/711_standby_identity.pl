@@ -163,7 +163,7 @@ $primary->start;
 $t->wait_armed;
 still_waits('the primary itself does');
 
-$t->without_relay(sub { unlink glob $primary->data_dir . '/pg_replslot/*/mlcache_standbys_*' or die $! });
+$t->without_relay(sub { unlink $primary->data_dir . '/pg_stat/pgsql_tmp.mlcache_standbys' or die $! });
 still_waits('...also for those that 1.8 has known');
 $standby->start;
 join_as('known', '', $there);
@@ -180,6 +180,18 @@ $t->without_relay(
 		$t->sql('ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf()');
 	});
 still_waits('a slot that is made anew does not forget a standby that is away');
+$t->without_relay("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'logical'");
+still_waits('...nor does one that was dropped');
+
+# ---------- Redis loses its state while the relay restarts ----------
+
+my $dropped = "SELECT count(*) FROM mlcache.health() WHERE finding = 'deleted early'";
+
+$t->put(map { "user:$_" } 1000 .. 1299);
+$t->apply("CREATE TABLE member (id int PRIMARY KEY); INSERT INTO member VALUES (1); SELECT mlcache.attach('member', 'user:{id}', action => 'delete')");
+is($t->sql($dropped), 0, 'no deletion has been given up so far');
+$t->without_relay(sub { $t->redis->command('DEL', 'mlc:state:' . $t->ns) });
+$t->is_soon(sub { $t->sql($dropped) }, 1, 'health() tells of those that an unconfirmed rule may have lost');
 $t->stop;
 
 done_testing();

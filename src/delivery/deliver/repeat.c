@@ -55,6 +55,9 @@
 #define STEP_PAUSE 10			/* ms, so that batches share commands */
 #define TELL_PAUSE 200			/* ms between two moves of "pending" */
 #define KEYS_A_STEP (4 * MLC_BATCH_EVENTS)	/* from each queue */
+#define PURGE_ADVICE \
+	"Once the standbys have caught up, call mlcache.invalidate_pattern() for the keys of each rule with the action \"delete\"." \
+	" It deletes all that match, also those of an unconfirmed rule."
 
 /* The keys of one batch, or the signature of one purge and any parts that it has. */
 typedef struct Repetition
@@ -370,7 +373,18 @@ make_up_for_lost_keys(MlcDestination *destination)
 	}
 }
 
-/* A lost "pending" may have lain before released batches.  So a purge in doubt follows late readers. */
+static void
+report_dropped(const MlcDestination *destination)
+{
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name,
+							  "Deletions that waited for a standby or an older transaction have been dropped by a restart or new options, after the slot had let go of them. Their keys can keep old rows.",
+							  PURGE_ADVICE);
+}
+
+/*
+ * A lost "pending" may have lain before released batches.  So a purge in doubt is repeated.  It spares
+ * unconfirmed rules, which have lost deletions if a standby lacks what the slot has passed, and memory does too.
+ */
 static void
 make_up_for_lost_pending(MlcDestination *destination)
 {
@@ -386,7 +400,9 @@ make_up_for_lost_pending(MlcDestination *destination)
 		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(server))
 		{
 			if (!mlc_rulebook_is_held(rule, server))
-				enqueue_purge(destination, before, before.lsn, rule, NULL)->is_only_if_late = true;
+				enqueue_purge(destination, before, before.lsn, rule, NULL);
+			else if (need_repeats(destination)->released_from.lsn == InvalidXLogRecPtr && mlc_standbys_are_behind(mlc_slot_confirmed()))
+				report_dropped(destination);
 		}
 	}
 }
@@ -541,7 +557,7 @@ end_hold(MlcDestination *destination, Repetition *held)
 	if (held_until(held) > destination->repeats->stepped_at)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name,
 								  "The deletions that wait for a standby or an older transaction have filled mlcache.relay_work_mem. The oldest were sent early, so their keys can keep old rows.",
-								  "Raise that setting, and call mlcache.invalidate_pattern() once the standbys have caught up.");
+								  "Raise that setting. " PURGE_ADVICE);
 	else if (held->is_released)
 		hold(destination, SENT, held);
 }
@@ -650,9 +666,7 @@ make_up_for_slot(MlcDestination *destination)
 		if (frontier->passed_pending == InvalidXLogRecPtr || !mlc_target_is_live(target))
 			continue;
 		if (!requeue_sent(need_repeats(destination), frontier->passed_pending) && !frontier->has_lost_keys)
-			(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name,
-									  "Deletions that waited for a standby or an older transaction have been dropped by a restart or new options, after the slot had let go of them. Their keys can keep old rows.",
-									  "Call mlcache.invalidate_pattern() once the standbys have caught up.");
+			report_dropped(destination);
 		frontier->passed_pending = InvalidXLogRecPtr;
 	}
 }
