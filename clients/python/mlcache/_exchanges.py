@@ -194,6 +194,8 @@ class Exchanges:
                 raise
             except REDIS_ERRORS as error:
                 let_through(error)
+                if once and not isinstance(error, Unsent):
+                    raise
                 ask = None
             await self._route("GET", name_beside(key))
         return await self._call(key, command, ask, once)

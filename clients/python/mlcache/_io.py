@@ -50,7 +50,7 @@ class Io(Protocol):
         """Sends a command, and returns its reply as plain() makes it.
 
         After a reset it is sent again.  With once, an idle connection is tested first instead.
-        A cluster's command is always sent again if its master fails.
+        A cluster's command is also sent again if its master fails, but with once only if unsent.
         """
 
     async def pipeline(self, key: str, commands: Sequence[Sequence[Argument]]) -> list[Any]:
