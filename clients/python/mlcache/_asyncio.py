@@ -28,6 +28,7 @@ T = TypeVar("T")
 # Hits do not suspend, so a loop of them would keep invalidations, and with them writers, waiting.
 READS_IN_A_TURN = 256
 CLOSE_WAIT = 0.05       # seconds for which we wait for a connection to close
+RELEASE_WAIT = 0.1      # seconds for which a caller who is cancelled still waits for a release
 
 
 async def cancellable(step: Coroutine[Any, Any, T],
@@ -268,6 +269,8 @@ class AsyncIo(Exchanges):
 class AsyncLock(BaseLock):
     """A lock from AsyncCache.lock(), for "async with".  Its methods are those of Lock."""
 
+    _io: AsyncIo
+
     async def acquire(self) -> bool:
         return await self._acquire()
 
@@ -286,6 +289,26 @@ class AsyncLock(BaseLock):
 
     async def __aexit__(self, error_type: object, *_: object) -> None:
         await (self._withdraw() if error_type else self._release())
+
+    async def _release(self) -> None:
+        await self._finish(super()._release())
+
+    async def _withdraw(self) -> None:
+        await self._finish(super()._withdraw())
+
+    async def _finish(self, release: Coroutine[Any, Any, None]) -> None:
+        """Runs a release to its end, even under anyio, which cancels each await."""
+        loop = asyncio.get_running_loop()
+        task = self._io.gatherer.start(release, loop)
+        try:
+            await asyncio.shield(task)
+        except asyncio.CancelledError:
+            # The caller may go on to take the lock again, or to end the loop.
+            until = loop.time() + RELEASE_WAIT
+            while not task.done() and loop.time() < until:
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.wait([task], timeout=until - loop.time())
+            raise
 
 
 class AsyncCache(BaseCache):

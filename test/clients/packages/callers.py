@@ -618,6 +618,27 @@ class Tasks(Case):
             group.cancel_scope.cancel()
         await self.assert_no_lease(read)
 
+    async def test_a_lock_is_released_despite_cancels(self):
+        async def work(name, cancel):
+            async with self.cache.lock(name, ttl=600):
+                await asyncio.sleep(0.2)        # so that the release begins with a probe
+                await cancel()
+
+        async def in_the_work():
+            scope.cancel()
+            await anyio.sleep_forever()
+
+        async def in_the_release():
+            asyncio.get_running_loop().call_soon(task.cancel)
+
+        with anyio.CancelScope() as scope:
+            await work("cancelled:anyio", in_the_work)
+        task = asyncio.create_task(work("cancelled:task", in_the_release))
+        await asyncio.wait([task])
+        self.assertTrue(task.cancelled())
+        await asyncio.to_thread(
+            until, lambda: not sql("SELECT count(*) FROM mlcache.lock_holders('cancelled')"))
+
     async def test_a_cancel_while_the_lease_is_on_its_way(self):
         blocking = self.enterContext(mlcache.Cache(
             "unix://" + WIRE.path, self.enterContext(psycopg.connect(autocommit=True)), OPTIONS))
