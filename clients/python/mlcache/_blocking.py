@@ -17,7 +17,7 @@ from ._direct import Direct
 from ._exchanges import Commands, Exchanges, Link
 from ._io import PURPOSE, Argument, Batch, Job, Params, Receive, Step, columns, published, run
 from ._jobs import Repeater, Worker
-from ._locks import BaseLock
+from ._locks import BaseLock, any_held
 from ._options import Options
 from ._redis import can_spare_busy, node_of, own_client, pools_of, timeout_of
 
@@ -50,10 +50,15 @@ class BlockingIo(Exchanges):
         self.forget_jobs()
 
     def direct(self, *command: Argument) -> Any:
+        if not self.short_way:
+            return None
         try:
-            return self.short_way and self.short_way.call(command)
+            return self.short_way.call(command)
         except TimeoutError:
-            run(self.reconnect())
+            if any_held():      # if Redis has paused, only an open connection takes the release
+                self.short_way.close()
+            else:
+                run(self.reconnect())
             raise
 
     async def masters(self, keys: Sequence[str]) -> list[str]:

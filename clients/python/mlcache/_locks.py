@@ -81,7 +81,7 @@ def is_locked() -> bool:
     return bool(_holds) and any(hold.is_live() for hold in _own.get())
 
 
-def _any_held() -> bool:
+def any_held() -> bool:
     """Also forgets locks that were left to expire."""
     with _mutex:
         while _holds and not next(iter(_holds.values())).is_live():
@@ -108,7 +108,7 @@ class Floor:
         self.known = object(), ""
 
     async def applied_to(self, given: str | None, server: Server | None) -> str | None:
-        if not _holds or not _any_held():
+        if not _holds or not any_held():
             return given
         taken, (known_at, version) = Floor.last_taken, self.known
         if is_locked() or known_at is not taken:
@@ -191,7 +191,7 @@ class BaseLock:
         return None
 
     def _take(self, had: Hold) -> None:
-        _any_held()
+        any_held()
         now = time.monotonic()
         with _mutex:
             hold = self._hold = _holds.setdefault(self._key, had)
