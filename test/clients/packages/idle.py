@@ -39,6 +39,7 @@ class Balancer:
         self.flows: set[socket.socket] = set()
         self.forgotten: dict[socket.socket, str] = {}
         self.dropped: list[bytes] = []      # packets that have met silence
+        self.fatal = b""        # the answer to the next command with this word meets a reset
         for server in servers:
             self.ports[server.port] = port = sentinel.free_port()
             listener = socket.create_server(("127.0.0.1", port))
@@ -74,6 +75,8 @@ class Balancer:
                     self.dropped.append(data)
                 elif source is client:
                     server.sendall(data)
+                    if self.fatal and self.fatal in data:
+                        self.fatal, self.forgotten[client] = b"", "reset"
                 else:
                     client.sendall(self._with_own_ports(data))
         self.flows.remove(client)
@@ -228,6 +231,20 @@ class OneRedis(Idle, unittest.TestCase):
             "SELECT FROM mlcache.lock_holders('paused')").rowcount, "the releases")
         for agent in AGENTS.values():
             agent.end()
+
+    def test_a_read_that_times_out_leaves_a_connection_for_the_release(self) -> None:
+        self.server.execute_command("ACL", "SETUSER", "shop", "on", ">secret", "~*", "&*", "+@all")
+        address = f"redis://shop:secret@127.0.0.1:{self.server.port}"
+        with mlcache.Cache(address, self.session, mlcache.Options(timeout=2)) as cache:
+            until(lambda: cache.get("item:1") and cache.stats()["hits"])
+            with self.assertRaises(redis.RedisError), contextlib.ExitStack() as pause:
+                with cache.lock("reading", ttl=600):
+                    pause.callback(self.server.process.send_signal, signal.SIGCONT)
+                    self.server.process.send_signal(signal.SIGSTOP)
+                    with self.assertRaises(TimeoutError):
+                        cache._io.direct("TIME")
+        until(lambda: not self.session.execute(
+            "SELECT FROM mlcache.lock_holders('reading')").rowcount, "the release")
 
     @contextlib.contextmanager
     def forgotten_node(self, client: str, timeout: float, **driver: int):
@@ -422,6 +439,13 @@ class Cluster(Idle, unittest.TestCase):
         cls.balancer = Balancer(*nodes)
         cls.address = cls.balancer.ports[nodes[0].port]
         cls.begin(f"url 'redis://127.0.0.1:{nodes[0].port}', cluster 'true'")
+
+    def test_python_does_not_repeat_a_release(self) -> None:
+        client = redis.RedisCluster("127.0.0.1", self.address, socket_timeout=PATIENCE)
+        with client, mlcache.Cache(client, self.session) as cache:
+            with self.assertRaises(redis.ConnectionError), cache.lock("once", ttl=600):
+                self.balancer.fatal = b"mlc_unlock"
+        self.assertFalse(self.session.execute("SELECT FROM mlcache.lock_holders('once')").rowcount)
 
 
 def tearDownModule() -> None:
