@@ -219,11 +219,14 @@ is(left_after($update, sub { $t->without_relay(sub { $t->redis->command('DEL', '
 	'', 'a purge that spares the unconfirmed rule waits for the reader too');
 is($t->present(@logins), join(',', @logins), '...and leaves the logins');
 
-# The purge settles within the first half of this delay.
-limit('mlcache.delete_delays', "'1s'");
+limit('mlcache.delete_delays', "'10min'");
 $t->without_relay(sub { $t->redis->command('DEL', 'mlc:state:' . $t->ns) });
+$t->put('page:unchanged');
+
+# The purge settles within the first half of this delay.
+limit('mlcache.delete_delays', "'2s'");
 $t->quiesce;
-is($t->sql('SELECT purges FROM mlcache.stat_servers'), 2, '...and comes again without a late reader, since one may just have ended');
+is($t->present('page:unchanged'), '', '...and comes again without a late reader, since one may just have ended');
 limit('mlcache.delete_delays', 'DEFAULT');
 
 # ---------- a hot key ----------
