@@ -97,7 +97,7 @@ endif
 include $(PGXS)
 
 # These talk to a primary that cannot load mlcache.
-src/delivery/remote/login.o src/delivery/remote/stream.o: override CPPFLAGS += -I$(libpq_srcdir)
+src/delivery/remote/hosts.o src/delivery/remote/login.o src/delivery/remote/stream.o: override CPPFLAGS += -I$(libpq_srcdir)
 
 # Compared each time, since no timestamp shows that a file has left interface/.
 mlc_join = { echo '/* Generated from interface/ by the Makefile: do not edit. */'; \

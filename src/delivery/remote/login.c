@@ -26,6 +26,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "redis/server.h"
+#include "delivery/remote/hosts.h"
 #include "delivery/remote/login.h"
 #include "delivery/remote/upstream.h"
 #include "storage/latch.h"
@@ -282,20 +283,43 @@ is_wal_sender(MlcLogin *conn)
 	return has_answered;
 }
 
+/* Returns false if the attempt has neither succeeded nor failed within timeout ms. */
+static bool
+await_connection(MlcLogin *conn, int64 timeout)
+{
+	int64		deadline = mlc_clock_ms() + timeout;
+	PostgresPollingStatusType status = PQstatus(conn->pg) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
+
+	for (; status != PGRES_POLLING_OK && status != PGRES_POLLING_FAILED; status = PQconnectPoll(conn->pg))
+	{
+		if (!await_socket(conn, status == PGRES_POLLING_READING ? WL_SOCKET_READABLE : WL_SOCKET_WRITEABLE, deadline))
+			return false;
+	}
+	return true;
+}
+
 /* Returns NULL, or why the primary refuses. */
 static char *
 log_in(MlcLogin *conn, bool replication)
 {
-	int64		deadline = mlc_clock_ms() + PATIENCE;
-	PostgresPollingStatusType status = PQstatus(conn->pg) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
+	MlcHosts	hosts = mlc_hosts_of(conn->pg);
 
-	for (; status != PGRES_POLLING_OK; status = PQconnectPoll(conn->pg))
+	/*
+	 * PQconnectPoll() ignores connect_timeout, so each host gets a turn as
+	 * the first.
+	 */
+	bool		takes_turns = hosts.count > 1 && hosts.timeout > 0;
+
+	for (int turn = 1; !await_connection(conn, takes_turns ? Min(hosts.timeout, PATIENCE) : PATIENCE); turn++)
 	{
-		if (status == PGRES_POLLING_FAILED)
-			return pchomp(PQerrorMessage(conn->pg));
-		if (!await_socket(conn, status == PGRES_POLLING_READING ? WL_SOCKET_READABLE : WL_SOCKET_WRITEABLE, deadline))
+		if (!takes_turns)
 			raise_timeout();
+		if (turn == hosts.count)
+			return "no host has accepted the connection within connect_timeout";
+		conn->pg = mlc_hosts_start_with_next(conn->pg);
 	}
+	if (PQstatus(conn->pg) != CONNECTION_OK)
+		return pchomp(PQerrorMessage(conn->pg));
 	if (replication && !is_wal_sender(conn))
 		return "the connection leads to no WAL sender";
 	conn->is_pooled = !replication && is_behind_pooler(conn);
@@ -389,12 +413,12 @@ mlc_login_connect_as_caller(Oid serverid)
 void
 mlc_login_reconnect(MlcLogin *conn)
 {
-	bool		had_password = PQconnectionUsedPassword(conn->pg);
 	char	   *reason;
 
+	conn->had_password |= PQconnectionUsedPassword(conn->pg) != 0;
 	(void) PQresetStart(conn->pg);
 	reason = log_in(conn, false);
-	if (reason == NULL && had_password && !PQconnectionUsedPassword(conn->pg))
+	if (reason == NULL && conn->had_password && !PQconnectionUsedPassword(conn->pg))
 		reason = "it no longer asks for the password";
 	if (reason)
 		ereport(ERROR,

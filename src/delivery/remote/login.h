@@ -18,6 +18,7 @@ typedef struct MlcLogin
 	bool		is_pooled;		/* others may get the session after each
 								 * transaction */
 	bool		may_idle;		/* the primary is not to end it for that */
+	bool		had_password;	/* in an earlier session */
 	MemoryContextCallback closer;
 } MlcLogin;
 
