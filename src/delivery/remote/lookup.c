@@ -26,6 +26,8 @@
 /* A standby may have received half a record, whose rest an idle primary flushes within 15 s. */
 #define REPLAY_PATIENCE 20000	/* ms */
 #define TRIES 5
+#define RECONNECT_PATIENCE 30000	/* ms */
+#define RECONNECT_PAUSE 500		/* ms */
 #define REPLAY_PAUSE 50			/* ms */
 
 #define TABLE_FACTS \
@@ -82,6 +84,27 @@ run_query(void *arg)
 	query->rows = mlc_login_rows(query->table->conn);
 }
 
+static void
+try_reconnect(void *conn)
+{
+	mlc_login_reconnect(conn);
+}
+
+/* A restart or a failover takes some seconds. */
+static void
+reconnect(MlcLogin *conn)
+{
+	int64		deadline = mlc_clock_ms() + RECONNECT_PATIENCE;
+	ErrorData  *error;
+
+	while ((error = mlc_subxact_try_pure(try_reconnect, conn)) != NULL)
+	{
+		if (ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_CONNECTION_EXCEPTION || mlc_clock_ms() >= deadline)
+			ReThrowError(error);
+		mlc_process_nap(RECONNECT_PAUSE);
+	}
+}
+
 /* A standby cancels queries that are in the way of its replay, and a proxy may drop an idle connection. */
 static List *
 ask(const MlcRemoteTable *table, const char *text)
@@ -98,7 +121,7 @@ ask(const MlcRemoteTable *table, const char *text)
 			error->hint = pstrdup("A policy of row security may be the cause. Use a role with BYPASSRLS.");
 		if (tries == TRIES || (class != ERRCODE_TRANSACTION_ROLLBACK && class != ERRCODE_CONNECTION_EXCEPTION))
 			ReThrowError(error);
-		mlc_login_reconnect(table->conn);
+		reconnect(table->conn);
 	}
 	return query.rows;
 }
