@@ -25,10 +25,19 @@
 	" WHERE has_schema_privilege(typnamespace, 'USAGE') AND (typtype = 'e' OR typcategory = 'S' AND t.oid >= %d AND EXISTS (" \
 	"  SELECT FROM pg_operator WHERE (oprname, oprleft, oprright, oprnamespace) = ('=', t.oid, t.oid, typnamespace)))"
 
-/* A condition on an index's second column alone reads that index whole, which only its cost shows. */
+/* A scan without a condition, or one that costs far more than its rows. */
 #define WHOLE_SCAN \
 	"strict $.** ? (exists(@.\"Relation Name\") && (!exists(@.\"Index Cond\") && !exists(@.\"Recheck Cond\")" \
 	" || @.\"Total Cost\" > 2000 + 100 * @.\"Plan Rows\"))"
+
+/* Scans of more than about ten pages.  Below that are tiny indexes, and skip scans over a few values. */
+#define LONG_INDEX_SCANS "strict $.** ? (exists(@.\"Index Cond\") && @.\"Total Cost\" > 50)"
+
+/* Gives a row for each of those scans that has no condition on its B-tree's first column, and so reads all of it. */
+#define WHOLE_INDEX_SCANS \
+	"SELECT FROM json_array_elements(%s) scan WHERE NOT EXISTS (" \
+	" SELECT FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE relname = (scan ->> 'Index Name')::name AND (amname <> 'btree'" \
+	"  OR strpos(translate(scan ->> 'Index Cond', ')', ' '), translate('(' || pg_get_indexdef(c.oid, 1, false) || ' ', ')', ' ')) > 0))"
 
 char *
 mlc_remote_keys(const MlcFollowed *followed, const List *keys, int from, int to)
@@ -103,12 +112,25 @@ mlc_remote_condition(MlcLogin *conn, const MlcFollowed *followed, bool is_exact)
 	return condition->data;
 }
 
+/* Returns a JSON array of the nodes that a path finds. */
+static char *
+plan_nodes(const char *plan, const char *path)
+{
+	Datum		nodes = DirectFunctionCall4(jsonb_path_query_array,
+											DirectFunctionCall1(jsonb_in, CStringGetDatum(plan)),
+											DirectFunctionCall1(jsonpath_in, CStringGetDatum(path)),
+											DirectFunctionCall1(jsonb_in, CStringGetDatum("{}")), BoolGetDatum(true));
+
+	return DatumGetCString(DirectFunctionCall1(jsonb_out, nodes));
+}
+
 bool
 mlc_remote_is_indexed(MlcLogin *conn, const char *query)
 {
-	List	   *plan = linitial(mlc_login_ask(conn, psprintf("SET LOCAL enable_seqscan = off; EXPLAIN (FORMAT JSON) %s", query)));
+	List	   *row = linitial(mlc_login_ask(conn, psprintf("SET LOCAL enable_seqscan = off; EXPLAIN (FORMAT JSON) %s", query)));
+	const char *plan = linitial(row);
 
-	return !DatumGetBool(DirectFunctionCall2(jsonb_path_exists_opr,
-											 DirectFunctionCall1(jsonb_in, CStringGetDatum(linitial(plan))),
-											 DirectFunctionCall1(jsonpath_in, CStringGetDatum(WHOLE_SCAN))));
+	if (strcmp(plan_nodes(plan, WHOLE_SCAN), "[]") != 0)
+		return false;
+	return mlc_login_ask(conn, psprintf(WHOLE_INDEX_SCANS, quote_literal_cstr(plan_nodes(plan, LONG_INDEX_SCANS)))) == NIL;
 }
