@@ -52,6 +52,7 @@ typedef struct CompareCall
 	MlcRemoteTable *primary;	/* of a foreign table */
 	bool		is_sidecar;
 	int64		counts[MLC_VALUE_CLASSES];
+	int64		empty_lists;	/* among the fresh */
 } CompareCall;
 
 static const char *const class_names[MLC_VALUE_CLASSES] = {
@@ -132,6 +133,7 @@ report(void *arg, const MlcOutcome *outcome)
 	CompareCall *call = arg;
 
 	call->counts[outcome->class]++;
+	call->empty_lists += outcome->class == MLC_VALUE_FRESH && outcome->is_empty_list;
 	if (outcome->class == MLC_VALUE_ORPHAN)
 		put_row(call, outcome, NULL);
 	foreach_ptr(MlcFieldMatch, match, outcome->differences)
@@ -155,6 +157,8 @@ say_totals(const CompareCall *call)
 	}
 	message = psprintf("comparison with \"%s\": " INT64_FORMAT " keys%s", get_rel_name(call->walk.rule->relid), total, counts->data);
 	detail = total > 0 ? mlc_columns_left_out(call->comparison.columns) : NULL;
+	if (call->empty_lists > 0)
+		detail = psprintf("%s%sEmpty lists among the fresh values: " INT64_FORMAT ".", detail ? detail : "", detail ? " " : "", call->empty_lists);
 	last_totals = MemoryContextStrdup(TopMemoryContext, detail ? psprintf("%s\n%s", message, detail) : message);
 	if (former)
 		pfree(former);

@@ -204,7 +204,55 @@ $hold->quit;
 like($session->ask('SELECT mlcache.last_comparison();'), qr/1500 keys: 1350 fresh, \d\d stale, \d\d orphan, \d+ changed meanwhile$/,
 	'keys that expire during a long scan are found, and none counts as fresh');
 $session->quit;
+
+# Six keys of the scan's first page are suspects.  A writer gets to four before they are confirmed, and its deletions come late.
+my ($cursor, %first) = (0);
+
+while (keys %first < 6)
+{
+	($cursor, my $names) = @{ $t->redis->command('SCAN', $cursor, 'MATCH', 'van:*', 'COUNT', 10) };
+	$first{s/van://r} = 1 for @$names;
+}
+
+my ($untouched, $orphan, $written, $inserted, $stored, $deleted) = keys %first;
+my $confirmation = $t->hold('compare-before-confirm');
+
+$t->sql("TRUNCATE van; INSERT INTO van SELECT g, 4 FROM generate_series(1, 1500) g WHERE g NOT IN ($orphan, $inserted);"
+	  . " UPDATE van SET seats = 5 WHERE id IN ($untouched, $written, $stored, $deleted)");
+$session = MlcSession->new($t);
+$hold = $t->hold('compare-second-look');
+$session->ask("SET mlcache.fault_points = 'compare-before-confirm=wait,compare-second-look=wait,compare-pause=skip'; SET client_min_messages = error;");
+$session->begin("SELECT string_agg(key || ' ' || class, ', ' ORDER BY class) FROM mlcache.compare('van', 'van:{id}') \\gset\n");
+$t->wait_held('compare-before-confirm');
+$t->sql("UPDATE van SET seats = 6 WHERE id = $written; INSERT INTO van VALUES ($inserted, 6)");
+$t->redis->command('SET', "van:$stored", qq({"id": $stored, "seats": 3}));
+$t->redis->command('DEL', "van:$deleted");
+$confirmation->quit;
+$t->wait_held('compare-second-look');
 $t->redis->command('DEL', map { "van:$_" } 1 .. 1500);
+$hold->quit;
+is($session->ask(q{SELECT :'string_agg';}), "van:$orphan orphan, van:$untouched stale", 'a scan confirms only the suspects that no writer has touched');
+$session->quit;
+
+# ---------- another table's rows ----------
+
+$t->apply("CREATE TABLE login (id int PRIMARY KEY, token text UNIQUE, who int);"
+	  . " INSERT INTO login SELECT g, 't' || g, g + 100 FROM generate_series(1, 12) g;"
+	  . " SELECT mlcache.attach('login', 'login:{token}', action => 'delete')");
+$t->quiesce;
+for my $case (
+	[ 'users under their tokens', 12, '"name": "Ann"', '12 not comparable', qr/: 12 not comparable/ ],
+	[ 'a few of them', 3, '"name": "Ann"', '3 differs', qr/: 3 not comparable/ ],
+	[ 'rows that all have new ids', 12, '"who": 1', '12 differs', qr/: 12 stale/ ])
+{
+	my ($name, $count, $field, $compared, $audited) = @$case;
+
+	$t->redis->command('MSET', map { ("login:t$_", qq({"id": ${\ ($_ + 100)}, "token": "t$_", $field})) } 1 .. $count);
+	like($t->messages("SELECT mlcache.compare('login', 'login:{token}')"), qr/keys: $compared$/m, "$name: $compared");
+	like($t->messages("SELECT mlcache.audit('login')"), $audited, '...and in an audit');
+	$t->redis->command('DEL', map { "login:t$_" } 1 .. $count);
+}
+$t->apply("SELECT mlcache.detach('login')");
 
 # ---------- audit() ----------
 

@@ -234,7 +234,7 @@ has_match(List *matches, const MlcFieldMatch *match)
 {
 	foreach_ptr(MlcFieldMatch, other, matches)
 	{
-		if (other->ballot == match->ballot && other->is_equal == match->is_equal &&
+		if (other->ballot == match->ballot && other->is_equal == match->is_equal && other->may_be_foreign == match->may_be_foreign &&
 			other->may_be_stale == match->may_be_stale && other->may_be_rounded == match->may_be_rounded)
 			return true;
 	}
@@ -405,6 +405,7 @@ mlc_comparison_confirm(MlcComparison *comparison)
 			comparison->catch_up = NULL;
 			return;
 		}
+		MLC_FAULT("compare-before-confirm");
 		go_through(comparison, comparison->waiting, confirm);
 		tuplestore_clear(comparison->waiting);
 	}

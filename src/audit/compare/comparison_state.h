@@ -30,6 +30,7 @@ typedef struct MlcOutcome
 {
 	const MlcCopy *copy;
 	MlcValueClass class;
+	bool		is_empty_list;	/* fresh, but no field was compared */
 	List	   *differences;	/* of MlcFieldMatch, one for each column */
 	const char *stale_field;	/* under DIFFERS, a plain one that may be
 								 * stale */

@@ -265,8 +265,11 @@ typedef struct ObjectSearch
  * Otherwise it may be an association.  Returns whether the search is over.
  */
 static bool
-take_other_row(ObjectSearch *search, const MlcValuePart *part, const ObjectIdentity *identity, bool is_whole)
+take_other_row(ObjectSearch *search, const MlcValuePart *part, List *fields, const ObjectIdentity *identity)
 {
+	bool		is_whole = mlc_columns_are_most(search->columns, fields);
+	bool		has_all_columns = list_length(fields) == search->columns->count;
+	bool		has_only_columns = JsonContainerSize(part->container) == (uint32) list_length(fields);
 	MemoryContext old;
 
 	if (!identity->is_this_key && (!is_whole || part->in_list || search->other_row))
@@ -274,6 +277,7 @@ take_other_row(ObjectSearch *search, const MlcValuePart *part, const ObjectIdent
 	old = MemoryContextSwitchTo(search->context);
 	search->other_row = mlc_object_new_match(identity->other_row, part->place);
 	search->other_row->may_be_stale = is_whole && !identity->is_other_key;
+	search->other_row->may_be_foreign = !has_all_columns && !(is_whole && has_only_columns);
 	if (identity->is_this_key)
 		search->found = mlc_object_begin(search->columns);
 	MemoryContextSwitchTo(old);
@@ -291,7 +295,7 @@ take_object(ObjectSearch *search, const MlcValuePart *part, List *fields)
 	MemoryContext old;
 
 	if (identity.other_row)
-		return take_other_row(search, part, &identity, is_whole);
+		return take_other_row(search, part, fields, &identity);
 
 	/* An object in a list must show that it is this row. */
 	if (part->in_list && !identity.is_this_row)

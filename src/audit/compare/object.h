@@ -24,6 +24,7 @@ typedef struct MlcFieldMatch
 	bool		is_equal;
 	bool		may_be_stale;	/* stale if the vote trusts the field */
 	bool		may_be_rounded; /* an id that has no row */
+	bool		may_be_foreign; /* the id of what may be another table's row */
 } MlcFieldMatch;
 
 /* What a value, or one of its objects, has of rows. */

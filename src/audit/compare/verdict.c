@@ -200,9 +200,16 @@ mlc_verdict_class(const MlcComparison *comparison, MlcValueLook *look, bool is_f
 	const MlcRowColumns *columns = comparison->columns;
 	MlcOutcome *outcome = &look->outcome;
 	const MlcFieldMatch *proof = is_first ? NULL : mlc_vote_stale_field(comparison->votes, look->object.matches);
-	bool		was_found = look->plain == MLC_VERDICT_FRESH;
 	bool		is_complete = !look->object.is_incomplete;
+	bool		was_found;
 
+	/* The plain fields of another table's row prove nothing. */
+	if (!is_first && look->object.matches != NIL && mlc_vote_seems_foreign(comparison->votes, linitial(look->object.matches)))
+	{
+		look->plain = MLC_VERDICT_NOTHING;
+		look->plain_field = NULL;
+	}
+	was_found = look->plain == MLC_VERDICT_FRESH;
 	outcome->stale_field = look->plain_field;
 	if (proof)
 		add_difference(outcome, unconstify(MlcFieldMatch *, proof));
@@ -247,7 +254,10 @@ mlc_verdict_judge(const MlcComparison *comparison, MlcValueLook *look, bool is_f
 	else if (has_no_row && is_orphan(comparison, look))
 		look->outcome.class = MLC_VALUE_ORPHAN;
 	else if (has_no_row && JB_ROOT_IS_ARRAY(look->value) && JB_ROOT_COUNT(look->value) == 0)
+	{
 		look->outcome.class = MLC_VALUE_FRESH;
+		look->outcome.is_empty_list = true;
+	}
 	else
 	{
 		finish_look(comparison, look);

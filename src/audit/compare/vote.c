@@ -19,6 +19,7 @@
 #define LEAST_PERCENT 80
 #define LEAST_PERCENT_ALIKE 20	/* of members, for a list to be reported */
 #define LEAST_PERCENT_SAME 50	/* of members, for a list to be stale */
+#define LEAST_FOREIGN 10		/* values, to be taken for another table's */
 #define FIRST_BALLOTS 64
 #define MOST_BALLOTS 100000		/* the names that lead to a row may be data */
 
@@ -82,8 +83,18 @@ mlc_vote_cast_member(HTAB *votes, uint64 list, MlcLikeness likeness)
 }
 
 bool
+mlc_vote_seems_foreign(HTAB *votes, const MlcFieldMatch *match)
+{
+	return match->may_be_foreign && !has_share(votes, match->ballot, 1, LEAST_PERCENT_ALIKE);
+}
+
+bool
 mlc_vote_says_nothing(HTAB *votes, const MlcFieldMatch *match)
 {
+	/* A few values may all be old rows of their keys. */
+	if (mlc_vote_seems_foreign(votes, match) && mlc_vote_of(votes, match).compared >= LEAST_FOREIGN)
+		return true;
+
 	/* If rounding loses digits, most ids have no row. */
 	if (match->may_be_rounded && !has_share(votes, match->ballot, 1, LEAST_PERCENT))
 		return true;

@@ -31,7 +31,10 @@ extern uint64 mlc_vote_list_ballot(uint64 place);
 /* For a member whose primary key has a row. */
 extern void mlc_vote_cast_member(HTAB *votes, uint64 list, MlcLikeness likeness);
 
-/* Is it of a member whose list seems to hold the rows of another table, or ids that are rounded? */
+/* Is it the id of an object that is unlike the table's rows, where hardly any value has the right id? */
+extern bool mlc_vote_seems_foreign(HTAB *votes, const MlcFieldMatch *match);
+
+/* Do the values or lists at its place seem to hold the rows of another table, or ids that are rounded? */
 extern bool mlc_vote_says_nothing(HTAB *votes, const MlcFieldMatch *match);
 
 /* Returns the first MlcFieldMatch that shows its value to be stale, or NULL. */
