@@ -55,28 +55,32 @@ CREATE FUNCTION sidecar.total(class text) RETURNS bigint
 RETURN coalesce(substring(split_part(mlcache.last_comparison(), E'\n', 1) FROM '(\d+) ' || class || '[^"]*$')::bigint, 0);
 
 -- One line for each class and field, with up to five keys.
-CREATE FUNCTION sidecar.differences(shows_orphans boolean) RETURNS text
+CREATE FUNCTION sidecar.differences(shows_keys boolean) RETURNS text
 RETURN (
     SELECT string_agg(text, E'\n' ORDER BY class DESC, keys DESC, text) FROM (
         SELECT class, count(DISTINCT key) AS keys,
                concat(CASE class WHEN 'orphan' THEN 'no row' ELSE concat(class, ' in ' || field) END, ': ', count(DISTINCT key),
                       ' (the field is right in ' || max(equal) || ' of ' || max(compared) || ')',
-                      CASE WHEN class <> 'orphan' OR shows_orphans THEN ', such as ' ||
+                      CASE WHEN shows_keys THEN ', such as ' ||
                           regexp_replace(array_to_string((array_agg(DISTINCT key))[:5], ' '), '[[:cntrl:]]', '?', 'g') END) AS text
         FROM sidecar.difference GROUP BY class, field) each);
 
--- A text in a template matches anything, so a key without a row may be somebody's session.
+-- A text or a UUID in a key may be the token of somebody's session, whether or not it has a row.
 CREATE FUNCTION sidecar.may_match_sessions(relation regclass, template text) RETURNS boolean
 RETURN EXISTS (SELECT FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
-               WHERE attrelid = relation AND typcategory = 'S' AND strpos(template, '{' || attname || '}') > 0);
+               WHERE attrelid = relation AND (typcategory = 'S' OR t.oid = 'uuid'::regtype)
+                 AND strpos(template, '{' || attname || '}') > 0);
 
 CREATE FUNCTION sidecar.judge(line sidecar.line, decoder_input int, decoder_output int, OUT status int, OUT report text)
 LANGUAGE plpgsql AS $$
 DECLARE
     relation regclass := sidecar.import_whole(line);
+    shows_keys boolean := line.is_confirmed OR NOT sidecar.may_match_sessions(relation, line.template);
     stale bigint;
+    empty bigint;                       -- lists, which are fresh without a field that was compared
     judged bigint;
     unjudged bigint;
+    changed bigint;
 BEGIN
     TRUNCATE sidecar.difference;
     INSERT INTO sidecar.difference
@@ -88,16 +92,19 @@ BEGIN
         RETURN;
     END IF;
     stale := sidecar.total('stale');
-    judged := sidecar.total('fresh') + stale + sidecar.total('differs');
+    empty := coalesce(substring(mlcache.last_comparison() FROM 'Empty lists among the fresh values: (\d+)\.$')::bigint, 0);
+    changed := sidecar.total('changed');
+    judged := sidecar.total('fresh') - empty + stale + sidecar.total('differs');
     unjudged := sidecar.total('not comparable');
-    status := CASE WHEN judged = 0 OR judged < unjudged THEN 2 WHEN EXISTS (SELECT FROM sidecar.difference) THEN 1 ELSE 0 END;
+    status := CASE WHEN judged = 0 OR judged < unjudged + changed THEN 2 WHEN EXISTS (SELECT FROM sidecar.difference) THEN 1 ELSE 0 END;
     report := concat_ws(E'\n',
         concat_ws(', ', format('%s keys: %s fresh', sidecar.total('keys'), sidecar.total('fresh')),
-                  concat(stale, ' stale', ' (' || CASE WHEN unjudged > 0 THEN 'at least ' ELSE '' END ||
-                                           round(100.0 * nullif(stale, 0) / nullif(judged + unjudged, 0), 2) || ' %)'),
+                  concat(stale, ' stale', ' (' || CASE WHEN unjudged + changed > 0 THEN 'at least ' ELSE '' END ||
+                                           round(100.0 * nullif(stale, 0) / nullif(judged + empty + unjudged + changed, 0), 2) || ' %)'),
                   nullif(sidecar.total('differs'), 0) || ' differing', nullif(sidecar.total('orphan'), 0) || ' without a row',
-                  nullif(unjudged, 0) || ' not comparable', nullif(sidecar.total('changed'), 0) || ' changed meanwhile'),
-        sidecar.differences(line.is_confirmed OR NOT sidecar.may_match_sessions(relation, line.template)),
+                  nullif(unjudged, 0) || ' not comparable', nullif(changed, 0) || ' changed meanwhile'),
+        sidecar.differences(shows_keys),
+        CASE WHEN NOT shows_keys AND EXISTS (SELECT FROM sidecar.difference) THEN 'Keys may hold the tokens of sessions, so only a line that ends with "confirmed" shows them.' END,
         substring(mlcache.last_comparison() FROM '\n(.*)'),
         CASE WHEN judged < unjudged THEN 'Most were not compared, or not in full. That takes fields with the names and values of the columns, and rows that this role may see.' END,
         CASE WHEN judged = 0 AND unjudged > 0 AND decoder_input IS NULL THEN 'For values that are neither JSON nor hashes, name a decoder.' END);
@@ -113,14 +120,21 @@ DECLARE
     hint text;
 BEGIN
     CALL sidecar.speak_of(line_number);
-    BEGIN
-        IF line.relation IS NOT NULL THEN
-            SELECT * INTO status, report FROM sidecar.judge(line, decoder_input, decoder_output);
-        END IF;
-    EXCEPTION WHEN OTHERS OR query_canceled THEN
-        GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
-        report := 'not compared: ' || sidecar.explain(SQLERRM, regexp_replace(detail, '\s+', ' ', 'g'), CASE WHEN hint !~ 'check_setup' THEN hint END);
-    END;
+    FOR try IN 1 .. 2 LOOP
+        BEGIN
+            IF line.relation IS NOT NULL THEN
+                SELECT * INTO status, report FROM sidecar.judge(line, decoder_input, decoder_output);
+            END IF;
+            EXIT;
+        EXCEPTION WHEN OTHERS OR query_canceled THEN
+            GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+            report := 'not compared: ' || sidecar.explain(SQLERRM, regexp_replace(detail, '\s+', ' ', 'g'), CASE WHEN hint !~ 'check_setup' THEN hint END);
+
+            -- A Redis that has restarted knows no cursor, so the line begins again.
+            EXIT WHEN try = 2 OR SQLSTATE <> '08006' OR SQLERRM NOT LIKE 'could not read from Redis%';
+            PERFORM pg_sleep(2);
+        END;
+    END LOOP;
     INSERT INTO sidecar.outcome
     VALUES (line_number, status, concat('line ', line_number, ':', ' ' || line.relation, ' ' || line.template, replace(E'\n' || report, E'\n', E'\n  ')));
 END $$;

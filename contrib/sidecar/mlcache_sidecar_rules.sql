@@ -85,6 +85,8 @@ CREATE FUNCTION sidecar.explain(message text, detail text, hint text) RETURNS te
 RETURN concat_ws(' ', rtrim(message, '.') || '.', nullif(rtrim(detail, '. '), '') || '.', CASE
     WHEN hint ~ 'confirm_template|mlcache\.confirm\(' THEN
         'Row security may hide rows. If all keys that match may be deleted, end the rule''s line with "confirmed".'
+    WHEN hint ~ 'made anew.*take_over' THEN
+        'Check MLCACHE_REDIS_URL. If the cluster was made anew, stop the old one and run: mlcache-sidecar psql -c "SELECT mlcache.take_over(''redis'')"'
     WHEN hint ~ 'SERVER redis' THEN 'Correct this in MLCACHE_REDIS_URL, with an option written as in ?cluster=true: ' || hint
     ELSE nullif(hint, '') END);
 

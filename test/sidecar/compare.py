@@ -6,6 +6,7 @@ import os
 import pathlib
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import unittest
@@ -121,7 +122,7 @@ class Compare(unittest.TestCase):
             CREATE TABLE member (mail types.citext PRIMARY KEY, visits int, pin int);
             INSERT INTO member VALUES ('A@x', 1, 1), ('b@x', 1, 1);
             CREATE TABLE stock (shop int, item int, n int, PRIMARY KEY (shop, item));
-            INSERT INTO stock SELECT g, g, 1 FROM generate_series(1, 200000) g; ANALYZE stock;
+            INSERT INTO stock SELECT g, g, 1 FROM generate_series(1, 20000) g; ANALYZE stock;
             CREATE TABLE hidden (id int PRIMARY KEY, n int); INSERT INTO hidden VALUES (1, 1);
             ALTER TABLE hidden ENABLE ROW LEVEL SECURITY;
             CREATE POLICY other ON hidden USING (n = 2);
@@ -136,13 +137,15 @@ class Compare(unittest.TestCase):
         )
         store("plan:{name}", 'SELECT * FROM "Plan"')
         store("member:{mail}", "SELECT * FROM member")
+        store("mail:{mail}", "SELECT * FROM member")
         store("hidden:{id}", "SELECT * FROM hidden")
         self.plant("offer:{id}", 20)
         cache.mset({"plan:session9f": "{}", "item:1": "{}", "name:x": "{}", "pickle:1": b"\x80"})
         primary.sql("UPDATE member SET visits = 2 WHERE mail = 'A@x'")
         expected = {
             '"Plan" plan:{name}': r"1 fresh, 0 stale, 1 without a row\n  no row: 1\n",
-            "member member:{mail}": r"differs in visits: 1 .*member:A@x\n.*never compared: pin",
+            "member member:{mail}": r"differs in visits: 1 .*\)\n.*tokens.*\n.*never compared: pin",
+            "member mail:{mail} confirmed": r"differs in visits: 1 .*mail:A@x\n",
             "offer offer:{id}": r"18 fresh, 2 stale",
             "hidden hidden:{id}": r"1 not comparable",
             "guarded hidden:{id}": r"not compared: .*BYPASSRLS",
@@ -177,6 +180,15 @@ class Compare(unittest.TestCase):
         self.assertRegex(report, r"(?s)9 fresh, 1 stale.*as hall:3\n.*0 fresh, 1 stale.*as seats\n")
         self.assertRegex(report, r"stale in price: 1 .*\n  differs in name: 1 ")
 
+    def test_empty_lists_prove_nothing(self):
+        primary.sql(
+            """CREATE TABLE part (who int, role text, PRIMARY KEY (who, role));
+            INSERT INTO part VALUES (1, 'staff'); GRANT SELECT ON part TO reader"""
+        )
+        cache.mset({"roles:1": '["staff", "admin"]', "roles:2": "[]", "roles:3": "[]"})
+        status, report = compare("part roles:{who}")
+        self.assertEqual((status, "Empty lists among the fresh values: 2." in report), (2, True))
+
     def decode(self, before_second_look, **options):
         self.plant(count=20)
         cache.mset({key: cache.get(key)[::-1] for key in cache.keys()})
@@ -201,6 +213,34 @@ class Compare(unittest.TestCase):
             f" {PATIENCE}000) FROM pg_stat_activity WHERE usename = %s', ['reader'])"
         )
         self.assertRegex(self.decode(ending)[1], "18 fresh, 2 stale")
+
+    def test_primary_that_refuses_for_a_while(self):
+        self.addCleanup(primary.sql, "ALTER ROLE reader LOGIN", user="postgres")
+        ending = (
+            f"import psycopg2; c = psycopg2.connect('host={primary.dir} port={primary.port}"
+            " dbname=shop user=postgres'); c.cursor().execute('ALTER ROLE reader NOLOGIN; COMMIT;"
+            f" SELECT pg_terminate_backend(pid, {PATIENCE}000) FROM pg_stat_activity"
+            " WHERE usename = %s', ['reader'])"
+        )
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            run = pool.submit(self.decode, ending)
+            until(lambda: "not permitted to log in" in primary.log.read_text(), "a refusal")
+            primary.sql("ALTER ROLE reader LOGIN", user="postgres")
+            self.assertRegex(run.result()[1], "18 fresh, 2 stale")
+
+    def test_lost_connection_to_redis(self):
+        self.plant(count=200)
+        cache.mset({key: cache.get(key)[::-1] for key in cache.keys()})
+        decoder = [sys.executable, "-c", DECODER, "cache.client_kill_filter(user='reader')"]
+        self.assertRegex(compare("product shop:product/{id}", *decoder)[1], "198 fresh, 2 stale")
+
+    def test_first_host_says_nothing(self):
+        self.plant(count=20)
+        with socket.create_server((primary.host, 0)) as silent:
+            hosts = f"{primary.host}:{silent.getsockname()[1]},{primary.host}:{primary.port}"
+            password = urllib.parse.quote(PASSWORD, safe="")
+            url = f"postgres://cache:{password}@{hosts}/shop?connect_timeout=4"
+            self.assertRegex(compare("product shop:product/{id}", url=url)[1], "18 fresh, 2 stale")
 
     def test_share_counts_values_that_were_not_compared(self):
         self.plant(count=20)
