@@ -252,7 +252,6 @@ for my $case (
 	like($t->messages("SELECT mlcache.audit('login')"), $audited, '...and in an audit');
 	$t->redis->command('DEL', map { "login:t$_" } 1 .. $count);
 }
-$t->apply("SELECT mlcache.detach('login')");
 
 # ---------- audit() ----------
 
