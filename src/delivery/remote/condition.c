@@ -129,8 +129,9 @@ mlc_remote_is_indexed(MlcLogin *conn, const char *query)
 {
 	List	   *row = linitial(mlc_login_ask(conn, psprintf("SET LOCAL enable_seqscan = off; EXPLAIN (FORMAT JSON) %s", query)));
 	const char *plan = linitial(row);
+	const char *scans = plan_nodes(plan, LONG_INDEX_SCANS);
 
 	if (strcmp(plan_nodes(plan, WHOLE_SCAN), "[]") != 0)
 		return false;
-	return mlc_login_ask(conn, psprintf(WHOLE_INDEX_SCANS, quote_literal_cstr(plan_nodes(plan, LONG_INDEX_SCANS)))) == NIL;
+	return strcmp(scans, "[]") == 0 || mlc_login_ask(conn, psprintf(WHOLE_INDEX_SCANS, quote_literal_cstr(scans))) == NIL;
 }

@@ -84,6 +84,14 @@ run_query(void *arg)
 	query->rows = mlc_login_rows(query->table->conn);
 }
 
+static bool
+may_pass(const ErrorData *error)
+{
+	int			class = ERRCODE_TO_CATEGORY(error->sqlerrcode);
+
+	return class == ERRCODE_TRANSACTION_ROLLBACK || class == ERRCODE_CONNECTION_EXCEPTION;
+}
+
 static void
 try_reconnect(void *conn)
 {
@@ -99,7 +107,7 @@ reconnect(MlcLogin *conn)
 
 	while ((error = mlc_subxact_try_pure(try_reconnect, conn)) != NULL)
 	{
-		if (ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_CONNECTION_EXCEPTION || mlc_clock_ms() >= deadline)
+		if (!may_pass(error) || mlc_clock_ms() >= deadline)
 			ReThrowError(error);
 		mlc_process_nap(RECONNECT_PAUSE);
 	}
@@ -119,7 +127,7 @@ ask(const MlcRemoteTable *table, const char *text)
 		/* Functions in a policy may count on the role's search_path. */
 		if (table->hides_rows && class == ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION)
 			error->hint = pstrdup("A policy of row security may be the cause. Use a role with BYPASSRLS.");
-		if (tries == TRIES || (class != ERRCODE_TRANSACTION_ROLLBACK && class != ERRCODE_CONNECTION_EXCEPTION))
+		if (tries == TRIES || !may_pass(error))
 			ReThrowError(error);
 		reconnect(table->conn);
 	}
