@@ -118,16 +118,20 @@ static List *
 ask(const MlcRemoteTable *table, const char *text)
 {
 	LookupQuery query = {.table = table,.text = text};
+	int64		deadline = mlc_clock_ms() + RECONNECT_PATIENCE;
 	ErrorData  *error;
 
 	for (int tries = 1; (error = mlc_subxact_try_pure(run_query, &query)) != NULL; tries++)
 	{
 		int			class = ERRCODE_TO_CATEGORY(error->sqlerrcode);
 
+		/* A standby that lags may cancel a query many times in a row. */
+		bool		is_early_conflict = class == ERRCODE_TRANSACTION_ROLLBACK && mlc_clock_ms() < deadline;
+
 		/* Functions in a policy may count on the role's search_path. */
 		if (table->hides_rows && class == ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION)
 			error->hint = pstrdup("A policy of row security may be the cause. Use a role with BYPASSRLS.");
-		if (tries == TRIES || !may_pass(error))
+		if ((tries >= TRIES && !is_early_conflict) || !may_pass(error))
 			ReThrowError(error);
 		reconnect(table->conn);
 	}
