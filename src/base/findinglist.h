@@ -293,7 +293,7 @@ MLC_FINDING(STANDBY_IGNORED, "standby not waited for", RULES, WARNING, ALERT, 60
 			"Within the last minute, a standby has fallen [too far behind](guarantees.md#the-action-delete) "
 			"for the action `delete`.")
 MLC_FINDING(DELETED_EARLY, "deleted early", RULES, WARNING, ALERT, 60,
-			"Deletions had [no room to wait](guarantees.md#the-action-delete) for a standby or an older "
+			"Deletions [could not wait](guarantees.md#the-action-delete) for a standby or an older "
 			"transaction.")
 
 #undef MLC_FINDING
