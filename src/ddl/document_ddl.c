@@ -38,6 +38,7 @@
 #include "catalog/pg_ts_dict.h"
 #include "catalog/pg_type.h"
 #include "commands/dbcommands.h"
+#include "commands/extension.h"
 #include "ddl/carrier.h"
 #include "ddl/detach_hint.h"
 #include "ddl/document.h"
@@ -53,6 +54,7 @@
 #include "rule/mention.h"
 #include "rule/settings.h"
 #include "rule/spi.h"
+#include "rule/unconfirmed.h"
 #include "rule/uses.h"
 #include "rule/written.h"
 #include "storage/lmgr.h"
@@ -84,6 +86,7 @@ typedef struct DdlChange
 	bool		migrates;		/* it is on tables, or drops: never refused */
 	bool		only_keys;		/* it adds constraints, and no more */
 	bool		only_names;		/* it concerns no text but one that has a name */
+	bool		updates_us;		/* it is mlcache's update, or a part of it */
 	bool		repairs;		/* it is no DDL: look at every document */
 	bool		may_lock;		/* it runs as work of ddl/locks.c, and may
 								 * lock writers out */
@@ -665,6 +668,43 @@ find_candidates(const DdlChange *change)
 }
 
 static void
+repair_document(void *rule)
+{
+	DdlChange	change = {.owners = true,.repairs = true,.may_lock = true};
+
+	follow_document(rule, &change, NULL);
+}
+
+/* Where the rows of the document's rules lie.  The relay purges a rule whose row changes. */
+static char *
+rule_rows(const MlcRule *rule)
+{
+	List	   *rows = mlc_spi_run(psprintf("SELECT concat(array_agg(r.ctid ORDER BY r.id)) FROM mlcache.document d"
+											" JOIN mlcache.rule r ON r.id = ANY (d.source_rules || d.rule) WHERE d.rule = %d", rule->id));
+
+	return ((char **) linitial(rows))[0];
+}
+
+/*
+ * The keys that match may be the application's own data.  Our update changes no row and no query,
+ * so it only repairs the document, once.  That purges it only if the analysis comes out otherwise.
+ */
+static void
+follow_unconfirmed(MlcRule *rule, const DdlChange *change)
+{
+	char	   *before = rule_rows(rule);
+
+	if (!change->updates_us)
+		follow_document(rule, change, NULL);
+	else if (!creating_extension)
+		mlc_locks_run(repair_document, rule);
+	if (strcmp(before, rule_rows(rule)) != 0)
+		ereport(WARNING,
+				(errmsg("this command deletes all keys that match '%s', although that rule is not confirmed", rule->key),
+				 errhint("To keep them, roll back if you still can, and call mlcache.detach_query() first.")));
+}
+
+static void
 follow_change(const DdlChange *change)
 {
 	foreach_ptr(MlcRule, rule, mlc_rule_orphaned_documents())
@@ -673,7 +713,23 @@ follow_change(const DdlChange *change)
 		mlc_document_forget(rule);
 	}
 	foreach_ptr(MlcRule, rule, find_candidates(change))
-		follow_document(rule, change, NULL);
+	{
+		/* Nobody expects such a command to concern this query. */
+		bool		is_general = change->anything || change->updates_us;
+
+		if (is_general && mlc_unconfirmed_servers(rule->id) != NIL)
+			follow_unconfirmed(rule, change);
+		else
+			follow_document(rule, change, NULL);
+	}
+}
+
+static bool
+is_our_update(Node *stmt)
+{
+	if (creating_extension)
+		return CurrentExtensionObject == get_extension_oid("mlcache", true);
+	return IsA(stmt, AlterExtensionStmt) && strcmp(((AlterExtensionStmt *) stmt)->extname, "mlcache") == 0;
 }
 
 void
@@ -683,6 +739,7 @@ mlc_document_on_ddl(EventTriggerData *event)
 
 	if (!OidIsValid(mlc_spi_document_relid()) || !read_change(event, &change))
 		return;
+	change.updates_us = is_our_update(event->parsetree);
 
 	/*
 	 * A query that is being attached must see this change, or be seen here.

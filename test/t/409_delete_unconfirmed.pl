@@ -260,6 +260,30 @@ like($t->messages($schema), $held, 'a rule that comes with a schema is checked')
 $t->wait_for('the first purge', sub { $t->present('talk:1') eq '' });
 is(logins(), $all, '...and leaves them');
 
+# The update's script replaces a function that a view uses, and twice() might read that view.
+$t->sql('DROP EXTENSION mlcache CASCADE');
+$t->wait_for('the state to go', sub { !$redis->command('EXISTS', 'mlc:state:two') });
+$redis->command('SELECT', 0);
+$t->wait_for('the other state to go', sub { !has_state() });
+$t->put(@logins);
+like($t->messages(<<"SQL"), $held, 'a query of the last release is unconfirmed');
+CREATE EXTENSION mlcache VERSION '1.8';
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $redis->url ]}');
+CREATE TABLE cart (id int PRIMARY KEY, session int);
+CREATE VIEW applied AS SELECT mlcache.wait_applied(mlcache.last_commit_version());
+CREATE FUNCTION twice(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN 2 * n; END';
+SELECT mlcache.attach_query('session:{s}', 'SELECT twice(id) FROM cart WHERE session = {s}', 'delete', reads => '{}');
+SQL
+$t->wait_armed;
+is($t->messages('ALTER EXTENSION mlcache UPDATE'), '', 'the update has nothing to say');
+$t->put('session:1');
+$t->sql('INSERT INTO cart VALUES (1, 1)');
+$t->wait_for('a row to delete its key', sub { $t->present('session:1') eq '' });
+is($t->present(@logins), $all, '...and leaves the other keys');
+like($t->messages('CREATE SCHEMA old; ALTER SCHEMA old RENAME TO older'),
+	qr/WARNING:  this command deletes all keys that match 'session:\{s\}'/, 'DDL that concerns all queries warns');
+$t->ok_soon(sub { $t->present(@logins) eq '' }, '...since it purges');
+
 $t->stop;
 
 done_testing();
