@@ -43,12 +43,14 @@
 #include "ddl/firing.h"
 #include "ddl/grant.h"
 #include "ddl/holder.h"
+#include "ddl/locks.h"
 #include "ddl/obstacles.h"
 #include "ddl/rule_ddl.h"
 #include "ddl/table_ddl.h"
 #include "miscadmin.h"
 #include "rule/ended.h"
 #include "rule/rule.h"
+#include "rule/spi.h"
 #include "rule/written.h"
 #include "storage/lmgr.h"
 #include "utils/lsyscache.h"
@@ -122,6 +124,29 @@ is_capture_trigger(CreateTrigStmt *stmt)
 }
 
 /*
+ * What monitoring reads and the scripts lock exclusively, with the last release whose script does.
+ * Readers take these in any order, so the update must not hold one while it waits for another.
+ */
+#define ALTERED_RELATIONS \
+	"SELECT c.oid FROM (VALUES ('rules', '{1,9}'), ('rule_entries', '{1,9}'), ('attached_table', '{1,9}')," \
+	"    ('documents', '{1,8}'), ('document_sources', '{1,8}'), ('merge_rules', '{1,8}'), ('stat_rules', '{1,8}')," \
+	"    ('dropped_query', '{1,8}'), ('stat_results', '{1,5}'), ('stat_result_totals', '{1,5}')," \
+	"    ('result_payoff', '{1,5}')) a (name, release)" \
+	"  JOIN pg_class c ON c.relname = a.name AND c.relnamespace = 'mlcache'::regnamespace" \
+	"  JOIN pg_extension e ON e.extname = 'mlcache'" \
+	" WHERE string_to_array(e.extversion, '.')::int[] < a.release::int[]"
+
+static void
+lock_altered_relations(void)
+{
+	List	   *locks = NIL;
+
+	foreach_ptr(void, row, mlc_spi_run(ALTERED_RELATIONS))
+		locks = mlc_locks_add(locks, atooid(((char **) row)[0]), AccessExclusiveLock);
+	mlc_locks_need(locks);
+}
+
+/*
  * The update scripts lock our tables in another order than the flusher does.  Each of its
  * transactions locks the extension first, so the same lock keeps the two from a deadlock.
  */
@@ -135,8 +160,10 @@ before_update(void)
 		return;
 
 	/* Anybody else is about to be refused, and must not hold up the flusher. */
-	if (OidIsValid(extension) && superuser())
-		LockDatabaseObject(ExtensionRelationId, extension, 0, AccessExclusiveLock);
+	if (!OidIsValid(extension) || !superuser())
+		return;
+	LockDatabaseObject(ExtensionRelationId, extension, 0, AccessExclusiveLock);
+	lock_altered_relations();
 }
 
 PlannedStmt *

@@ -1,4 +1,5 @@
-# ALTER EXTENSION UPDATE does not deadlock with a flusher that works between two of its scripts.
+# ALTER EXTENSION UPDATE does not deadlock with a flusher that works between two of its scripts,
+# nor with monitoring that reads several relations in one transaction.
 use strict;
 use warnings;
 use FindBin;
@@ -46,5 +47,34 @@ sub deadlocks
 $t->set_fault('flusher-before-prune=wait');
 is(deadlocks(''), 0, 'the flusher waits for the whole update');
 is(deadlocks('update-lock=skip'), 1, '... and without update-lock the two deadlock');
+
+# The monitor reads one of the relations that the update locks, and the others once that waits.
+$t->clear_fault;
+for my $release ('1.7', '1.8')
+{
+	my ($admin, $monitor) = map { MlcSession->new($t) } 1, 2;
+
+	$t->sql("CREATE EXTENSION mlcache VERSION '$release'");
+	my @locked = split /\n/, $t->sql(q{BEGIN;
+		CREATE TEMP TABLE old AS SELECT oid FROM pg_class WHERE relnamespace = 'mlcache'::regnamespace AND relkind IN ('r', 'v');
+		ALTER EXTENSION mlcache UPDATE;
+		SELECT oid::regclass FROM old JOIN pg_locks ON relation = oid AND mode = 'AccessExclusiveLock' ORDER BY 1;
+		ROLLBACK});
+
+	cmp_ok(scalar @locked, '>', 1, "the update from $release locks several relations");
+	for my $first (@locked)
+	{
+		$monitor->ask("BEGIN; SELECT FROM $first");
+		$admin->begin('BEGIN; ALTER EXTENSION mlcache UPDATE');
+		$t->wait_for('the update to wait', sub { waits('client backend') });
+		my $said = $monitor->ask(join '', (map { "SELECT FROM $_; " } @locked), 'COMMIT');
+
+		unlike($said . $admin->ask('ROLLBACK'), qr/ERROR/, "...and gets past a monitor that begins with $first");
+	}
+	$monitor->ask('BEGIN; SELECT FROM mlcache.rules');
+	like($admin->ask("SET lock_timeout = 10; ALTER EXTENSION mlcache UPDATE"), qr/lock timeout/, '...or ends at lock_timeout');
+	$_->quit for $admin, $monitor;
+	$t->sql('DROP EXTENSION mlcache');
+}
 $t->stop;
 done_testing();
