@@ -255,7 +255,7 @@ MLC_FINDING(BUFFER_NOT_FLUSHED, "buffer not flushed", WRITE_BACK, CRITICAL, QUOT
 MLC_FINDING(CHANGES_LOST, "changes lost", WRITE_BACK, CRITICAL, ALERT, 3600,
 			"Redis has lost write-back changes. The finding says how many, and stays for an hour.")
 MLC_FINDING(CHANGES_MAY_BE_LOST, "changes may be lost", WRITE_BACK, WARNING, ALERT, 600,
-			"A Redis that takes write-back changes was restarted or replaced, or mlcache upgraded, in the last ten minutes.")
+			"A Redis that takes write-back changes was restarted or replaced in the last ten minutes.")
 MLC_FINDING(BUFFER_LEFT_BEHIND, "buffer left behind", WRITE_BACK, WARNING, ALERT, 3600,
 			"mlcache stopped using a Redis before it could collect the write-back changes there.")
 MLC_FINDING(FLUSHER_STALLED, "flusher stalled", WRITE_BACK, CRITICAL, ALERT, 0,

@@ -27,6 +27,12 @@ mlc_call_buffer_find(const char *head, const char *ns, const char *holder)
 	return mlc_call("mlc_buffer_find", "[ssiii", "s;ss", head, ns, holder);
 }
 
+static inline MlcCall *
+mlc_call_buffer_hand_over(const char *id, int64 total)
+{
+	return mlc_call("mlc_buffer_hand_over", "[", "sl", id, total);
+}
+
 typedef struct MlcBufferAdoption
 {
 	const char *holder;

@@ -17,11 +17,15 @@
  */
 #include "postgres.h"
 
-#include "redis/calls.h"
+#include "base/list.h"
+#include "redis/calls_buffer.h"
+#include "redis/calls_state.h"
 #include "redis/script.h"
 #include "redis/wire.h"
 
 #define MLC_SCRIPT_VERSION_MARK "local VERSION = "
+#define ANY_NAMESPACE "any"		/* mlc_claims wants one, and lists all others
+								 * too */
 
 static int
 own_version(void)
@@ -102,6 +106,58 @@ load(MlcConn *conn, bool replace, char **error)
 	return true;
 }
 
+/* The intact write-back buffers that the loaded library has in this numbered database, as MlcBufferState. */
+static List *
+remembered_buffers(MlcConn *conn)
+{
+	MlcReply   *claims = mlc_call_ask(conn, mlc_call_claims(ANY_NAMESPACE, conn->options.database));
+	List	   *buffers = NIL;
+
+	if (claims == NULL || claims->type == MLC_REPLY_ERROR)
+		return NIL;
+	for (size_t i = 3; i < claims->nelements && mlc_call_fits(claims->elements[i], "[ss"); i++)
+	{
+		MlcReply  **claim = claims->elements[i]->elements;
+		MlcReply   *reply = mlc_call_ask(conn, mlc_call_buffer_state(claim[0]->str, claim[1]->str));
+		MlcBufferState *state = palloc(sizeof(MlcBufferState));
+
+		if (reply == NULL)
+			return NIL;
+		if (mlc_call_read_buffer(reply, state))
+			buffers = lappend(buffers, state);
+	}
+	return buffers;
+}
+
+/*
+ * A flusher takes a library that does not know its buffer for a restart of Redis, and reports that
+ * changes may be lost.  So the new library is told what the old one knew.  If that fails, the report comes.
+ */
+static bool
+upgrade(MlcConn *conn, int64 old_version, char **error)
+{
+	List	   *buffers = remembered_buffers(conn);
+	int64		version;
+
+	if (!loaded_version(conn, &version, error))
+		return false;
+
+	/*
+	 * Another process has replaced it meanwhile, and we may have asked the
+	 * new one.
+	 */
+	if (version != old_version)
+		return true;
+	if (!load(conn, true, error))
+		return false;
+	foreach_ptr(MlcBufferState, buffer, buffers)
+	{
+		if (mlc_call_ask(conn, mlc_call_buffer_hand_over(buffer->id, buffer->total + buffer->open)) == NULL)
+			break;
+	}
+	return true;
+}
+
 bool
 mlc_script_ensure(MlcConn *conn, char **error)
 {
@@ -123,7 +179,7 @@ mlc_script_ensure(MlcConn *conn, char **error)
 							  (long long) loaded, own);
 			return false;
 		}
-		if (!load(conn, loaded > 0, error))
+		if (!(loaded > 0 ? upgrade(conn, loaded, error) : load(conn, false, error)))
 			return false;
 	}
 	*error = pstrdup("the function library was replaced while it was being loaded");

@@ -105,6 +105,18 @@ $redis->command('FLUSHALL');
 $load->transfer;
 $load->is_applied('FLUSHALL');
 
+# An older library that has forgotten the buffer, as after a restart of Redis, vouches for nothing.
+{
+	my %library = @{ $redis->command(qw(FUNCTION LIST LIBRARYNAME mlcache WITHCODE))->[0] };
+
+	$t->node->stop;
+	$redis->command(qw(FUNCTION LOAD REPLACE), $library{library_code} =~ s/(local VERSION = )(\d+)/$1 . ($2 - 1)/er);
+	$t->node->start;
+	$t->ok_soon(sub { $load->finding('changes may be lost') }, 'an upgrade hides no restart of Redis');
+	$load->transfer;
+	$load->is_applied('an upgrade');
+}
+
 # ---------- PostgreSQL fails over to a standby that lacks the last batches ----------
 
 my $standby = PostgreSQL::Test::Cluster->new('standby');

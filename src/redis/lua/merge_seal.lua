@@ -31,6 +31,7 @@
 	local LISTPACK_VALUE = 64
 
 	local adopted = {}			-- by head; "buffers" has those that take changes
+	local handed_over = {}		-- by id: the total that the replaced library had
 	local waiting = {}			-- by head: the token under which each key was told
 
 	local function digits(number)
@@ -124,7 +125,16 @@
 		need_standing(args[1], args[2])
 		local head = redis.call('HMGET', keys[1], 'id', 'lineage', 'done', 'done_total')
 		return {head[1] or '', head[2] or '', tonumber(head[3] or 0), tonumber(head[4] or 0),
-			adopted[keys[1]] and 1 or 0}
+			(adopted[keys[1]] or handed_over[head[1]]) and 1 or 0}
+	end
+
+	-- 0 keys; id, total -> {}.  The library that this one has just replaced had the buffer
+	-- intact.  Only memory may hold this, since a dump or a replica may lack changes.
+	local function mlc_buffer_hand_over(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 2, 2)
+		handed_over[args[1]] = need_number(args[2])
+		return {}
 	end
 
 	local function load_batches(buffer)
@@ -217,7 +227,8 @@
 			forget(former)
 			total = math.max(total, former.id == buffer.id and former.total + former.open.changes or 0)
 		end
-		buffer.total = math.max(buffer.total, total)
+		buffer.total = math.max(buffer.total, total, handed_over[buffer.id] or 0)
+		handed_over[buffer.id] = nil
 		redis.call('HSET', buffer.head, 'id', buffer.id, 'lineage', args[5], 'token', buffer.token,
 			'total', digits(buffer.total))
 		adopted[buffer.head], buffer.waiting = buffer, keep_waiting(buffer.head, buffer.token)
@@ -310,6 +321,7 @@
 	end
 
 	register('mlc_buffer_find', mlc_buffer_find, 'allow-oom')
+	register('mlc_buffer_hand_over', mlc_buffer_hand_over, 'allow-oom')
 	register('mlc_buffer_adopt', mlc_buffer_adopt, 'allow-oom')
 	register('mlc_buffer_waiting', mlc_buffer_waiting, 'allow-oom')
 	register('mlc_buffer_step', mlc_buffer_step, 'allow-oom')

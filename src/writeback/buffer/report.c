@@ -72,7 +72,7 @@ mlc_buffer_report_replaced(const char *writer, TimestampTz seen_at)
 {
 	tell(MLC_FINDING_CHANGES_MAY_BE_LOST, writer,
 		 psprintf("Redis was restarted or replaced. If it lacks changes that it took after %s, these cannot be counted."
-				  " An upgrade of mlcache looks like a restart, but loses nothing.",
+				  " An upgrade of mlcache in another numbered database of this Redis looks the same, but loses nothing.",
 				  seen_at ? timestamptz_to_str(seen_at) : "the last batch"), DURABLE_ADVICE);
 }
 
