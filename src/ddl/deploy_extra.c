@@ -80,11 +80,11 @@ is_matched_by(const MlcFileEntry *entry, const MlcFileEntry *other)
 	return entry->sample_key && other->template && mlc_key_gives(other->template, entry->sample_key, strlen(entry->sample_key));
 }
 
-/* The types of their columns can keep two templates apart.  Those of a new entry are not known yet. */
+/* The types of their columns can keep two templates apart. */
 static bool
 types_overlap(const MlcDeployStep *step, const MlcDeployStep *extra)
 {
-	MlcRule    *own = step->stored ? mlc_rule_read(step->stored->rule) : NULL;
+	MlcRule    *own = step->stored ? mlc_rule_read(step->stored->rule) : mlc_rule_file_check(step->entry, NULL);
 	MlcRule    *other = mlc_rule_read(extra->entry->rule);
 
 	return other && mlc_keytype_overlap(own ? own->template : step->entry->template, other->template);
@@ -104,11 +104,7 @@ static bool
 is_in_the_way(const MlcDeployStep *extra, const MlcDeployStep *step, List *listed)
 {
 	if (shares_pattern(step, extra))
-	{
-		if (step->stored && !types_overlap(step, extra))
-			return false;
-		return mlc_deploy_extra_conflicts(step->entry, extra->entry) || would_load(extra, step, listed);
-	}
+		return (mlc_deploy_extra_conflicts(step->entry, extra->entry) || would_load(extra, step, listed)) && types_overlap(step, extra);
 	return is_matched_by(step->entry, extra->entry) && would_load(extra, step, listed) && types_overlap(step, extra);
 }
 
@@ -206,7 +202,8 @@ refuse(const MlcDeployStep *extra, const MlcDeployStep *step, List *listed)
 					entry->number, entry->values[MLC_ENTRY_KEY], table) :
 			 errmsg("entry %d, field \"key\": a rule that is not in the file has other options for '%s' on \"%s\"",
 					entry->number, entry->values[MLC_ENTRY_KEY], table),
-			 errhint("Add that rule to the file, or pass prune => true.")));
+			 shares_pattern(step, extra) ? errhint("Add that rule to the file, or pass prune => true.") :
+			 errhint("Give the entry a key with another beginning, or pass prune => true.")));
 }
 
 static void

@@ -19,6 +19,7 @@
 #include "ddl/document.h"
 #include "ddl/drift.h"
 #include "ddl/renamed.h"
+#include "model/keytype.h"
 #include "rule/ended.h"
 #include "rule/spi.h"
 #include "rule/template.h"
@@ -252,7 +253,24 @@ typedef struct RuleBeside
 	const MlcDeployStep *step;
 	MlcRule    *rule;
 	List	   *others;			/* the rules that give keys at that moment */
+	bool		moves_keys;
 } RuleBeside;
+
+/* The older 'page_{slug}' would take each key of 'page_v2_{slug}' for a slug that has no row. */
+static void
+check_not_hidden(const MlcFileEntry *entry, const MlcRule *rule, const MlcRule *older)
+{
+	if (rule->template->verbatim || entry->sample_key == NULL)
+		return;
+	if (!mlc_key_gives(older->template, entry->sample_key, strlen(entry->sample_key)))
+		return;
+	if (mlc_keytype_same_literals(rule->template, older->template))
+		return;
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("the older rule '%s' would load these keys", older->key),
+			 errhint("Give the entry a key with another beginning.")));
+}
 
 static void
 check_beside(void *arg)
@@ -267,6 +285,8 @@ check_beside(void *arg)
 			mlc_check_beside(rule, other);
 		else if (step->change == MLC_DEPLOY_ATTACH || changes_whether(step, MLC_ENTRY_ACTION, "delete"))
 			mlc_document_check_beside(rule->key, rule->template, other);
+		if (beside->moves_keys && step->change == MLC_DEPLOY_ATTACH)
+			check_not_hidden(step->entry, rule, other);
 	}
 }
 
@@ -283,9 +303,9 @@ without_rule(List *rules, int32 id)
 
 /* Checks each new or altered rule, alone and beside those that will be there when its turn comes. */
 static void
-check_steps(List *steps)
+check_steps(List *steps, bool moves_keys)
 {
-	RuleBeside	beside = {.others = mlc_rule_all()};
+	RuleBeside	beside = {.others = mlc_rule_all(),.moves_keys = moves_keys};
 
 	foreach_ptr(MlcDeployStep, step, steps)
 	{
@@ -361,7 +381,7 @@ mlc_deploy_plan(Jsonb *file, bool prune, bool moves_keys)
 	renewed = renew_sharers(listed);
 	mlc_deploy_extra_resolve(listed, unlisted, moves_keys);
 	steps = list_concat(list_concat(unlisted, renewed), listed);
-	check_steps(steps);
+	check_steps(steps, moves_keys);
 	return steps;
 }
 

@@ -330,6 +330,19 @@ for my $source ({ relation => 'a' }, { query => 'SELECT name FROM a WHERE name =
 	$app->run($_) for deploy([ +{ %$source, key => 'm:{name}' } ], 'prune'), deploy([ +{ %$source, key => 'm:v2-{name}' } ]);
 	like(read_key('m:v2-y'), qr/"name": ?"y"/, 'a new version of a key is not read through the old template');
 }
+my ($page, $page_v2) = map { +{ relation => 'a', key => "page_$_\{name}", columns => [$_ ? 'n' : 'id'] } } '', 'v2_';
+
+$app->run(deploy([$page], 'prune'));
+like($t->messages(deploy([ { relation => 'a', key => $page_v2->{key} } ])), qr/not in the file.*HINT:  Give the entry/s, 'a longer template gets a hint that works');
+like($app->error_of(deploy($_)), qr/older rule 'page_\{name\}' would load/, '...and is refused beside a listed rule too')
+  for [ $page, $page_v2 ], [ $page_v2, $page ];
+$app->run($_) for deploy([], 'prune'), deploy([ $page_v2, $page ]);
+like(read_key('page_v2_y'), qr/"n":1/, '...but works if it is the older one');
+
+$app->run($_) for 'CREATE TABLE post (id int PRIMARY KEY, uid uuid)', deploy([ { relation => 'post', key => 'post:{id}' } ], 'prune');
+$app->run(deploy([ { relation => 'post', key => 'post:{uid}' } ]));
+is($t->sql($rules), 'post:{id} post:{uid}', 'a rule stays if the types keep its keys apart from those of a new entry');
+
 $app->run(deploy([ $deleting ], 'prune'));
 like($app->error_of(deploy([ { relation => 'a', key => 'm:{id}' } ])), qr/not in the file/, 'a rule that deletes is not replaced');
 
