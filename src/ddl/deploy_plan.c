@@ -4,7 +4,7 @@
  *	  Compares a file of rules with the stored ones, and checks the changes.
  *
  * A rule that equals its entry is still changed if a migration has given its text another
- * meaning.  So a file gives the same rules as it would in a new database.
+ * meaning (ddl/drift.h).
  *
  * Locks: tables are locked only against migrations, and only while an entry is parsed.
  *
@@ -219,7 +219,13 @@ compare_patterns(const ListCell *a, const ListCell *b)
 	const MlcDeployStep *right = lfirst(b);
 	int			order = strcmp(pattern_of(left), pattern_of(right));
 
-	return order != 0 ? order : left->entry->number - right->entry->number;
+	if (order != 0)
+		return order;
+	if (left->entry->number != right->entry->number)
+		return left->entry->number - right->entry->number;
+
+	/* The oldest rule loads the keys, so it is the last to be detached. */
+	return right->entry->rule - left->entry->rule;
 }
 
 /* Has those rules attached anew, and returns the steps that detach them.  Rules that merge stay. */
@@ -418,7 +424,7 @@ mlc_deploy_groups(List *steps)
 	return groups;
 }
 
-/* Can the new rule be attached while the stored one is still there? */
+/* Can the entry's rule be attached or altered while the stored one is still there? */
 static bool
 can_coexist(const MlcFileEntry *entry, const MlcFileEntry *stored)
 {
@@ -443,12 +449,17 @@ mlc_deploy_attach_first(List *group)
 			detaching = lappend(detaching, step->entry);
 			continue;
 		}
-		if (step->change != MLC_DEPLOY_ATTACH)
-			return group;
+		if (!mlc_deploy_step_changes(step))
+			continue;
 		foreach_ptr(MlcFileEntry, stored, detaching)
 		{
-			if (!can_coexist(step->entry, stored))
-				return group;
+			if (can_coexist(step->entry, stored))
+				continue;
+
+			/* In between, the rule would load the keys with its old options. */
+			if (step->change == MLC_DEPLOY_ALTER && step->stored->rule > ((MlcFileEntry *) llast(detaching))->rule)
+				return NIL;
+			return group;
 		}
 		return lcons(step, list_delete_ptr(list_copy(group), step));
 	}

@@ -32,7 +32,10 @@ mlc_deploy_step_changes(const MlcDeployStep *step)
  */
 extern List *mlc_deploy_groups(List *steps);
 
-/* Orders a group for a commit after each step, so that its keys always have a rule if that is possible. */
+/*
+ * Orders a group for a commit after each step, so that its keys always have a rule if that is possible.
+ * Returns NIL if in between they would show what neither the old rules nor the new ones show.
+ */
 extern List *mlc_deploy_attach_first(List *group);
 
 /* Warns of what the plan does, or leaves as it is, that the file's author may not mean. */

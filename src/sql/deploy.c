@@ -350,12 +350,16 @@ belong_together(List *group)
 static void
 deploy_group(Deploy *deploy, List *group)
 {
-	if (belong_together(group) && mlc_locks_try(take_planned_steps, group))
+	List	   *one_by_one = mlc_deploy_attach_first(group);
+
+	if (one_by_one == NIL)
+		mlc_locks_run(take_planned_steps, group);
+	if (one_by_one == NIL || (belong_together(group) && mlc_locks_try(take_planned_steps, group)))
 	{
 		commit_steps(deploy, group);
 		return;
 	}
-	foreach_ptr(MlcDeployStep, step, mlc_deploy_attach_first(group))
+	foreach_ptr(MlcDeployStep, step, one_by_one)
 	{
 		take_planned_steps(list_make1(step));
 		commit_steps(deploy, list_make1(step));

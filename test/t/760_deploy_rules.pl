@@ -145,7 +145,11 @@ UPDATE a SET n = n WHERE id = :client_id;
 SELECT nextval('commits');
 COMMIT;
 SELECT mlcache.get('s:9');
+SELECT 1 / (mlcache.get('p:9') !~ 'id')::int;
 SQL
+my @private = ({ relation => 'a', key => 'p:{id}', loader => 'SELECT $1' }, { relation => 'b', key => 'p:{id}' });
+
+$app->run($_) for 'CREATE TABLE next_a (LIKE a INCLUDING ALL)', deploy(\@private);
 $app->run($_) for 'CREATE SEQUENCE commits', deploy([ { relation => 'a', key => 's:{id}' } ]);
 my $load = IPC::Run::start([ qw(pgbench -n -c 8 -T 3600 -f), $script, $t->node->connstr('postgres') ], '>&', \my $errors);
 
@@ -156,12 +160,16 @@ my $joined = { key => 'both:{id}', query => 'SELECT a.n + b.n FROM a JOIN b USIN
 $t->let_grow('SELECT last_value FROM commits', 20);
 is($app->error_of(deploy([ $on_a, $on_b ])), '', 'a rule for each busy table');
 is($app->error_of(deploy([ map { +{ relation => $_, key => 's:{id}' } } qw(b a) ])), '', 'two that share a key');
+like($t->messages(deploy([ +{ %{ $private[0] }, relation => 'next_a' }, @private ])), qr/detached [^\n]* of \S*b\n.*detached [^\n]* of \S*a\n(?!.*ERROR)/s,
+	'the rule that loads a key is the last to go');
+is($app->error_of(deploy([ +{ %{ $private[0] }, relation => 'b' }, map { +{ relation => $_, key => 's:{id}' } } qw(b a) ], 'prune')),
+	'', 'a rule that invalidated gets its loader before the others go');
 is($app->error_of(deploy([$joined])), '', 'a query of both');
 $t->is_soon("SELECT count(*) FROM mlcache.health() WHERE subject = 'both:{id}'", 0, '...is complete soon');
 $load->signal('TERM');
 $load->finish;
 undef $load;
-unlike($errors, qr/error/i, 'no write or read has failed');
+unlike($errors, qr/error/i, 'no write or read has failed, or has shown the rows of a table that only invalidates');
 is(read_key('s:9') . read_key('both:9'), '{"id":9,"n":2,"name":null}3', 'the keys are loaded as the files say');
 for ([ a => 4 ], [ b => 5 ])
 {
