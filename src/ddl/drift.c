@@ -4,22 +4,26 @@
  *	  Finds loaders and filters that no longer mean what their text says.
  *
  * A bound query stays with its tables and functions when they are renamed.  If others then take
- * their names, the same text would give another query.  So the text is parsed again, and both
- * queries are compared as PostgreSQL prints them.
+ * their names, the same text would give another query.  So the text is parsed again, and must use
+ * all that the bound query uses, in the same order.  It may use more, since "*" takes in the columns
+ * that were added.  Built-in casts and operators do not count, since they change with a column's type.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/transam.h"
 #include "base/dry_run.h"
+#include "base/list.h"
 #include "base/subxact.h"
 #include "catalog/pg_type.h"
 #include "ddl/drift.h"
+#include "ddl/holder.h"
 #include "ddl/locks.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
-#include "parser/parse_coerce.h"
+#include "parser/parsetree.h"
 #include "utils/lsyscache.h"
 
 typedef struct DriftCall
@@ -31,22 +35,121 @@ typedef struct DriftCall
 									 * the text does not name? */
 } DriftCall;
 
-/* A literal such as 'now' gives another constant each time that it is parsed. */
-static bool
-clear_times(Node *node, void *context)
+typedef struct DriftWalk
 {
-	if (node && IsA(node, Query))
-		return query_tree_walker((Query *) node, clear_times, context, 0);
-	if (node && IsA(node, Const) && TypeCategory(exprType(node)) == TYPCATEGORY_DATETIME)
-		((Const *) node)->constisnull = true;
-	return expression_tree_walker(node, clear_times, context);
+	List	   *queries;		/* around the node, the innermost first */
+	List	   *uses;			/* the result: a string for each */
+} DriftWalk;
+
+static void
+add_use(DriftWalk *walk, const char *kind, Oid object, int part)
+{
+	walk->uses = lappend(walk->uses, psprintf("%s %u %d", kind, object, part));
 }
 
-static char *
-printed(const MlcRule *rule, Query *query)
+static void
+add_if_users(DriftWalk *walk, const char *kind, Oid object)
 {
-	(void) clear_times((Node *) query, NULL);
-	return mlc_bound_deparse(rule, query);
+	if (object >= FirstNormalObjectId)
+		add_use(walk, kind, object, 0);
+}
+
+/* An added column moves those of a subquery or join, whose own names are compared instead. */
+static void
+add_column(DriftWalk *walk, const Var *var)
+{
+	const Query *query = list_nth(walk->queries, var->varlevelsup);
+	const RangeTblEntry *source = rt_fetch(var->varno, query->rtable);
+	bool		is_numbered = source->rtekind == RTE_RELATION || source->rtekind == RTE_FUNCTION;
+
+	add_use(walk, psprintf("column %u", var->varlevelsup), var->varno, is_numbered ? var->varattno : 0);
+}
+
+static void
+add_constant(DriftWalk *walk, const Const *constant)
+{
+	add_if_users(walk, "type", constant->consttype);
+	if (!constant->constisnull && (constant->consttype == REGCLASSOID || constant->consttype == REGCONFIGOID))
+		add_use(walk, "object", DatumGetObjectId(constant->constvalue), 0);
+}
+
+static bool
+add_function(Oid function, void *walk)
+{
+	add_if_users(walk, "function", function);
+	return false;
+}
+
+static void
+add_uses_of(DriftWalk *walk, Node *node)
+{
+	if (IsA(node, Var))
+		add_column(walk, (Var *) node);
+	else if (IsA(node, Const))
+		add_constant(walk, (Const *) node);
+	else if (IsA(node, FieldSelect))
+		add_use(walk, "field", InvalidOid, ((FieldSelect *) node)->fieldnum);
+	else if (IsA(node, CollateExpr))
+		add_if_users(walk, "collation", ((CollateExpr *) node)->collOid);
+	else if (IsA(node, CoerceToDomain) || IsA(node, RowExpr))
+		add_if_users(walk, "type", exprType(node));
+	else if (IsA(node, TargetEntry))
+	{
+		const TargetEntry *target = (TargetEntry *) node;
+
+		if (target->resname && OidIsValid(target->resorigtbl))
+			add_use(walk, psprintf("output %s", target->resname), target->resorigtbl, target->resorigcol);
+	}
+	else if (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcformat == COERCE_EXPLICIT_CALL &&
+			 ((FuncExpr *) node)->funcid < FirstNormalObjectId)
+		add_use(walk, "built-in function", InvalidOid, 0);
+	else
+		(void) check_functions_in_node(node, add_function, walk);
+}
+
+static bool
+collect_uses(Node *node, void *context)
+{
+	DriftWalk  *walk = context;
+
+	if (node == NULL)
+		return false;
+	if (IsA(node, RangeTblEntry))
+		add_use(walk, "table", ((RangeTblEntry *) node)->relid, 0);
+	else if (IsA(node, Query))
+	{
+		walk->queries = lcons(node, walk->queries);
+		(void) query_tree_walker((Query *) node, collect_uses, walk, QTW_EXAMINE_RTES_BEFORE | QTW_IGNORE_JOINALIASES);
+		walk->queries = list_delete_first(walk->queries);
+	}
+	else
+	{
+		add_uses_of(walk, node);
+		(void) expression_tree_walker(node, collect_uses, walk);
+	}
+	return false;
+}
+
+static List *
+uses_of(Query *query)
+{
+	DriftWalk	walk = {0};
+
+	(void) collect_uses((Node *) query, &walk);
+	return walk.uses;
+}
+
+static bool
+is_subsequence(List *part, List *whole)
+{
+	int			found = 0;
+
+	foreach_ptr(char, use, whole)
+	{
+		if (found < list_length(part) && strcmp(use, list_nth(part, found)) == 0)
+			found++;
+	}
+	return found == list_length(part);
 }
 
 static bool
@@ -68,13 +171,6 @@ uses_renamed_table(Query *query, const char *text)
 	return false;
 }
 
-/* A dump or an ALTER TABLE parses the printed query again, which can move its casts. */
-static char *
-reprinted(const MlcRule *rule, const MlcBoundSource *source, const char *text)
-{
-	return mlc_bound_deparse(rule, mlc_bound_reparse(source, text));
-}
-
 static void
 compare(void *arg)
 {
@@ -82,18 +178,13 @@ compare(void *arg)
 	const MlcRule *rule = call->rule;
 	MlcBoundSource *source = mlc_bound_source(rule, call->kind);
 	Query	   *query;
-	char	   *written;
-	char	   *bound;
+	Query	   *written;
 
 	mlc_locks_limit_waits(1);
 	query = mlc_bound_query(rule, call->kind);
 	call->has_renamed_table = call->kind == MLC_BOUND_LOADER && uses_renamed_table(query, source->text);
-	written = printed(rule, mlc_bound_parse(source));
-	bound = printed(rule, query);
-	if (!OidIsValid(mlc_bound_function(rule, call->kind)))
-		call->differs = true;
-	else if (strcmp(written, bound) != 0)
-		call->differs = strcmp(reprinted(rule, source, written), reprinted(rule, source, bound)) != 0;
+	written = mlc_bound_parse(source);
+	call->differs = mlc_holder_is_missing(rule, call->kind) || !is_subsequence(uses_of(query), uses_of(written));
 
 	/* Our own timeout must not reach the user's statement. */
 	CHECK_FOR_INTERRUPTS();

@@ -14,7 +14,7 @@
 
 typedef struct MlcDrift
 {
-	bool		differs;		/* the text would be bound otherwise now */
+	bool		differs;		/* a name in the text means something else now */
 	ErrorData  *error;			/* or else why it cannot be parsed, or NULL */
 	bool		has_other_table;	/* is that error due to a table that was
 									 * swapped, and not to a mere rename? */

@@ -239,6 +239,23 @@ $app->run('DROP TABLE b; ALTER TABLE away RENAME TO b');
 $app->run(deploy(\@file, 'prune'));
 is($t->sql($drifted) . $t->messages(deploy(\@file)), '', "a loader with 'now' has not drifted");
 
+$app->run('CREATE TABLE wide (id int PRIMARY KEY, s varchar(9), at timestamp, n int, m int); INSERT INTO wide (id, n, m) VALUES (1, 5, 3)');
+my %loaders = (
+	star => 'SELECT to_json(w) FROM (SELECT * FROM wide WHERE id = $1) w',
+	joined => 'WITH w AS (SELECT wide.*, a.name FROM wide JOIN a USING (id)) SELECT name FROM w WHERE id = $1',
+	exists => 'SELECT $1 WHERE EXISTS (SELECT * FROM wide)',
+	casts => q{SELECT $1 FROM wide WHERE s IN ('x', 'y') AND at > '2020-01-01'},
+	named => 'SELECT n - m FROM wide WHERE id = $1');
+
+@file = map { +{ relation => 'wide', key => "$_:{id}", loader => $loaders{$_} } } sort keys %loaders;
+$app->run($_) for deploy(\@file, 'prune'), 'ALTER TABLE wide ADD secret int, ALTER s TYPE text, ALTER at TYPE timestamptz';
+is($t->sql($drifted) . $t->messages(deploy(\@file)), '', 'an added column or another type is no drift');
+unlike(read_key('star:1'), qr/secret/, '...and the same file shows no new column');
+$app->run('ALTER TABLE wide RENAME n TO x; ALTER TABLE wide RENAME m TO n; ALTER TABLE wide RENAME x TO m');
+is($t->sql($drifted), 'exists:{id} joined:{id} star:{id}', 'swapped columns under a star are');
+is(read_key('named:1'), -2, '...while a loader that names them has followed');
+$app->run($_) for deploy([], 'prune'), 'DROP TABLE wide';
+
 my $lost = "SELECT string_agg(subject, ' ' ORDER BY subject) FROM mlcache.health() WHERE finding ~ '^rule lost' AND advice ~ '^Deploy'";
 
 @file = ({ relation => 'a', key => 'l:{id}' }, { relation => 'c', key => 'l:{id}' }, { relation => 'c', tag => 'tag:{id}' });
