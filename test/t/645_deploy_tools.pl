@@ -121,9 +121,21 @@ for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f de
 		$t->sql($other);
 		is(run_tool(\@command, $altered), $extended, '...alters nothing beside an earlier timestamp or an unknown app');
 
+		my $unfit = $rules =~ s/\]$/, {"relation": "fare", "key": "gone:{dropped}"}, {"relation": "fare", "key": "late:{id}"}]/r;
+		like(run_tool(\@command, $unfit), qr/^\Q$extended\E late:\{id\} \d+$/, '...goes on after an entry whose column is gone');
+		like($output, qr/column "dropped"/, '...and warns of it');
+
 		$t->sql($deleted);
 		run_tool(\@command, $altered);
 		is($t->sql('SELECT max(ttl) FROM mlcache.rules'), '00:06:00', '...but is not stopped by an old one');
+
+		# The newer release has no migration, and has turned a rule into a query.
+		my $turned = run_tool(\@command, '[{"key": "fare:{id}", "query": "SELECT price FROM fare WHERE id = {id}"}]');
+		like(run_tool(\@command, $rules =~ s/\]$/, {"relation": "fare", "key": "last:{id}"}]/r),
+			qr/^\Q$turned\E last:\{id\} \d+$/, "...starts beside a newer release's rule, and leaves it");
+		like($output, qr/not in the file.*$advice/s, '...with a warning');
+		like(run_tool(\@command, $rules =~ s/\]$/, {"relation": "fare", "key": "gone:{nope}"}]/r), qr/column "nope"/,
+			'...but still fails on a bad new entry');
 	}
 	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); DROP TABLE IF EXISTS fare, schema_migrations");
 }
