@@ -13,13 +13,16 @@
 #include "postgres.h"
 
 #include "base/catalog.h"
+#include "base/compat.h"
 #include "base/list.h"
 #include "base/strings.h"
 #include "base/subxact.h"
 #include "catalog/pg_class.h"
 #include "ddl/detach_hint.h"
 #include "ddl/renamed.h"
+#include "miscadmin.h"
 #include "rule/hint.h"
+#include "rule/match.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -78,13 +81,38 @@ condition_for(const MlcRule *rule)
 	return psprintf("%s AND %s", is_one_of("relation", "to_regclass", tables), is_one_of(rule->tag ? "tag" : "key", "", keys));
 }
 
+/* The next rule of a key would show its own rows once the one that loads is gone. */
+static List *
+with_sharers(List *rules)
+{
+	List	   *all = list_copy(rules);
+	Bitmapset  *ids = NULL;
+
+	foreach_ptr(MlcRule, rule, rules)
+		ids = bms_add_member(ids, rule->id);
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		List	   *sharers = rule->tag ? NIL : mlc_match_sharers(rule->key, rule->template);
+
+		if (sharers == NIL || ((MlcRule *) linitial(sharers))->id != rule->id)
+			continue;
+		foreach_ptr(MlcRule, sharer, sharers)
+		{
+			/* The hint must work for the role that migrates. */
+			if (!bms_is_member(sharer->id, ids) && mlc_is_table_owner(sharer->relid, GetUserId()))
+				all = lappend(all, sharer);
+		}
+	}
+	return all;
+}
+
 char *
 mlc_detach_hint(List *rules)
 {
 	StringInfo	hint = makeStringInfo();
 	List	   *queries = NIL;
 
-	foreach_ptr(MlcRule, rule, rules)
+	foreach_ptr(MlcRule, rule, with_sharers(rules))
 	{
 		MlcRule    *document = rule->document ? mlc_rule_read(rule->document) : NULL;
 

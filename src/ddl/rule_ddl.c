@@ -319,6 +319,7 @@ detach_bereft(const MlcHolder *holder)
 	ereport(rule->template->verbatim ? WARNING : NOTICE,
 			(errmsg("cache rule '%s' of table \"%s\" is detached, because its %s was dropped",
 					rule->key, get_rel_name(rule->relid), mlc_bound_kind_name(holder->kind))));
+	mlc_ended_dropped(rule);
 	mlc_attach_remove_rule(rule);
 }
 

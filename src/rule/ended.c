@@ -13,7 +13,9 @@
  *
  * A rule with another action gets a row only when its table leaves a name, and takes its rows
  * along when it goes.  If another table gets that name, reads would show the old one in silence.
- * Dropping the old one then leaves the row, since reads of a tag or a shared key do not fail.
+ * Dropping the old one then leaves the row.  So does all DDL that drops the rule of a tag or a shared
+ * key, since their reads do not fail.  That row counts once a table has its name, or while another
+ * rule loads the keys in its place.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,7 +23,9 @@
 
 #include "base/list.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "rule/ended.h"
+#include "rule/match.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
 #include "utils/builtins.h"
@@ -123,11 +127,52 @@ keep_if_swapped(const MlcRule *rule)
 }
 
 void
+mlc_ended_dropped(const MlcRule *rule)
+{
+	const char *key = mlc_spi_text(rule->key);
+
+	if (rule->document || rule->template->verbatim || !has_column("attached_table", "deletes"))
+		return;
+
+	/* Reads of a key that has no other rule fail. */
+	if (rule->tag == NULL && list_length(mlc_match_sharers(rule->key, rule->template)) < 2)
+		return;
+
+	/* No row is needed if the table that has taken its name is attached. */
+	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT %d, %s, s.nspname, t.relname, pg_get_userbyid(t.relowner), false"
+								" FROM pg_class t JOIN pg_namespace s ON s.oid = t.relnamespace WHERE t.oid = %u::oid"
+								" AND NOT EXISTS (SELECT FROM mlcache.attached_table a" WITH_NAMESAKE " JOIN mlcache.rule r ON r.relation = c.oid"
+								"  WHERE a.rule = %d AND r.id <> a.rule AND coalesce(r.key, r.tag) = %s)",
+								rule->id, key, rule->relid, rule->id, key));
+}
+
+static bool
+have_same_literals(const char *key, const char *other)
+{
+	MlcKeyError error;
+	const MlcTemplate *a = mlc_key_parse_any(key, &error);
+	const MlcTemplate *b = mlc_key_parse_any(other, &error);
+
+	return a && b && mlc_keytype_same_literals(a, b);
+}
+
+void
 mlc_ended_replaced(Oid relid, const char *key)
 {
-	if (has_column("attached_table", "deletes"))
-		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM mlcache.attached_table a" WITH_NAMESAKE
-									" WHERE NOT a.deletes AND a.key = %s AND c.oid = %u::oid)", mlc_spi_text(key), relid));
+	const char *query = psprintf("SELECT a.rule, a.key, bool_or(c.oid = %u::oid), count(c.oid) = 0 FROM mlcache.attached_table a" WITH_NAMESAKE
+								 " WHERE NOT a.deletes GROUP BY a.rule, a.key", relid);
+
+	if (!has_column("attached_table", "deletes"))
+		return;
+	foreach_ptr(void, values, mlc_spi_run(query))
+	{
+		char	  **row = values;
+		bool		is_on_namesake = row[2] && row[2][0] == 't' && strcmp(row[1], key) == 0;
+		bool		has_moved = row[3][0] == 't' && have_same_literals(row[1], key);
+
+		if (is_on_namesake || has_moved)
+			(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %s", row[0]));
+	}
 }
 
 void
@@ -135,6 +180,7 @@ mlc_ended_table(const MlcRule *rule)
 {
 	if (!rule->document && !rule->template->verbatim)
 		keep_if_swapped(rule);
+	mlc_ended_dropped(rule);
 	if (mlc_rule_is_source(rule))
 		rule = mlc_rule_read(rule->document);
 
@@ -287,6 +333,18 @@ mlc_ended_prune(void)
 	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.dropped_query WHERE %s", is_callers("owner")));
 }
 
+/* Has a rule that was behind this one come to serve its own rows under the keys? */
+static bool
+is_taken_over(const MlcEndedRule *rule)
+{
+	MlcKeyError error;
+	const MlcTemplate *template = mlc_key_parse_any(rule->key, &error);
+	List	   *sharers = template ? mlc_match_sharers(rule->key, template) : NIL;
+	const MlcRule *oldest = sharers != NIL ? linitial(sharers) : NULL;
+
+	return oldest && oldest->id > rule->id && oldest->loader == NULL;
+}
+
 List *
 mlc_ended_rules(void)
 {
@@ -311,7 +369,8 @@ mlc_ended_rules(void)
 		rule->namesake = row[4] ? atooid(row[4]) : InvalidOid;
 		rule->is_gone = row[5][0] == 't';
 		rule->deletes = row[6][0] == 't';
-		rules = lappend(rules, rule);
+		if (rule->deletes || OidIsValid(rule->namesake) || is_taken_over(rule))
+			rules = lappend(rules, rule);
 	}
 	return rules;
 }

@@ -21,6 +21,9 @@ extern void mlc_ended_table(const MlcRule *rule);
 extern void mlc_ended_name(const MlcRule *rule);
 extern void mlc_ended_query(const MlcRule *rule);
 
+/* DDL is about to drop this rule, with its table, its loader or its filter. */
+extern void mlc_ended_dropped(const MlcRule *rule);
+
 /* The table of a rule with any action has had this name until now. */
 extern void mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table);
 

@@ -24,6 +24,7 @@
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "rule/access.h"
 #include "rule/hint.h"
 #include "rule/inval.h"
@@ -225,6 +226,28 @@ mlc_match_rules(const char *key)
 		if (strncmp(key, rules[i]->template->parts[0].text, rules[i]->template->parts[0].len) == 0)
 			found = lappend(found, rules[i]);
 	return found;
+}
+
+static int
+by_id(const ListCell *a, const ListCell *b)
+{
+	return ((MlcRule *) lfirst(a))->id - ((MlcRule *) lfirst(b))->id;
+}
+
+List *
+mlc_match_sharers(const char *key, const MlcTemplate *template)
+{
+	List	   *sharers = NIL;
+
+	foreach_ptr(MlcRule, rule, mlc_rule_near(key))
+	{
+		if (rule->document || rule->template->verbatim)
+			continue;
+		if (mlc_keytype_same_literals(template, rule->template) && mlc_keytype_overlap(template, rule->template))
+			sharers = lappend(sharers, rule);
+	}
+	list_sort(sharers, by_id);
+	return sharers;
 }
 
 bool

@@ -22,6 +22,9 @@ extern MlcRule *mlc_match_key(const char *key, uint32 keylen);
 /* The rules whose first literal the key begins with, the longest literal first. */
 extern List *mlc_match_rules(const char *key);
 
+/* The rules of tables that have the keys of this template and do not only delete, oldest first. */
+extern List *mlc_match_sharers(const char *key, const MlcTemplate *template);
+
 /* Has this database any rule, by key or by tag? */
 extern bool mlc_match_any_rule(void);
 

@@ -267,6 +267,28 @@ is($t->sql($lost), 'l:{id} tag:{id}', '...and leaves a finding');
 $app->run($_) for deploy(\@file), "SELECT mlcache.detach('c')";
 is($t->sql($lost), '', '...which the same file ends for good');
 
+my $member = 'CREATE TABLE member (id int PRIMARY KEY)';
+my $shown = 'CREATE FUNCTION shown(int) RETURNS int RETURN $1';
+
+@file = (
+	{ relation => 'member', key => 'member:{id}', loader => 'SELECT shown($1)' },
+	{ relation => 'c', key => 'member:{id}' },
+	{ relation => 'member', tag => 'members' });
+$app->run($_) for "$member; $shown", deploy(\@file, 'prune'), 'DROP TABLE member';
+is($t->sql($lost), 'member:{id}', 'a dropped table is reported if another one would serve its key');
+$app->run($member);
+is($t->sql($lost), 'member:{id} members', '...and for its tag once the name is reused');
+$app->run(deploy(\@file));
+is($t->sql($lost) . read_key('member:1'), 1, '...until the same file is deployed');
+$app->run("DROP FUNCTION shown CASCADE; $shown");
+is($t->sql($lost), 'member:{id}', 'so is a loader that CASCADE drops');
+$app->run(deploy(\@file));
+my ($hint) = $t->messages('ALTER TABLE member ENABLE ROW LEVEL SECURITY') =~ /HINT:  (.*)/;
+$app->run($hint);
+is($t->sql($rules), 'members', 'a hint that detaches the rule which loads a key detaches its other rules too');
+$app->run($_) for deploy([ @file[ 1, 2 ], { relation => 'member', key => 'member:{id}' } ]), 'DROP TABLE member';
+is($t->sql($lost), '', 'a table that only invalidated may go for good');
+
 $app->run('CREATE SCHEMA live CREATE TABLE d (id int PRIMARY KEY, n int); CREATE SCHEMA next CREATE TABLE d (LIKE live.d INCLUDING ALL)');
 @file = map { +{ relation => 'live.d', $_ => 'd:{id}' } } qw(key tag);
 $app->run($_) for deploy(\@file, 'prune'), 'INSERT INTO next.d VALUES (1, 8); ALTER SCHEMA live RENAME TO former';

@@ -258,7 +258,8 @@ add_ended(List **findings, const MlcEndedRule *rule)
 		remedy = psprintf("SELECT mlcache.attach(%s, %s, action => 'delete');",
 						  OidIsValid(rule->namesake) ? quote_literal_cstr(rule->table) : "'...'", quote_literal_cstr(rule->key));
 	mlc_finding_add(findings, MLC_FINDING_LEFT_BEHIND, rule->key,
-					psprintf("%s. No change of %s deletes these keys.", fate, rule->table),
+					psprintf("%s. No change of %s deletes these keys%s.", fate, rule->table,
+							 rule->deletes ? "" : ", and a table that shares them may serve its own rows"),
 					psprintf("%s -- or, if they are no longer cached: DELETE FROM mlcache.attached_table WHERE rule = %d%s;", remedy, rule->id, of_name));
 }
 
