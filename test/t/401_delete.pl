@@ -79,10 +79,11 @@ $t->loses_late_set('when invalidate() names the key too',
 $t->loses_late_set('across a crash',
 	fault => sub {
 		my ($relay, $position) = ($t->running_relay, $t->log_position);
-		my $pending = hex substr $t->pending, 8;
 
 		$t->put('page:bystander');
-		$t->is_soon(sub { $t->slot("confirmed_flush_lsn - '0/0'") }, $pending, 'the slot waits for the last deletion');
+
+		# At first "pending" may still be that of the case before.
+		$t->ok_soon(sub { $t->slot("confirmed_flush_lsn - '0/0'") == hex substr $t->pending, 8 }, 'the slot waits for the last deletion');
 		kill 'KILL', $relay;
 		$t->wait_log(qr/is armed/, $position);
 	});
