@@ -92,6 +92,14 @@ class Stream(LibraryTest):
         self.load(self.r)
         self.assertEqual([self.fit(7_000_000), self.fit(8_000_000)], [1012, 0])
 
+    def test_small_events_get_long_pages_although_wide_ones_follow(self):
+        self.fit(500_000_000)
+        self.fill(100, 100_000)
+        position = self.fill(900, 1)
+        self.fill(2700, 1)
+        self.fill(20, 100_000)
+        self.assertGreater(self.fcall("mlc_state", [], "db", position)[5], 1500)
+
     def test_a_former_master_takes_the_later_ledger(self):
         self.fill(20, 100_000)
         self.fit(0)

@@ -16,6 +16,7 @@ do
 	local PARTS = 5				-- of maxmemory, since the allocator rounds up by as much as a quarter
 	local EVENT_BYTES = 56		-- beside its key and payload
 	local CHUNK_BYTES = 65536
+	local CHUNK_EVENTS = 500	-- the readers of a chunk get pages that suit the next one
 	local CHUNKS = 32			-- a large ledger has larger chunks, so that its copy stays small
 	local LOOK_BYTES = 1048576	-- appended between two looks at maxmemory
 	local PAGE_BYTES = 1000000	-- as in the clients
@@ -102,7 +103,8 @@ do
 		local ledger = ledgers[database_of(ns)] or restore(ns)
 		local chunk = ledger.chunks[#ledger.chunks]
 		bytes = bytes + count * EVENT_BYTES
-		if not chunk or chunk.bytes + bytes > math.max(CHUNK_BYTES, ledger.bytes / CHUNKS) then
+		if not chunk or chunk.bytes + bytes > math.max(CHUNK_BYTES, ledger.bytes / CHUNKS) or
+				chunk.count + count > math.max(CHUNK_EVENTS, ledger.count / CHUNKS) then
 			chunk = {count = 0, bytes = 0, id = '0-0'}
 			table.insert(ledger.chunks, chunk)
 		end
