@@ -93,6 +93,7 @@ class Stream(LibraryTest):
         self.assertEqual([self.fit(7_000_000), self.fit(8_000_000)], [1012, 0])
 
     def test_small_events_get_long_pages_although_wide_ones_follow(self):
+        self.limit(500_000_000)
         self.fit(500_000_000)
         self.fill(100, 100_000)
         position = self.fill(900, 1)
