@@ -171,6 +171,6 @@ mlc_members_refuse(const char *known, const char *members, const char *host, int
 	if (OidIsValid(MyDatabaseId))
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_OTHER_CLUSTER, address,
 								  "It names none of the nodes that mlcache knows, so nothing is written to it.",
-								  "If a server's url names this address, update the url. If its cluster was made anew, stop the old one and call mlcache.take_over() with the server's name.");
+								  "If a server's url names this address, update the url. If its cluster was made anew or has only new nodes, stop the old ones and call mlcache.take_over() with the server's name.");
 	return psprintf("Redis at %s belongs to another cluster", address);
 }

@@ -43,7 +43,7 @@ mlc_refusal_hint(const char *server, MlcRedisError kind)
 			return psprintf("CONFIG SET maxclients N, in Redis, with room for %d connections from this PostgreSQL",
 							MaxBackends);
 		case MLC_REDIS_OTHER_CLUSTER:
-			return psprintf("Only if the whole cluster was made anew: SELECT mlcache.take_over(%s);", quote_literal_cstr(server));
+			return psprintf("Only if the whole cluster was made anew, or all its nodes were replaced: SELECT mlcache.take_over(%s);", quote_literal_cstr(server));
 		case MLC_REDIS_TLS_NAME:
 			return psprintf("Set the option tls_server_name of the server %s to a name in the certificate, or give Redis another certificate.", name);
 		case MLC_REDIS_TLS_UNTRUSTED:
