@@ -74,6 +74,20 @@ $t->loses_late_set('when Sentinel replaces the master',
 		$t->delays('1ms');
 		$t->{redis} = $set->wait_master_is_not($t->redis);
 	});
+
+# Nothing tells the age of a snapshot without a state.
+my @logins = map { "session:$_" } 1 .. 5;
+
+$t->put(@logins);
+$t->sql('CREATE TABLE session (id int PRIMARY KEY)');
+like($t->messages("SELECT mlcache.attach('session', 'session:{id}', action => 'delete')"), qr/held back/, 'a rule is held');
+$t->apply("SELECT mlcache.invalidate('fence')");
+$t->redis->command(qw(ACL SETUSER default -fcall));
+$t->redis->command('DEL', 'mlc:state:' . $t->ns);
+$t->redis->command('SAVE');
+$t->redis->kill9;
+$t->redis->start('--port', $t->redis->{port});
+$t->is_soon(sub { $t->present(@logins) }, '', '...but loses its keys when the master loads such a snapshot');
 $t->stop;
 
 # With a second server the relay decodes on, so only a purge brings the change to the first.

@@ -37,12 +37,28 @@ end_probe(MlcProbe *probe)
 	probe->since = GetCurrentTimestamp();
 }
 
+/* Asks which process the target is.  Only its state can tell what another than the last has missed.  0: it has failed. */
+static uint64
+ask_process(MlcTarget *target, uint64 last)
+{
+	uint64		process = mlc_endpoint_answer(mlc_target_call(target, mlc_endpoint_question()));
+
+	if (process != 0 && last != 0 && process != last)
+		mlc_joining_note_loss(target->server);
+	return process;
+}
+
 bool
 mlc_probe_identify(MlcTarget *target)
 {
-	MlcReply   *reply;
 	uint64		process;
 
+	if (target->server->options.sentinel)
+	{
+		if ((process = ask_process(target, target->sentinel_process)) == 0)
+			return false;
+		target->sentinel_process = process;
+	}
 	if (!mlc_endpoint_is_plain(&target->server->options))
 		return true;
 	if (target->probe == NULL)
@@ -53,11 +69,8 @@ mlc_probe_identify(MlcTarget *target)
 		mlc_endpoint_stay(target->conn);
 	}
 	end_probe(target->probe);
-	if ((reply = mlc_target_call(target, mlc_endpoint_question())) == NULL)
+	if ((process = ask_process(target, target->stat->process)) == 0)
 		return false;
-	process = mlc_endpoint_answer(reply);
-	if (target->stat->process != 0 && target->stat->process != process)
-		mlc_joining_note_loss(target->server);
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	target->stat->process = process;
 	LWLockRelease(mlc_shared->lock);

@@ -68,6 +68,7 @@ typedef struct MlcTarget
 	struct MlcStreamLog *stream_log;	/* NULL until it is live with a stream */
 	struct MlcSibling *sibling; /* NULL: it has its declared namespace */
 	struct MlcProbe *probe;		/* NULL until a plain server is reached */
+	uint64		sentinel_process;	/* the master last reached; 0: none */
 } MlcTarget;
 
 /* The targets of all destinations. */
