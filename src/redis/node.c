@@ -239,6 +239,16 @@ mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was)
 		!mlc_node_is_unchanged(was, &is);
 }
 
+bool
+mlc_node_may_have_loaded_keys(MlcConn *conn)
+{
+	MlcReply   *reply = mlc_command_simple(conn, "INFO", "persistence", NULL);
+
+	if (reply == NULL || reply->type != MLC_REPLY_STRING)
+		return true;
+	return strstr(reply->str, "\nrdb_last_load_keys_loaded:0\r") == NULL;
+}
+
 /* The address is "ip:port@bus port,host name,further fields".  Returns "" if it has no name. */
 static char *
 host_name_of(List *fields)

@@ -80,6 +80,9 @@ extern void mlc_node_read_keyspace(MlcNodeStatus *status, const MlcReply *reply)
 /* May keys of an open slot have left the node, which had this status?  Asks INFO, and waits. */
 extern bool mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was);
 
+/* Has the process loaded keys from a snapshot, or does it refuse to tell?  Asks INFO, and waits. */
+extern bool mlc_node_may_have_loaded_keys(MlcConn *conn);
+
 /* The masters (MlcNamedNode) that are up and own no slot, by the text of CLUSTER NODES that the host asked has given. */
 extern List *mlc_node_slotless_masters(const char *text, const char *asked);
 

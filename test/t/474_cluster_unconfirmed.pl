@@ -3,6 +3,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use List::Util qw(first);
 use MlcKeys;
 use Test::More;
 
@@ -73,6 +74,59 @@ $t->without_relay(sub {
 $t->wait_for_record;
 is($t->count_log(qr/is purged/, $position), 5, 'two restarts purge all masters');
 is(logins() . $t->present('session:1'), 30, '...which takes only the key of the changed row');
+
+# Keys that were out of reach have missed changes, which are not sent again.
+my ($giver, $receiver) = @masters;
+
+sub slot_with_login { return first { $cluster->owner($_) == $giver } map { $cluster->slot($_) } @logins }
+
+sub restart_with_keys
+{
+	my ($master) = @_;
+
+	$master->command('SAVE');
+	return $cluster->restart($master);
+}
+
+# How many are left after the purges that are under way.  Then all log in again.
+sub survivors
+{
+	$t->wait_for_record;
+	my $count = logins();
+
+	$t->put(@logins);
+	return $count;
+}
+
+# The giver forgets the move, as its replica would.
+$t->without_relay(sub {
+	my $slot = slot_with_login();
+
+	$cluster->move_keys($slot, $receiver, $giver);
+	$giver->command('CLUSTER', 'SETSLOT', $slot, 'STABLE');
+	restart_with_keys($giver);
+});
+$t->wait_for('the finding', sub { $t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'hash slot open'") });
+$t->without_relay(sub { $cluster->settle });
+is(survivors(), 0, 'a loss beside an open hash slot costs them all, also under the next relay');
+
+$t->without_relay(sub { restart_with_keys($giver); $cluster->move_slot(slot_with_login(), $receiver) });
+is(survivors(), 0, 'and so do keys that have left a lost master before the relay saw it');
+
+$cluster->move_slot(slot_with_login(), $receiver);
+$t->wait_for_record;
+$t->without_relay(sub { restart_with_keys($_) for $giver, $receiver });
+is(survivors(), 30, 'two losses after a move that was recorded do not');
+
+$giver->command('DEL', states($giver));
+is(logins(), 30, 'nor does a lost state, on a known master that has once loaded a snapshot');
+$t->wait_for_record;
+
+$t->without_relay(sub { $added->command('DEL', states($added)); restart_with_keys($added) });
+is(survivors(), 0, 'a master that restarts with keys and no state costs them all');
+
+$t->without_relay(sub { $added->command('FLUSHALL'); restart_with_keys($added) });
+is(survivors(), 29, 'one that returns empty costs only its own');
 
 $t->without_relay(sub { $added->command('HSET', states($added), 'applied', '000000010000000000000001') });
 $t->is_soon(sub { $t->present(@logins) }, '', 'a master that lacks changes for good costs them all');

@@ -18,6 +18,9 @@
  * A purge may miss stray keys (survey.c).  Then a floor hides all entries from before the purge,
  * and each move is another doubt, since it may bring them back for a plain GET.
  *
+ * Keys that stray, or that leave a lost master before it is caught up, miss changes which are not sent
+ * again.  So after a loss beside a move, or when strays return, the purge of all spares no unconfirmed rule.
+ *
  * Release 1.7 kept no record, so any master may have been lost.  Its entries stay if no master has
  * counted a move.  test/model/cluster.py checks these rules.
  *
@@ -47,6 +50,7 @@
 #define NO_RECORD 0
 #define ERASED (-1)
 #define FIRST_PURGE (-2)		/* as ERASED, but no change was lost */
+#define CHANGES_LOST (-3)		/* as ERASED, and keys may have missed changes */
 
 /* Between surveys, in ms. */
 #define SHORT_PAUSE 100
@@ -114,20 +118,41 @@ withhold(MlcGroup *group, MlcWithholding how)
 }
 
 /* The number disarms them.  A new connection also empties L1, which may have copied a stale entry. */
-void
-mlc_record_erase(MlcGroup *group, bool is_first)
+static void
+erase(MlcGroup *group, int64 number)
 {
 	/* A record in WAL parts old entries from new ones on an idle server too. */
 	group->record.floor.tli = GetWALInsertionTimeLine();
 	group->record.floor.lsn = LogStandbySnapshot();
 	XLogFlush(group->record.floor.lsn);
-	store(group, is_first ? FIRST_PURGE : ERASED, NIL);
+	store(group, number, NIL);
 	withhold(group, MLC_WITHHELD_BRIEFLY);
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
 		if (target->state == MLC_TARGET_ARMED)
 			mlc_target_put_off(target, 0, in_doubt);
 	}
+}
+
+void
+mlc_record_erase(MlcGroup *group, bool is_first)
+{
+	if (mlc_record_has_lost_changes(group))
+		erase(group, CHANGES_LOST);
+	else
+		erase(group, is_first ? FIRST_PURGE : ERASED);
+}
+
+bool
+mlc_record_has_lost_changes(const MlcGroup *group)
+{
+	return group->record.number == CHANGES_LOST;
+}
+
+static bool
+was_erased_in_doubt(const MlcRecord *record)
+{
+	return record->number == ERASED || record->number == CHANGES_LOST;
 }
 
 /* ---- a master connects ---- */
@@ -160,8 +185,14 @@ inherit(MlcGroup *group, int64 number)
 {
 	char	   *text = number > 0 ? mlc_visit_search_note(MLC_NOTE_CLUSTER, psprintf(INT64_FORMAT " ", number)) : NULL;
 
-	take_text(group, text ? text : psprintf("%d", number == FIRST_PURGE ? FIRST_PURGE : ERASED));
+	take_text(group, text ? text : psprintf(INT64_FORMAT, Min(number, ERASED)));
 	withhold(group, MLC_WITHHELD_BRIEFLY);
+}
+
+static bool
+is_new_process(const MlcMaster *master, const MlcNodeStatus *was)
+{
+	return !(was && was->is_target) && master->live_process != master->status.process;
 }
 
 bool
@@ -177,6 +208,13 @@ mlc_record_examine(MlcMaster *master, bool replaced)
 		inherit(master->group, number->integer);
 	was = mlc_node_find(record->nodes, master->status.process);
 	master->status.foreign_keys = was ? was->foreign_keys : 0;
+
+	/*
+	 * Without a state, nothing tells the age of a snapshot that it has
+	 * loaded.
+	 */
+	if (is_new_process(master, was) && number->integer == NO_RECORD && mlc_node_may_have_loaded_keys(master->target.conn))
+		mlc_joining_note_loss(master->target.server);
 	if (record->number <= 0 || (master->standing != MLC_MASTER_KNOWN && master->first.process == master->status.process))
 		return true;
 	if (!master->is_added && was && was->is_target && (replaced || number->integer > 0))
@@ -202,7 +240,7 @@ mlc_record_join(MlcMaster *master, MlcPurgeKind purged)
 	{
 		master->standing = master->is_added ? MLC_MASTER_ADDED : MLC_MASTER_LOST;
 		master->first = master->status;
-		master->is_purged = true;
+		master->is_purged = purged == MLC_PURGED_AGAIN || !mlc_record_has_lost_changes(group);
 		master->purge_reason = NULL;
 	}
 	if (record->number <= 0 || master->standing != MLC_MASTER_KNOWN)
@@ -309,6 +347,65 @@ is_in_doubt(const MlcGroup *group)
 	return losses > 1 || (losses == 1 && has_moved) || have_strays_returned(group, lost);
 }
 
+static bool
+has_standing(const MlcGroup *group, MlcMasterStanding standing)
+{
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		if (master->standing == standing)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * May keys have missed changes that no catch-up brings?  That costs the keys of unconfirmed rules, so it
+ * takes more evidence than a doubt: failovers alone must never count.
+ */
+static bool
+may_have_lost_changes(const MlcGroup *group)
+{
+	const MlcSurvey *survey = &group->survey;
+	bool		has_loss = has_standing(group, MLC_MASTER_LOST);
+	bool		has_stranger_sent = false;
+	bool		have_keys_arrived = false;
+
+	/* A restricted master takes the redirections of a failover for a move. */
+	if (has_loss && survey->restless && survey->is_whole && !survey->is_restricted)
+		return true;
+	if (has_loss && has_standing(group, MLC_MASTER_ADDED))
+		return true;
+	foreach_ptr(MlcNodeStatus, is, survey->nodes)
+	{
+		MlcNodeStatus *was = mlc_node_find(group->record.nodes, is->process);
+		bool		has_other_slots;
+
+		if (was == NULL || !was->is_target)
+		{
+			has_stranger_sent |= is->departures > (was ? was->departures : 0);
+			continue;
+		}
+		have_keys_arrived |= is->arrivals > was->arrivals;
+		has_other_slots = survey->is_whole && is->is_target && is->slots != was->slots;
+
+		/* They may have come from the lost master, or out of hiding. */
+		if ((has_loss || was->foreign_keys > 0) && (has_other_slots || is->arrivals > was->arrivals))
+			return true;
+	}
+
+	/* A promoted replica may have counted its departures long ago. */
+	return has_stranger_sent && have_keys_arrived;
+}
+
+/* Earlier purges have spared unconfirmed rules, so they count no more. */
+static void
+note_lost_changes(MlcGroup *group)
+{
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+		master->is_purged = false;
+	erase(group, CHANGES_LOST);
+}
+
 /* A promoted replica may not know that the locks are moving (lua/lock.lua). */
 static void
 warn_of_moving_locks(MlcGroup *group)
@@ -321,7 +418,7 @@ warn_of_moving_locks(MlcGroup *group)
 		is_open |= mlc_node_has_open(node, hash_slot);
 	foreach_ptr(MlcMaster, master, is_open ? group->destination.targets : NIL)
 	{
-		bool		may_be_new = master->standing == MLC_MASTER_LOST || group->record.number == ERASED;
+		bool		may_be_new = master->standing == MLC_MASTER_LOST || was_erased_in_doubt(&group->record);
 
 		if (!may_be_new || !mlc_target_is_live(&master->target))
 			continue;
@@ -415,13 +512,17 @@ mlc_record_review(MlcDestination *destination)
 	MlcRecord  *record = &group->record;
 	int			pause = PAUSE;
 	int64		due;
+	bool		has_doubt;
 
 	if (!mlc_survey_collect(group) || !survey->is_new)
 		return;
 	survey->is_new = false;
 	MLC_FAULT("record-review");
 	warn_of_moving_locks(group);
-	if (record->number >= 0 && is_in_doubt(group) && !MLC_FAULT_SKIP("record-doubt"))
+	has_doubt = record->number >= 0 && is_in_doubt(group) && !MLC_FAULT_SKIP("record-doubt");
+	if ((has_doubt || record->number == ERASED) && may_have_lost_changes(group))
+		note_lost_changes(group);
+	else if (has_doubt)
 		mlc_record_erase(group, false);
 	else if (record->number < 0 && survey->restless)
 		report_unrest(group);
@@ -453,7 +554,7 @@ mlc_record_step(MlcGroup *group)
 			is_final &= target->frontier->applied.lsn >= mlc_arming_goal(target);
 	}
 	foreach_ptr(MlcMaster, master, is_final ? group->destination.targets : NIL)
-		master->seeks_strays |= record->number == ERASED || (record->number > 0 && master->standing == MLC_MASTER_LOST);
+		master->seeks_strays |= was_erased_in_doubt(record) || (record->number > 0 && master->standing == MLC_MASTER_LOST);
 	mlc_survey_ask(group);
 	survey->is_final = is_final;
 	record->due = mlc_clock_ms() + LONG_PAUSE;

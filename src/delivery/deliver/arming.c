@@ -456,12 +456,14 @@ find_undelivered(MlcTarget *target, MlcStateAnswer *state, bool is_first, MlcVer
  * loss it spares unconfirmed rules, and the changes that it would have stood in for are delivered.
  */
 static MlcPurgeKind
-plan_purge(MlcTarget *target, MlcStateAnswer *state, bool is_first, MlcVersion *position)
+plan_purge(MlcTarget *target, MlcStateAnswer *state, bool is_first, bool has_lost_changes, MlcVersion *position)
 {
 	MlcPurgeKind kind = is_first ? MLC_PURGED_FIRST : MLC_PURGED_AGAIN;
 	MlcVersion	from;
 
 	*position = mlc_intake_position();
+	if (has_lost_changes)
+		return MLC_PURGED_AGAIN;
 	if (!has_unconfirmed_rules(target))
 		return kind;
 
@@ -493,7 +495,7 @@ mlc_arming_next_slice(MlcTarget *target)
 }
 
 bool
-mlc_arming_connect(MlcTarget *target, const char *purge_reason, MlcPurgeKind *purged)
+mlc_arming_connect(MlcTarget *target, const char *purge_reason, bool has_lost_changes, MlcPurgeKind *purged)
 {
 	MlcReply   *reply;
 	MlcStateAnswer *state;
@@ -529,7 +531,7 @@ mlc_arming_connect(MlcTarget *target, const char *purge_reason, MlcPurgeKind *pu
 		state->applied = "";
 	}
 	is_first = mlc_joining_is_pending(target, state->sysid[0] != '\0');
-	*purged = reason ? plan_purge(target, state, is_first, &applied) : MLC_NOT_PURGED;
+	*purged = reason ? plan_purge(target, state, is_first, has_lost_changes, &applied) : MLC_NOT_PURGED;
 	if (reason == NULL)
 		mlc_joining_end(target);
 
