@@ -107,6 +107,16 @@ add_uses_of(DriftWalk *walk, Node *node)
 		(void) check_functions_in_node(node, add_function, walk);
 }
 
+static bool collect_uses(Node *node, void *context);
+
+static void
+collect_in_query(DriftWalk *walk, Query *query)
+{
+	walk->queries = lcons(query, walk->queries);
+	(void) query_tree_walker(query, collect_uses, walk, QTW_EXAMINE_RTES_BEFORE | QTW_IGNORE_JOINALIASES);
+	walk->queries = list_delete_first(walk->queries);
+}
+
 static bool
 collect_uses(Node *node, void *context)
 {
@@ -117,11 +127,7 @@ collect_uses(Node *node, void *context)
 	if (IsA(node, RangeTblEntry))
 		add_use(walk, "table", ((RangeTblEntry *) node)->relid, 0);
 	else if (IsA(node, Query))
-	{
-		walk->queries = lcons(node, walk->queries);
-		(void) query_tree_walker((Query *) node, collect_uses, walk, QTW_EXAMINE_RTES_BEFORE | QTW_IGNORE_JOINALIASES);
-		walk->queries = list_delete_first(walk->queries);
-	}
+		collect_in_query(walk, (Query *) node);
 	else
 	{
 		add_uses_of(walk, node);
@@ -135,7 +141,7 @@ uses_of(Query *query)
 {
 	DriftWalk	walk = {0};
 
-	(void) collect_uses((Node *) query, &walk);
+	collect_in_query(&walk, query);
 	return walk.uses;
 }
 
