@@ -36,8 +36,9 @@ def own_client(driver: Any, given: Any, timeout: float) -> Any:
 def copy_of(driver: Any, given: Any, timeout: float) -> Any:
     if isinstance(given, str):
         settings = {} if given.startswith("unix:") else {"socket_connect_timeout": timeout}
-        return driver.Redis.from_url(       # what the URL says comes first
-            given, socket_timeout=timeout, max_connections=UNLIMITED, **settings)
+        # A client of Redis.from_url() that is dropped closes the connections of other threads.
+        return driver.Redis(connection_pool=driver.ConnectionPool.from_url(     # the URL wins
+            given, socket_timeout=timeout, max_connections=UNLIMITED, **settings))
     pool = getattr(given, "connection_pool", None)
     kind: Any = type(pool)
     if pool is None or not kind.__module__.startswith("redis."):     # a cluster, or a custom pool
