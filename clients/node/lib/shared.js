@@ -85,6 +85,20 @@ class SharedRedis extends Redis {
     await old?.retire();
   }
 
+  /**
+   * A master that Sentinel has deposed goes on granting locks. node-redis leaves it, and so must
+   * the link. A link of ioredis asks the sentinels itself.
+   * @param {string} key
+   */
+  #currentLink(key) {
+    const link = this.#links.get(this.masterName(key));
+    if (!link || !('getSentinelNode' in this.client)) return link;
+    const [master, { host, port }] = [this.client.getMasterNode(), link.client.options.socket];
+    if (master && master.host === host && master.port === port) return link;
+    link.retire();
+    return undefined;
+  }
+
   /** @template T @param {string} key @param {(redis: Redis) => Promise<T>} work */
   async #repeatAfterReset(key, work) {
     try {
@@ -97,7 +111,7 @@ class SharedRedis extends Redis {
 
   /** @template T @param {string} key @param {(redis: Redis) => Promise<T>} work @returns {Promise<T>} */
   async #attempt(key, work) {
-    const link = this.#links.size > 0 ? this.#links.get(this.masterName(key)) : undefined;
+    const link = this.#links.size > 0 ? this.#currentLink(key) : undefined;
     try {
       return await work(link ?? this.#driver);
     } catch (error) {

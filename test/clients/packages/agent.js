@@ -35,7 +35,7 @@ async function connect(address, username) {
   return client;
 }
 
-let redis, database, cache, locks, warnings, heard, endings, events, waiting;
+let redis, database, cache, locks, warnings, heard, endings, events, waiting, shared;
 const agent = {
   async open(address, postgres, pool, user, options) {
     delete options.retries; // ioredis needs no asking
@@ -59,6 +59,14 @@ const agent = {
     await Promise.all(endings);
   },
   warnings: () => warnings,
+  /** Opens a link, as a cache does when Redis has been unarmed for a while. */
+  openLink() {
+    const { SharedRedis } = require('../../../clients/node/lib/shared');
+    shared = new SharedRedis(redis, 180_000);
+    return shared.reconnect();
+  },
+  // The driver fails the commands that are under way when it changes masters.
+  portOfLink: () => shared.send(['config', 'get', 'port']).then((reply) => Number(reply[1]), String),
   /** Takes jobs on the client that the cache has, until one is "last". */
   takeJobs(list) {
     const take = () => (redis.call ? redis.call('blpop', list, 0) : redis.sendCommand(['blpop', list, '0']));

@@ -1,6 +1,7 @@
 """Every client outlives connections that a load balancer has forgotten."""
 import asyncio
 import contextlib
+import gc
 import json
 import select
 import signal
@@ -19,6 +20,7 @@ import psycopg
 import psycopg_pool
 import redis
 import uvloop
+from mlcache._io import PURPOSE
 from mlctest import PATIENCE, TIMEOUTS, main, quiesce, until
 from rig import HERE, Agent, Failed, sql
 from scenarios import CLIENTS, TIMES
@@ -207,6 +209,16 @@ class OneRedis(Idle, unittest.TestCase):
             self.balancer.forget("reset")
             job(0)
             until(lambda: not own & self.balancer.flows)
+
+    def test_a_reconnect_spares_the_connections_of_other_threads(self) -> None:
+        with mlcache.Cache(self.address, self.session, mlcache.Options(timeout=PATIENCE)) as cache:
+            asyncio.run(cache._io.reconnect())
+            busy = cache._io.client.connection_pool.get_connection(*PURPOSE)
+            busy.send_command("ECHO", "mine")
+            asyncio.run(cache._io.reconnect())
+            gc.collect()
+            self.assertEqual(busy.read_response(), b"mine")
+            busy.disconnect()
 
     def test_a_release_reaches_a_redis_that_pauses(self) -> None:
         def release(agent):
@@ -424,6 +436,21 @@ class Sentinel(Idle, unittest.TestCase):
         cls.balancer = Balancer(watcher, watcher.master)
         cls.address = {"sentinel": cls.balancer.ports[watcher.port]}
         cls.begin(f"url 'redis://127.0.0.1:{watcher.port}', sentinel 'main'")
+
+
+class Failover(unittest.TestCase):
+    def test_a_link_of_node_redis_leaves_a_deposed_master(self) -> None:
+        if "node-redis" not in CLIENTS:
+            self.skipTest("node-redis is not among MLC_CLIENTS")
+        agent, watcher = AGENTS["node-redis"], sentinel.Sentinel()
+        watcher.add_replica()
+        agent.open({"sentinel": watcher.port}, {}, False, None, **TIMES)
+        self.addCleanup(agent.end)
+        agent.open_link()
+        self.assertEqual(agent.port_of_link(), watcher.master.port)
+        # Sentinel must not demote it, since that ends the link too.
+        watcher.promote().execute_command("ACL", "SETUSER", "default", "-multi", "-client|kill")
+        until(lambda: agent.port_of_link() == watcher.master.port, "the new master")
 
 
 class Cluster(Idle, unittest.TestCase):
