@@ -25,6 +25,7 @@
 #include "redis/calls.h"
 #include "redis/size.h"
 #include "shm/uncached.h"
+#include "refill/evictable.h"
 #include "refill/round.h"
 #include "session/standing.h"
 #include "utils/inval.h"
@@ -160,27 +161,36 @@ info_number(const char *info, const char *field)
 }
 
 /*
- * The share of keys that have a ttl, in all databases of a master.  The round's
- * leases have one, but are about to become entries that have none.
+ * Has the node keys with a ttl besides the round's leases?  Sets *databases to the
+ * number of databases that have any.
  */
-static double
-expiring_share(MlcRefillRound *round, MlcLink *node)
+static bool
+has_expiring_keys(MlcRefillRound *round, MlcLink *node, int *databases)
 {
 	MlcReply   *info = mlc_command_simple(node->conn, "INFO", "keyspace", NULL);
-	double		keys = 0;
 	double		expiring = 0;
 
+	*databases = 0;
 	if (info == NULL || info->type != MLC_REPLY_STRING)
-		return 0;
+		return false;
 	for (const char *line = strstr(info->str, "\ndb"); line; line = strstr(line + 1, "\ndb"))
 	{
-		keys += info_number(line, ":keys=");
-		expiring += info_number(line, ",expires=");
+		double		here = info_number(line, ",expires=");
+
+		expiring += here;
+		if (here > 0)
+			(*databases)++;
 	}
 	for (int i = 0; i < round->nrows; i++)
 		if (round->rows[i].node == node && round->rows[i].leased)
 			expiring--;
-	return expiring > 0 ? expiring / keys : 0;
+	return expiring > 0;
+}
+
+static double
+bytes_of(const MlcRefillRow *row)
+{
+	return 2.0 * strlen(row->key) + row->payloadlen + ROW_OVERHEAD;
 }
 
 /*
@@ -192,7 +202,9 @@ room_of(MlcRefillRound *round, MlcLink *node)
 {
 	MlcReply   *info = mlc_command_simple(node->conn, "INFO", "memory", NULL);
 	double		room;
-	double		dataset;
+	double		wanted = 0;
+	double		evictable;
+	int			databases;
 
 	if (info == NULL || info->type != MLC_REPLY_STRING || info_number(info->str, "\nmaxmemory:") == 0)
 		return ALL_THE_ROOM;
@@ -204,12 +216,23 @@ room_of(MlcRefillRound *round, MlcLink *node)
 	if (round->rule->ttl > 0)
 		return ALL_THE_ROOM;
 
+	for (int i = 0; i < round->nrows; i++)
+		if (round->rows[i].node == node && round->rows[i].payload)
+			wanted += bytes_of(&round->rows[i]);
+	if (wanted <= room)
+		return room;
+	if (!has_expiring_keys(round, node, &databases))
+		return room;
+
 	/*
-	 * It does not tell the size of the keys that it can evict, so take them
-	 * to be average.
+	 * The leases are in this database, and the keys of others cannot be
+	 * measured.
 	 */
-	dataset = info_number(info->str, "\nused_memory_dataset:");
-	return room + dataset * expiring_share(round, node);
+	if (databases > 1)
+		return ALL_THE_ROOM;
+	if (!mlc_evictable_measure(node->conn, wanted - room, &evictable))
+		return ALL_THE_ROOM;
+	return room + evictable;
 }
 
 /* Queues the fills of one master, and takes the payload from the rows that get none. */
@@ -225,7 +248,7 @@ queue_fills(MlcRefillRound *round, MlcLink *node)
 
 		if (row->node != node || row->payload == NULL)
 			continue;
-		room -= 2.0 * keylen + row->payloadlen + ROW_OVERHEAD;
+		room -= bytes_of(row);
 		if (room < 0)
 		{
 			round->full = true;

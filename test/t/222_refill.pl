@@ -252,5 +252,27 @@ $redis->command('SET', "page:$_", 'x' x 2000, 'EX', 86400) for 1 .. 3000;
 $t->sql("DELETE FROM big WHERE id > 300; SELECT mlcache.attach('big', key => 'big:{id}', action => 'replicate')");
 $t->is_soon(sub { count('big:*') }, 300, "a table without a ttl takes the room of others' keys that have one");
 
+# Redis is left with these keys that expire, and the table is replicated anew.
+sub replicate_beside
+{
+	my ($keys, $size, $rows, $width) = @_;
+	$t->apply("SELECT mlcache.detach('big')");
+	$t->wait_for('no rows and no finding', sub { count('big:*') == 0 && findings() eq '' });
+	$redis->command('EVAL', "for _, key in ipairs(redis.call('keys', 'page:*')) do redis.call('del', key) end", 0);
+	$redis->command('SET', "page:$_", 'x' x $size, 'EX', 86400) for 1 .. $keys;
+	$redis->command('CONFIG', 'RESETSTAT');
+	$t->sql("TRUNCATE big; INSERT INTO big SELECT g, repeat('x', $width) FROM generate_series(1, $rows) g");
+	$t->sql("SELECT mlcache.attach('big', key => 'big:{id}', action => 'replicate')");
+	return;
+}
+
+$redis->command('CONFIG', 'SET', 'maxmemory', 20_000_000);
+replicate_beside(100, 200_000, 3000, 1);
+$t->is_soon(sub { count('big:*') }, 3000, 'a few large keys make room for many short rows');
+replicate_beside(3000, 1, 1200, 20_000);
+$t->wait_for('a finding', sub { findings() ne '' });
+is(count('page:*'), 3000, 'many small keys are not evicted for wide rows that do not fit');
+unlike($redis->command('INFO', 'errorstats'), qr/OOM/, '...and Redis refuses nothing');
+
 $t->stop;
 done_testing();

@@ -1,0 +1,133 @@
+/*-------------------------------------------------------------------------
+ *
+ * refill/evictable.c
+ *	  Measures the memory of the keys that a volatile-* policy can evict.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "lib/stringinfo.h"
+#include "nodes/pg_list.h"
+#include "refill/evictable.h"
+
+#define PAGE_KEYS "1000"
+#define MOST_PAGES 50
+
+/* Returns false on a failure.  Otherwise advances the cursor, and lists the keys as StringInfos. */
+static bool
+scan_page(MlcConn *conn, const char **cursor, List **keys)
+{
+	MlcReply   *reply = mlc_command_simple(conn, "SCAN", *cursor, "COUNT", PAGE_KEYS, NULL);
+
+	if (reply == NULL || reply->type != MLC_REPLY_ARRAY || reply->nelements != 2)
+		return false;
+	if (reply->elements[0]->type != MLC_REPLY_STRING || reply->elements[1]->type != MLC_REPLY_ARRAY)
+		return false;
+	*cursor = pstrdup(reply->elements[0]->str);
+	for (size_t i = 0; i < reply->elements[1]->nelements; i++)
+	{
+		MlcReply   *name = reply->elements[1]->elements[i];
+		StringInfo	key = palloc(sizeof(StringInfoData));
+
+		if (name->type != MLC_REPLY_STRING)
+			return false;
+		*key = (StringInfoData)
+		{
+			.data = palloc(name->len),.len = (int) name->len
+		};
+		memcpy(key->data, name->str, name->len);
+		*keys = lappend(*keys, key);
+	}
+	return true;
+}
+
+/*
+ * Sends a command of one or two words for each key, keeps the keys whose answer is a positive
+ * number, and returns the sum of those, or -1 if Redis does not tell.
+ */
+static double
+ask_each(MlcConn *conn, const char *command, const char *subcommand, List **keys)
+{
+	MlcCommand	cmd;
+	ListCell   *lc;
+	List	   *kept = NIL;
+	double		sum = 0;
+	bool		is_refused = false;
+
+	mlc_command_init(&cmd);
+	foreach(lc, *keys)
+	{
+		StringInfo	key = lfirst(lc);
+
+		mlc_command_reset(&cmd);
+		mlc_command_add_cstr(&cmd, command);
+		if (subcommand)
+			mlc_command_add_cstr(&cmd, subcommand);
+		mlc_command_add(&cmd, key->data, key->len);
+		mlc_command_append(&cmd, conn);
+	}
+	foreach(lc, *keys)
+	{
+		MlcReply   *reply = mlc_conn_reply(conn);
+
+		if (reply == NULL)
+			return -1;
+		if (reply->type == MLC_REPLY_ERROR)
+			is_refused = true;
+		else if (reply->type == MLC_REPLY_INTEGER && reply->integer > 0)
+		{
+			sum += (double) reply->integer;
+			kept = lappend(kept, lfirst(lc));
+		}
+	}
+	*keys = kept;
+	return is_refused ? -1 : sum;
+}
+
+bool
+mlc_evictable_measure(MlcConn *conn, double enough, double *bytes)
+{
+	MlcReply   *reply = mlc_command_simple(conn, "MEMORY", "USAGE", "", NULL);
+	const char *cursor = "0";
+	double		all_keys;
+	double		seen_keys = 0;
+	double		seen_bytes = 0;
+
+	/*
+	 * An ACL that hides sizes or the application's keys then logs one
+	 * refusal, not a page of them.
+	 */
+	if (reply == NULL || (reply->type == MLC_REPLY_ERROR && reply->error == MLC_REDIS_NOPERM))
+		return false;
+	reply = mlc_command_simple(conn, "DBSIZE", NULL);
+	if (reply == NULL || reply->type != MLC_REPLY_INTEGER)
+		return false;
+	all_keys = (double) reply->integer;
+
+	*bytes = 0;
+	for (int page = 0; page < MOST_PAGES && *bytes < enough; page++)
+	{
+		List	   *keys = NIL;
+		double		sum;
+
+		if (!scan_page(conn, &cursor, &keys))
+			return false;
+		seen_keys += list_length(keys);
+
+		/* Neither command counts as a use of the key. */
+		if (ask_each(conn, "PTTL", NULL, &keys) < 0)
+			return false;
+		sum = ask_each(conn, "MEMORY", "USAGE", &keys);
+		if (sum < 0)
+			return false;
+		seen_bytes += sum;
+		if (strcmp(cursor, "0") == 0)
+		{
+			*bytes = seen_bytes;
+			break;
+		}
+		*bytes = seen_bytes * all_keys / Max(seen_keys, 1);
+	}
+	return true;
+}
