@@ -211,6 +211,7 @@ class OneRedis(Idle, unittest.TestCase):
             until(lambda: not own & self.balancer.flows)
 
     def test_a_reconnect_spares_the_connections_of_other_threads(self) -> None:
+        """Newer versions of redis-py than 4 close the pool of a dropped client from a URL."""
         with mlcache.Cache(self.address, self.session, mlcache.Options(timeout=PATIENCE)) as cache:
             asyncio.run(cache._io.reconnect())
             busy = cache._io.client.connection_pool.get_connection(*PURPOSE)
