@@ -306,6 +306,12 @@ SQL
 $t->redis->command('MSET', 'car:77', '{}', 'car:78', '{}', split /[|\n]/, $t->sql("SELECT 'car:' || id, v FROM cached"));
 is($t->sql("$audit ORDER BY key"), "car:1|stale\ncar:77|orphan", "an audit compares the keys that it shares with an older rule");
 like($t->messages("SELECT mlcache.audit('plate')"), qr/\A(?!.*WARNING).*22 cached keys compared: 1 orphan, 21 not comparable$/s, "...but takes no other table's row for its own");
+$t->apply("CREATE TABLE trailer AS SELECT id, CASE id WHEN 2 THEN 0 ELSE 4 END AS seats FROM car; ALTER TABLE trailer ADD PRIMARY KEY (id);"
+	  . " SELECT mlcache.attach('trailer', 'car:{id}', action => 'delete')");
+$t->quiesce;
+$t->redis->command('MSET', split /[|\n]/, $t->sql("SELECT 'car:' || id, v FROM cached"));
+like($t->messages("SELECT mlcache.audit('trailer')"), qr/\A(?!.*WARNING).*in full: seats\..*: 19 fresh, (1 orphan, )?\d not comparable$/s,
+	"...nor that table's column of the same name");
 unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/Model \d/, 'no value is logged');
 $t->stop;
 

@@ -15,6 +15,7 @@
 #include "audit/compare/walk.h"
 #include "base/list.h"
 #include "miscadmin.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -142,14 +143,55 @@ take_members(MlcValueLook *look)
 	return true;
 }
 
+/* Does another table that deletes this key have a column of that name? */
+static bool
+is_shared_name(const MlcComparison *comparison, const MlcCopy *copy, const MlcRowColumn *column)
+{
+	foreach_ptr(MlcRule, other, comparison->sharing)
+	{
+		if (mlc_key_gives(other->template, copy->key, copy->keylen) && get_attnum(other->relid, column->name) != InvalidAttrNumber)
+			return true;
+	}
+	return false;
+}
+
+/* A field that may be the other table's column counts as not compared where it differs or is missing. */
+static void
+drop_shared_differences(const MlcComparison *comparison, MlcValueLook *look)
+{
+	const MlcRowColumns *columns = comparison->columns;
+	uint8	   *marks = look->object.marks;
+	List	   *kept = NIL;
+
+	foreach_ptr(MlcFieldMatch, match, look->object.matches)
+	{
+		if (match->is_equal || !is_shared_name(comparison, look->outcome.copy, match->column))
+			kept = lappend(kept, match);
+		else
+			marks[match->column - columns->sorted] |= MLC_MARK_UNREAD;
+	}
+	look->object.matches = kept;
+	for (int i = 0; i < columns->count; i++)
+	{
+		if (!(marks[i] & (MLC_MARK_LACKING | MLC_MARK_LACKING_EMPTY)) || !is_shared_name(comparison, look->outcome.copy, &columns->sorted[i]))
+			continue;
+		marks[i] &= ~(MLC_MARK_LACKING | MLC_MARK_LACKING_EMPTY);
+		marks[i] |= MLC_MARK_UNREAD;
+	}
+}
+
 static void
 finish_look(const MlcComparison *comparison, MlcValueLook *look)
 {
-	if (look->list && take_members(look))
+	bool		is_list = look->list && take_members(look);
+
+	if (look->is_shared)
+		drop_shared_differences(comparison, look);
+	if (is_list || look->is_shared)
 		return;
 
 	/* The "status" or "version" of an envelope is not the row's. */
-	if (look->row == NULL || comparison->plain_fields == NIL || look->is_shared || look->object.is_wrapped)
+	if (look->row == NULL || comparison->plain_fields == NIL || look->object.is_wrapped)
 		return;
 	look->plain = mlc_fields_compare(comparison->plain_fields, look->value, look->row, &look->plain_field);
 	if (look->object.matches == NIL)
