@@ -265,6 +265,9 @@ like($t->messages($audit), qr/18 fresh, 1 stale, 1 not comparable/, 'an audit vo
 like($t->messages("SET ROLE app; $audit"), qr/GRANT mlcache_admin TO app.*: 20 not comparable/s, '...nor does it for a role that may not look inside');
 for my $case (
 	[ '{"model": "shop.car", "pk": 2, "fields": {"model": "Model 2", "day_rate": 2.5, "seats": 4, "tags": null}}', qr/19 fresh, 1 stale$/ ],
+	[ '{"model": "reply", "seats": 0, "data": {"id": 2, "model": "Model 2", "day_rate": 2.5, "seats": 4}}', qr/19 fresh, 1 stale$/ ],
+	[ '{"model": "reply", "seats": 0, "data": {"id": 2, "model": "Model 2", "day_rate": 9, "seats": 4}}', qr/differ from their rows in: day_rate\n/ ],
+	[ '{"model": "Old", "seats": 4, "maker": {"id": 3, "model": "Model 2", "seats": 4}}', qr/18 fresh, 2 stale$/ ],
 	[ '{"model": "Old", "maker": {"day_rate": 2.5, "seats": 4}}', qr/18 fresh, 2 stale$/ ],
 	[ '{"model": "MODEL 2", "seats": 4}', qr/18 fresh, 1 stale, 1 not comparable/ ],
 	[ '{"model": "MODEL 2", "seats": 5}', qr/18 fresh, 2 stale$/ ],
@@ -286,6 +289,8 @@ $t->redis->command('DEL', map { "car:$_" } 1 .. 20);
 $t->redis->command('MSET', 'car:2', '{"model": "Model 2"}', 'car:3', '{"model": "Model 3", "seats": 4}', 'car:4', '{"model": "Model 4", "Seats": 5}');
 like($t->messages("SET ROLE app; $audit"), qr/1 fresh, 2 not comparable$/, 'without a vote, too, a field that is left out or not read is not fresh');
 $t->redis->command('DEL', map { "car:$_" } 1 .. 20);
+$t->redis->command('SET', 'car:2', '{"model": "reply", "data": {"id": 2, "seats": 4}}');
+like($t->messages($audit), qr/compared: 1 fresh$/, 'the field of an envelope around few columns is not the column');
 for my $case ([ 'not Model 2', 'car:2|stale' ], [ 'Model -2', 'car:2|stale' ], [ ' MODEL_2', '' ], [ 'Mod...', '' ])
 {
 	$t->redis->command('SET', 'car:2', qq({"model": "$case->[0]", "seats": 4}));

@@ -320,9 +320,47 @@ take_object(ObjectSearch *search, const MlcValuePart *part, List *fields)
 	mlc_object_merge(search->columns, &search->found, &object);
 	search->found.is_whole = is_whole;
 	search->found.in_list |= part->in_list;
-	search->found.is_wrapped = is_whole && part->level > 1;
+	if (part->level > 1 && object.matches != NIL)
+		search->found.is_wrapped |= is_whole || identity.is_this_row;
 	MemoryContextSwitchTo(old);
 	return is_whole;
+}
+
+static Bitmapset *
+attnums_of(List *fields)
+{
+	Bitmapset  *attnums = NULL;
+
+	foreach_ptr(MlcNamedField, field, fields)
+		attnums = bms_add_member(attnums, field->column->attnum);
+	return attnums;
+}
+
+/* An object without an id is an envelope if one inside it has this row's id, and all of its fields again. */
+static bool
+is_envelope(const ObjectSearch *search, const MlcValuePart *part, List *fields)
+{
+	foreach_ptr(MlcNamedField, field, fields)
+	{
+		if (field->column->identifies)
+			return false;
+	}
+	foreach_ptr(MlcValuePart, inner, mlc_parts_append_inner(NIL, part))
+	{
+		List	   *inner_fields = mlc_columns_fields(search->columns, inner->container);
+		ObjectIdentity identity;
+
+		if (!bms_is_subset(attnums_of(fields), attnums_of(inner_fields)))
+			continue;
+
+		/* A column may hold a former row. */
+		if (mlc_columns_named(search->columns, part->container, &inner->name))
+			continue;
+		identity = identity_of(search->columns, inner_fields, search->row);
+		if (identity.is_this_row && identity.other_row == NULL)
+			return true;
+	}
+	return false;
 }
 
 /* JSON:API keeps only id and type at the top, and the other columns in "attributes". */
@@ -354,16 +392,18 @@ mlc_object_compare(const MlcRowColumns *columns, MlcValuePart *root, Jsonb *row)
 		MlcValuePart *part = list_nth(queue, i);
 		int			ncompared = search.ncompared;
 		List	   *fields;
+		bool		may_be_row;
 
 		CHECK_FOR_INTERRUPTS();
 		MemoryContextReset(scratch);
 		MemoryContextSwitchTo(scratch);
 		fields = mlc_columns_fields(columns, part->container);
 		mlc_object_place_by_id(part, fields);
-		if (list_length(fields) >= MLC_OBJECT_LEAST_FIELDS)
+		may_be_row = list_length(fields) >= MLC_OBJECT_LEAST_FIELDS && !is_envelope(&search, part, fields);
+		if (may_be_row)
 			is_over = take_object(&search, part, fields);
 		MemoryContextSwitchTo(search.context);
-		if (list_length(fields) < MLC_OBJECT_LEAST_FIELDS)
+		if (!may_be_row)
 			queue = mlc_parts_append_inner(queue, part);
 		else if (search.ncompared > ncompared)
 			queue = append_attributes(columns, queue, part);
