@@ -236,13 +236,14 @@ $session->quit;
 
 # ---------- another table's rows ----------
 
-$t->apply("CREATE TABLE login (id int PRIMARY KEY, token text UNIQUE, who int);"
+$t->apply("CREATE TABLE login (id int PRIMARY KEY, token text UNIQUE, who int, kind int DEFAULT 1, note text);"
 	  . " INSERT INTO login SELECT g, 't' || g, g + 100 FROM generate_series(1, 12) g;"
 	  . " SELECT mlcache.attach('login', 'login:{token}', action => 'delete')");
 $t->quiesce;
 for my $case (
 	[ 'users under their tokens', 12, '"name": "Ann"', '12 not comparable', qr/: 12 not comparable/ ],
-	[ 'a few of them', 3, '"name": "Ann"', '3 differs', qr/: 3 not comparable/ ],
+	[ 'imported rows with a further field', 12, '"name": "Ann", "kind": 1, "who": 1', '12 differs', qr/: 12 stale/ ],
+	[ 'a few users', 3, '"name": "Ann"', '3 differs', qr/: 3 not comparable/ ],
 	[ 'rows that all have new ids', 12, '"who": 1', '12 differs', qr/: 12 stale/ ])
 {
 	my ($name, $count, $field, $compared, $audited) = @$case;
