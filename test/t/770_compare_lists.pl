@@ -66,6 +66,16 @@ $t->sql("CREATE TABLE said AS SELECT g AS id, timestamp '2024-03-01' + g * inter
 like($t->messages("SELECT mlcache.compare('said', 'r:{room}', jsonb_object_agg('r:' || room, l)) FROM (SELECT room,"
 		  . " jsonb_agg(to_jsonb(s) || jsonb_build_object('at', date_trunc('ms', at))) AS l FROM said s GROUP BY room) lists"),
 	qr/2 keys: 2 not comparable/, 'nor do lists differ in which most ids have lost their microseconds');
+$t->sql('CREATE TABLE sent AS SELECT 1001 * id + 110000000000000000 AS id, at, room FROM said; ALTER TABLE sent ADD PRIMARY KEY (id)');
+for my $case ([ 'said', 'id', '1 fresh, 1 differs' ], [ 'sent', 'id', '1 fresh, 1 differs' ], [ 'sent', 'id::float8', '2 not comparable' ])
+{
+	my ($table, $id, $totals) = @$case;
+
+	like($t->messages("BEGIN; CREATE TABLE lists AS SELECT room, jsonb_agg(to_jsonb(s) || jsonb_build_object('id', $id)) AS l FROM $table s GROUP BY room;"
+			  . " DELETE FROM $table WHERE room = 1 AND at > '2024-03-01 00:00:00.01';"
+			  . " SELECT mlcache.compare('$table', 'r:{room}', jsonb_object_agg('r:' || room, l)) FROM lists"),
+		qr/2 keys: $totals/, "many members of $table are deleted, and cached with $id: $totals");
+}
 
 # ---------- nested, shared and absent rows ----------
 

@@ -38,6 +38,7 @@ typedef struct ListMember
 	List	   *fields;
 	char	  **id;				/* the texts of its primary key */
 	bool		may_be_rounded; /* its id, which then has no row */
+	bool		looks_rounded;	/* and its digits do not rule that out */
 } ListMember;
 
 /* A member that has been met in a value. */
@@ -91,11 +92,15 @@ member_of(const MlcMembers *members, MlcValuePart *part, List *fields)
 	{
 		for (int i = 0; i < members->columns->nprimary; i++)
 		{
+			bool		may_be_rounded;
+
 			if (field->column != members->primary[i] || field->value.type == jbvNull || field->value.type == jbvBinary)
 				continue;
 			member.id[i] = pstrdup(mlc_scalar_text(&field->value));
-			member.may_be_rounded |= field->value.type == jbvNumeric && strlen(member.id[i]) > EXACT_DIGITS;
-			member.may_be_rounded |= mlc_scalar_is_moment(field->column->comparator);
+			may_be_rounded = field->value.type == jbvNumeric && strlen(member.id[i]) > EXACT_DIGITS;
+			may_be_rounded |= mlc_scalar_is_moment(field->column->comparator);
+			member.may_be_rounded |= may_be_rounded;
+			member.looks_rounded |= may_be_rounded && !mlc_scalar_is_unrounded(field->column->comparator, member.id[i]);
 			found++;
 		}
 	}
@@ -302,6 +307,8 @@ compare_member(const MlcMembers *members, const ListMember *member, const MlcRow
 		if (votes)
 			mlc_vote_cast_member(votes, list, likeness);
 	}
+	if (votes && member->may_be_rounded)
+		mlc_vote_cast_digits(votes, list, !member->looks_rounded);
 	if (row && hides_a_move(members, member))
 		check_key(members, member, row, list, &object);
 	has_row->is_equal = row != NULL;

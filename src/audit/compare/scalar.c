@@ -11,6 +11,7 @@
  */
 #include "postgres.h"
 
+#include <float.h>
 #include <math.h>
 
 #include "audit/compare/scalar.h"
@@ -418,6 +419,30 @@ bool
 mlc_scalar_is_moment(MlcComparator comparator)
 {
 	return comparator == compare_moment;
+}
+
+bool
+mlc_scalar_is_unrounded(MlcComparator comparator, const char *text)
+{
+	Moment		moment;
+	double		number;
+	int			ndigits;
+	char	   *printed;
+
+	if (comparator == compare_moment)
+		return read_moment(text, &moment) && moment.unit < USECS_PER_MSEC;
+	text += *text == '-';
+	if (text[strspn(text, "0123456789")] != '\0' || !read_number(text, &number))
+		return false;
+	if (number < ldexp(1, DBL_MANT_DIG))
+		return true;
+
+	/* The nearest double, printed with as many digits, must give others. */
+	ndigits = (int) strlen(text);
+	while (text[ndigits - 1] == '0')
+		ndigits--;
+	printed = psprintf("%.*e", ndigits - 1, number);
+	return printed[0] != text[0] || strncmp(printed + strlen("1."), text + 1, ndigits - 1) != 0;
 }
 
 static bool

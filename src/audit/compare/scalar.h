@@ -39,6 +39,9 @@ extern bool mlc_scalar_is_cut_or_recased(const char *cached, const char *stored)
 /* Is it that of dates and times? */
 extern bool mlc_scalar_is_moment(MlcComparator comparator);
 
+/* Is it a time with microseconds, or an integer that a double has not rounded? */
+extern bool mlc_scalar_is_unrounded(MlcComparator comparator, const char *text);
+
 /* Is it false, zero or an empty text? */
 extern bool mlc_scalar_is_empty(MlcComparator comparator, const JsonbValue *value);
 

@@ -31,6 +31,9 @@ extern uint64 mlc_vote_list_ballot(uint64 place);
 /* For a member whose primary key has a row. */
 extern void mlc_vote_cast_member(HTAB *votes, uint64 list, MlcLikeness likeness);
 
+/* For a member whose id is of a kind that libraries round. */
+extern void mlc_vote_cast_digits(HTAB *votes, uint64 list, bool is_unrounded);
+
 /* Is it the id of an object that is unlike the table's rows, where hardly any value has the right id? */
 extern bool mlc_vote_seems_foreign(HTAB *votes, const MlcFieldMatch *match);
 
