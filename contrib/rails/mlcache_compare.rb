@@ -10,6 +10,7 @@ class MlcacheCompare
   MOST_BYTES = 65_536 # of one value, so that a batch fits into a jsonb
   COMPARE = 'SELECT key, class, field, equal, compared FROM mlcache.compare($1, $2, $3)'
   PLACEHOLDER = /\{([^{}]+)\}/
+  RECORD = %r{(?:(\w+)/)?#{PLACEHOLDER}} # a placeholder, and the word before it
   VERSION = /(?:(\d+)-)?(\d{20}|\d{14})\b/ # a count, and a time
 
   # Answers each line of the input, which names keys, with their values.
@@ -87,31 +88,54 @@ class MlcacheCompare
     end
   end
 
-  # @return [ActiveRecord::Relation, nil] the rows of a key, or nil if it does not match the template
-  def rows_of(key)
+  # @return [Hash, nil] the values of the placeholders, or nil if the key does not match the template
+  def values_of(key)
     literals = @template.split(PLACEHOLDER, -1).each_slice(2).map { |text, _name| Regexp.escape(text) }
     values = key.match(/\A#{literals.join('(.*)')}\z/m)&.captures
-    @model.where(@template.scan(PLACEHOLDER).flatten.zip(values).to_h.slice(*@model.column_names)) if values
+    @template.scan(PLACEHOLDER).flatten.zip(values).to_h if values
+  end
+
+  def other_tables
+    @other_tables ||= @model.connection.data_sources - [@table.delete('"').split('.').last]
   end
 
   # In fetch([user, 'profile']) the version is the user's, and says nothing of the profile.
   # @return [Boolean] whether some placeholder stands for a record of this table, and not of another
   def names_own_record?
-    @other_tables ||= @model.connection.data_sources - [@table.delete('"').split('.').last]
-    @template.scan(%r{(?:(\w+)/)?#{PLACEHOLDER}}).any? do |word, column|
-      !@other_tables.include?(word) && !column.end_with?('_id')
-    end
+    @template.scan(RECORD).any? { |word, column| !other_tables.include?(word) && !column.end_with?('_id') }
+  end
+
+  # @return [Hash] the models of other tables that the template names and that have versions, by placeholder
+  def other_models
+    @other_models ||= @template.scan(RECORD).filter_map do |word, column|
+      next unless other_tables.include?(word)
+
+      model = Class.new(ActiveRecord::Base) { self.table_name = word }
+      [column, model] if model.primary_key && model.column_names.include?('updated_at')
+    end.to_h
+  end
+
+  # @return [Boolean] whether one of these versions is that of the rows
+  def current?(versions, rows)
+    return false unless rows.klass.column_names.include?('updated_at')
+
+    current = rows.maximum(:updated_at)&.utc&.strftime('%Y%m%d%H%M%S%6N').to_s
+    versions.any? { |count, time| current.start_with?(time) && (count.nil? || count.to_i == rows.count) }
   end
 
   # fetch(record) stores the record's updated_at as the entry's version, and fetch(relation) the count too.
   # Once the rows have another version, Rails takes the entry for a miss.
   def superseded?(key, entry)
-    versions = entry.version.to_s.scan(VERSION).select { |count, _time| count || names_own_record? }
-    rows = rows_of(key) if versions.any? && @model.column_names.include?('updated_at')
-    return false if rows.nil?
+    versions = entry.version.to_s.scan(VERSION)
+    values = values_of(key) if versions.any?
+    return false if values.nil?
 
-    current = rows.maximum(:updated_at)&.utc&.strftime('%Y%m%d%H%M%S%6N').to_s
-    versions.none? { |count, time| current.start_with?(time) && (count.nil? || count.to_i == rows.count) }
+    rows = @model.where(values.slice(*@model.column_names))
+    own = versions.select { |count, _time| count || names_own_record? }
+    return @model.column_names.include?('updated_at') && !current?(own, rows) if own.any?
+    return false if other_models.empty? || current?(versions, rows)
+
+    other_models.none? { |column, model| current?(versions, model.where(model.primary_key => values[column])) }
   end
 
   # Unlike read, read_entry takes the whole key, ignores versions, and deletes no expired entry.

@@ -59,7 +59,9 @@ CREATE TABLE bookings (id int PRIMARY KEY, guest text, fare numeric(8, 2), paid 
 INSERT INTO bookings SELECT g, 'Zoë ' || g, g * 1.1, g % 2 = 0, g % 2, md5(g::text)::uuid, date '2024-03-01' + g,
 	timestamptz '2024-01-01' + g * interval '7 days 1.234567 s', CASE WHEN g <= 20 THEN repeat('quiet ', 50 * g) END FROM generate_series(1, 40) g;
 CREATE TABLE members AS SELECT g AS id, g AS booking_id, 1 AS plan, '555' AS phone, timestamp '2024-01-01 10:00:00.12' AS updated_at FROM generate_series(1, 20) g;
-ALTER TABLE members ADD PRIMARY KEY (id)
+ALTER TABLE members ADD PRIMARY KEY (id);
+CREATE TABLE clubs (id int PRIMARY KEY, updated_at timestamp);
+INSERT INTO clubs SELECT id, timestamp '2023-01-01' + (id = 1)::int * interval '1 s' FROM members
 SQL
 start($_)->() for sort keys %programs;
 $t->sql(<<'SQL');
@@ -108,6 +110,7 @@ for my $kind (qw(members hash))
 }
 like(start('shop:', 'members', "shop:$_")->(), qr{/2\S* stale plan}, "nor is it left out for the version of another record: $_")
   for 'bookings/{id}/member', 'of/{booking_id}';
+is(start('shop:', 'members', 'shop:clubs/{id}/member')->() =~ s/ .*//gr =~ s/(.*\n)\1+/$1/r, "shop:clubs/2/member\n", '...unless that record has been touched');
 like(start('shop:', 'members', 'shop:own/{id}')->(), qr{own/2 stale plan}, 'a version that is no time hides nothing');
 like(start(':1:', 'bookings', ':1:query:{id}')->(), qr/query:2 stale fare/, 'a QuerySet is compared');
 like(start('shop:', 'bookings', 'shop:raw:{id}')->(), qr/raw:2 stale fare/, 'so is a raw value of Rails');

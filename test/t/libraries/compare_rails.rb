@@ -38,6 +38,7 @@ else
     Rails.cache.fetch(each) { each }
     Rails.cache.fetch("hash/#{each.id}", version: each.cache_version) { each.attributes }
     Rails.cache.fetch("bookings/#{each.id}/member", version: each.cache_version) { each }
+    Rails.cache.fetch("clubs/#{each.id}/member", version: '20230101000000000000') { each }
     Rails.cache.fetch("of/#{each.booking_id}", version: each.cache_version) { each }
     Rails.cache.fetch("own/#{each.id}", version: 2) { each }
     Rails.cache.write("sealed/#{each.id}", each.tap { each.phone = 'new' })
