@@ -14,6 +14,7 @@
  */
 #include "postgres.h"
 
+#include "access/genam.h"
 #include "access/table.h"
 #include "audit/rows.h"
 #include "audit/rows_state.h"
@@ -226,6 +227,25 @@ bool
 mlc_rows_are_unique(MlcRows *rows)
 {
 	return rows->unique;
+}
+
+bool
+mlc_rows_are_indexed(MlcRows *rows)
+{
+	bool		is_indexed = rows->unique || rows->ncolumns == 0;
+	List	   *indexes = RelationGetIndexList(rows->relation);
+	ListCell   *lc;
+
+	foreach(lc, indexes)
+	{
+		Relation	index = index_open(lfirst_oid(lc), AccessShareLock);
+		bool		has_all_rows = index->rd_index->indisvalid && RelationGetIndexPredicate(index) == NIL;
+
+		for (int i = 0; i < rows->ncolumns && has_all_rows; i++)
+			is_indexed |= index->rd_index->indkey.values[0] == get_attnum(rows->rule->relid, rows->rule->template->columns[i]);
+		index_close(index, AccessShareLock);
+	}
+	return is_indexed;
 }
 
 bool

@@ -69,6 +69,9 @@ extern Bitmapset *mlc_rows_primary_key(MlcRows *rows);
 /* Does a unique index give each key one row at most? */
 extern bool mlc_rows_are_unique(MlcRows *rows);
 
+/* Can a key's rows be found without reading the table, by an index that begins with a column of the key? */
+extern bool mlc_rows_are_indexed(MlcRows *rows);
+
 /* Do equal values of the key's columns have equal texts? */
 extern bool mlc_rows_have_exact_keys(MlcRows *rows);
 

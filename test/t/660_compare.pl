@@ -318,6 +318,10 @@ $t->quiesce;
 $t->redis->command('MSET', split /[|\n]/, $t->sql("SELECT 'car:' || id, v FROM cached"));
 like($t->messages("SELECT mlcache.audit('trailer')"), qr/\A(?!.*WARNING).*in full: seats\..*: 19 fresh, (1 orphan, )?\d not comparable$/s,
 	"...nor that table's column of the same name");
+$t->sql('ALTER TABLE trailer DROP CONSTRAINT trailer_pkey');
+like($t->messages("SELECT mlcache.audit('trailer')"), qr/older rule are not compared\nHINT: +Index .* 0 cached keys/s, 'without an index, it says that it leaves them out');
+$t->sql('CREATE INDEX ON trailer (id)');
+like($t->messages("SELECT mlcache.audit('trailer')"), qr/: 20 cached keys/, '...which need not be unique');
 unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/Model \d/, 'no value is logged');
 $t->stop;
 

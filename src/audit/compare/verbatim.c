@@ -26,6 +26,7 @@
 #include "rule/hint.h"
 #include "shm/progress.h"
 #include "utils/builtins.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
 #define OTHER_RULE_TIMEOUT 2000 /* ms for the rows of a page */
@@ -241,6 +242,36 @@ tell_rest(const VerbatimAudit *self, int64 nincomparable)
 	error_context_stack = context;
 }
 
+/*
+ * Another table's rule that only deletes a key cannot tell whether it holds our row, so we look
+ * too.  Without an index we do not, since each page of keys would read the whole table.
+ */
+static void
+divide_keys(VerbatimAudit *self, List *older)
+{
+	MlcWalk    *walk = self->walk;
+	ErrorContextCallback *context = error_context_stack;
+
+	foreach_ptr(MlcRule, other, older)
+	{
+		if (other->template->verbatim && other->relid != walk->rule->relid)
+			self->comparison.sharing = lappend(self->comparison.sharing, other);
+		else
+			walk->older = lappend(walk->older, other);
+	}
+	if (self->comparison.sharing == NIL || mlc_rows_are_indexed(walk->rows))
+		return;
+	walk->older = older;
+	self->comparison.sharing = NIL;
+
+	/* The audit's context lists keys, which must not reach the log. */
+	error_context_stack = NULL;
+	ereport(NOTICE,
+			(errmsg("keys that '%s' shares with an older rule are not compared", walk->rule->key),
+			 errhint("Index the template's columns in \"%s\".", get_rel_name(walk->rule->relid))));
+	error_context_stack = context;
+}
+
 void
 mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 {
@@ -259,17 +290,7 @@ mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 		VerbatimAudit *self = begin(&walk, server->serverid);
 		int64		incomparable = audit->incomparable;
 
-		/*
-		 * Another table's rule that only deletes a key cannot tell whether it
-		 * holds our row.
-		 */
-		foreach_ptr(MlcRule, other, older)
-		{
-			if (other->template->verbatim && other->relid != rule->relid)
-				self->comparison.sharing = lappend(self->comparison.sharing, other);
-			else
-				walk.older = lappend(walk.older, other);
-		}
+		divide_keys(self, older);
 
 		/*
 		 * The vote confirms guesses about any value, so it takes the rights
