@@ -451,7 +451,7 @@ mlc_lock_acquire(const MlcLockRequest *request)
 			mlc_members_add(lock, request->name, 1);
 		return (int64) pg_atomic_read_u64(&lock->cell->token);
 	}
-	token = escalate(request);
+	token = request->no_escalation ? 0 : escalate(request);
 	return token ? token : acquire_new(request);
 }
 

@@ -24,6 +24,7 @@ typedef struct MlcLockRequest
 								 * for mlcache.max_locks and for escalation */
 	bool		is_tentative;	/* a longer wait follows, so a Redis that is
 								 * worth asking again counts as busy */
+	bool		no_escalation;	/* does not try to take the path instead */
 } MlcLockRequest;
 
 /* Why this cannot name a lock, as a sentence; NULL if it can. */

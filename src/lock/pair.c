@@ -118,6 +118,7 @@ mlc_pair_acquire(const MlcLockRequest *request, const char *alias, MlcNamedToken
 		MlcHeld    *added;
 
 		first.wait = ms_until(deadline);
+		first.no_escalation = first.is_alias;	/* no path covers its name */
 		added = acquire_first(&first, &tokens[turn].token);
 		if (tokens[turn].token == 0)
 			return first.name;
@@ -125,6 +126,9 @@ mlc_pair_acquire(const MlcLockRequest *request, const char *alias, MlcNamedToken
 		/* The name's token may stand for the alias, so it sets the mode. */
 		if (second.is_alias && !mlc_fence_is_shared(tokens[0].token))
 			second.shared = false;
+
+		/* A path of aliases would hold rows before their names are had. */
+		second.no_escalation = second.is_alias && mlc_held_find(first.name) != NULL;
 		second.wait = ms_until(deadline);
 		patience = patience_for(&second, step / 2);
 

@@ -210,6 +210,12 @@ is(lock_many(10, 'line:' . uc($uuid) . ':', 40), '', 'they escalate to a path of
 like(attempt("get_locked('line:$uuid:1', wait => '0')"), $busy, '...which excludes the other spelling');
 $holder->run('ROLLBACK');
 
+my $line = 'line:' . uc($uuid) . ':';
+
+$other->run("BEGIN; SELECT mlcache.lock('${line}20')");
+is(lock_many(10, $line, 15) . attempt("get_locked('${line}21', wait => '0')"), '', '...but not while the names cannot');
+$_->run('ROLLBACK') for $holder, $other;
+
 # ---------- a program that stalls in its fenced transaction ----------
 
 $holder->run("BEGIN; SELECT mlcache.fence_check('int:1', mlcache.lock_token())");
