@@ -308,6 +308,8 @@ class AsyncLock(BaseLock):
             while not task.done() and loop.time() < until:
                 with contextlib.suppress(asyncio.CancelledError):
                     await asyncio.wait([task], timeout=until - loop.time())
+            if task.cancelled():        # asyncio.run() cancels all tasks, and waits for the caller
+                await super()._withdraw()
             raise
 
 

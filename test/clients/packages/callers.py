@@ -639,6 +639,28 @@ class Tasks(Case):
         await asyncio.to_thread(
             until, lambda: not sql("SELECT count(*) FROM mlcache.lock_holders('cancelled')"))
 
+    async def test_a_lock_is_released_as_the_loop_ends(self):
+        async def program(is_cancelled):
+            connection = await psycopg.AsyncConnection.connect(autocommit=True)
+            cache = mlcache.AsyncCache(URL, connection, OPTIONS)
+            holds, stop = asyncio.Event(), asyncio.Event()
+
+            async def work():
+                async with connection, cache.lock("ending", ttl=600):
+                    holds.set()
+                    await stop.wait()
+
+            task = asyncio.create_task(work())
+            await asyncio.wait_for(holds.wait(), PATIENCE)
+            if is_cancelled:
+                task.cancel()
+            else:
+                stop.set()
+
+        for is_cancelled in True, False:
+            await asyncio.to_thread(asyncio.run, program(is_cancelled))
+            self.assertFalse(sql("SELECT count(*) FROM mlcache.lock_holders('ending')"))
+
     async def test_a_cancel_while_the_lease_is_on_its_way(self):
         blocking = self.enterContext(mlcache.Cache(
             "unix://" + WIRE.path, self.enterContext(psycopg.connect(autocommit=True)), OPTIONS))
