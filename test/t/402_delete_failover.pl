@@ -88,6 +88,17 @@ $t->redis->command('SAVE');
 $t->redis->kill9;
 $t->redis->start('--port', $t->redis->{port});
 $t->is_soon(sub { $t->present(@logins) }, '', '...but loses its keys when the master loads such a snapshot');
+$t->apply("SELECT mlcache.invalidate('fence')");
+$t->quiesce;
+$t->put(@logins);
+$t->without_relay(
+	sub {
+		$t->redis->command('DEL', 'mlc:state:' . $t->ns);
+		$t->redis->command('SAVE');
+		$t->redis->kill9;
+		$t->redis->start('--port', $t->redis->{port});
+	});
+is($t->present(@logins), '', '...also if the relay restarts meanwhile');
 $t->stop;
 
 # With a second server the relay decodes on, so only a purge brings the change to the first.

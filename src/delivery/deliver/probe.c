@@ -19,6 +19,7 @@
 #include "delivery/deliver/tenure.h"
 #include "delivery/deliver/term.h"
 #include "redis/endpoint.h"
+#include "redis/node.h"
 
 #define PAUSE 1000				/* ms between two probes */
 
@@ -37,13 +38,18 @@ end_probe(MlcProbe *probe)
 	probe->since = GetCurrentTimestamp();
 }
 
-/* Asks which process the target is.  Only its state can tell what another than the last has missed.  0: it has failed. */
+/*
+ * Asks which process the target is, and returns 0 if that fails.  Only its state can tell what another than
+ * the last has missed.  A new target knows no last one, so there the same holds if it has loaded a snapshot.
+ */
 static uint64
 ask_process(MlcTarget *target, uint64 last)
 {
 	uint64		process = mlc_endpoint_answer(mlc_target_call(target, mlc_endpoint_question()));
 
-	if (process != 0 && last != 0 && process != last)
+	if (process == 0 || process == last)
+		return process;
+	if (last != 0 || mlc_node_may_have_loaded_keys(target->conn))
 		mlc_joining_note_loss(target->server);
 	return process;
 }
