@@ -58,7 +58,7 @@
 	"  SELECT prrelid, p.version || ' ' || r.oid FROM publication p" \
 	"  JOIN pg_publication_rel r ON prpubid = p.oid WHERE NOT puballtables" \
 	"  UNION ALL SELECT c.oid, p.version || ' ' || p.oid FROM publication p, pg_class c" \
-	"  WHERE puballtables AND relkind IN ('r', 'p') AND NOT relispartition" \
+	"  WHERE puballtables AND relkind IN ('r', 'p') AND c.oid >= 16384 AND NOT relispartition" \
 	"  AND NOT EXISTS (SELECT FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid = c.oid) %s" \
 	"  UNION ALL SELECT inhrelid, membership || ' ' || i.xmin FROM member" \
 	"  JOIN pg_inherits i ON inhparent = relid JOIN pg_class c ON c.oid = inhrelid WHERE relispartition)" \
