@@ -123,6 +123,17 @@ class Compare(unittest.TestCase):
             INSERT INTO member VALUES ('A@x', 1, 1), ('b@x', 1, 1);
             CREATE TABLE stock (shop int, item int, n int, PRIMARY KEY (shop, item));
             INSERT INTO stock SELECT g, g, 1 FROM generate_series(1, 20000) g; ANALYZE stock;
+            CREATE TABLE sale (shop int, item int, n int); CREATE INDEX ON sale (shop);
+            INSERT INTO sale SELECT g % 3, g, g FROM generate_series(1, 20000) g;
+            CREATE INDEX ON sale (n); ANALYZE sale;
+            CREATE TABLE bin (shop int, item int, n int, PRIMARY KEY (shop, item))
+                PARTITION BY HASH (shop);
+            DO $$ BEGIN FOR i IN 0 .. 15 LOOP
+                EXECUTE 'CREATE TABLE bin' || i || ' PARTITION OF bin'
+                    || ' FOR VALUES WITH (MODULUS 16, REMAINDER ' || i || ')';
+            END LOOP; END $$;
+            INSERT INTO bin SELECT g, g, g FROM generate_series(1, 12000) g;
+            CREATE INDEX ON bin (n); ANALYZE bin;
             CREATE TABLE hidden (id int PRIMARY KEY, n int); INSERT INTO hidden VALUES (1, 1);
             ALTER TABLE hidden ENABLE ROW LEVEL SECURITY;
             CREATE POLICY other ON hidden USING (n = 2);
@@ -132,13 +143,15 @@ class Compare(unittest.TestCase):
             ALTER TABLE guarded ENABLE ROW LEVEL SECURITY;
             CREATE POLICY few ON guarded USING (admits());
             CREATE VIEW offer AS SELECT * FROM product;
-            GRANT SELECT ON "Plan", stock, hidden, guarded, offer TO reader;
+            GRANT SELECT ON "Plan", stock, sale, bin, hidden, guarded, offer TO reader;
             GRANT SELECT (mail, visits) ON member TO reader"""
         )
         store("plan:{name}", 'SELECT * FROM "Plan"')
         store("member:{mail}", "SELECT * FROM member")
         store("mail:{mail}", "SELECT * FROM member")
         store("hidden:{id}", "SELECT * FROM hidden")
+        store("sale:{shop}:{n}", "SELECT * FROM sale WHERE n = 1")
+        store("bin:{n}", "SELECT * FROM bin WHERE n = 1")
         self.plant("offer:{id}", 20)
         cache.mset({"plan:session9f": "{}", "item:1": "{}", "name:x": "{}", "pickle:1": b"\x80"})
         primary.sql("UPDATE member SET visits = 2 WHERE mail = 'A@x'")
@@ -151,6 +164,10 @@ class Compare(unittest.TestCase):
             "guarded hidden:{id}": r"not compared: .*BYPASSRLS",
             "product name:{name}": r"not compared: no index of public.product",
             "stock item:{item}": r"not compared: no index of public.stock",
+            "sale sale:{shop}:{item}": r"not compared: no index of public.sale",
+            "sale sale:{shop}:{n}": r"1 fresh",
+            "bin bin:{item}": r"not compared: no index of public.bin",
+            "bin bin:{n}": r"1 fresh",
             "product pickle:{id}": r"name a decoder",
             "product typo:{id}": r"no key matches",
             "product offer:{pk}": r'not compared: column "pk"',

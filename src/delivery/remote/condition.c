@@ -30,14 +30,23 @@
 	"strict $.** ? (exists(@.\"Relation Name\") && (!exists(@.\"Index Cond\") && !exists(@.\"Recheck Cond\")" \
 	" || @.\"Total Cost\" > 2000 + 100 * @.\"Plan Rows\"))"
 
-/* Scans of more than about ten pages.  Below that are tiny indexes, and skip scans over a few values. */
-#define LONG_INDEX_SCANS "strict $.** ? (exists(@.\"Index Cond\") && @.\"Total Cost\" > 50)"
+/* Scans that cost more than finding one row, which is about 10. */
+#define LONG_SCANS "strict $.** ? ((exists(@.\"Index Cond\") || exists(@.\"Recheck Cond\")) && @.\"Total Cost\" > 10)"
 
-/* Gives a row for each of those scans that has no condition on its B-tree's first column, and so reads all of it. */
-#define WHOLE_INDEX_SCANS \
-	"SELECT FROM json_array_elements(%s) scan WHERE NOT EXISTS (" \
-	" SELECT FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE relname = (scan ->> 'Index Name')::name AND (amname <> 'btree'" \
-	"  OR strpos(translate(scan ->> 'Index Cond', ')', ' '), translate('(' || pg_get_indexdef(c.oid, 1, false) || ' ', ')', ' ')) > 0))"
+/*
+ * Gives a row if those scans together waste more than about ten pages.  Below that are tiny indexes, and skip scans
+ * over a few values.  A scan without a condition on its B-tree's first column reads all of the index.  One that has
+ * a column of the key only in its filter reads the rows of other keys.
+ */
+#define WASTEFUL_SCANS \
+	"SELECT FROM json_to_recordset(%s) scan(\"Index Name\" name, \"Index Cond\" text, \"Recheck Cond\" text, \"Filter\" text, \"Total Cost\" float8)" \
+	" WHERE \"Index Name\" IS NOT NULL AND NOT EXISTS (" \
+	"  SELECT FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE relname = \"Index Name\" AND (amname <> 'btree'" \
+	"   OR strpos(translate(\"Index Cond\", ')', ' '), translate('(' || pg_get_indexdef(c.oid, 1, false) || ' ', ')', ' ')) > 0))" \
+	" OR EXISTS (SELECT FROM unnest(ARRAY[%s]::text[]) name, translate(' ' || quote_ident(name) || ' ', '().', '   ') word" \
+	"  WHERE strpos(translate(\"Filter\", '().', '   '), word) > 0" \
+	"  AND strpos(translate(concat(\"Index Cond\", \"Recheck Cond\"), '().', '   '), word) = 0)" \
+	" HAVING sum(\"Total Cost\" - 10) > 40"
 
 char *
 mlc_remote_keys(const MlcFollowed *followed, const List *keys, int from, int to)
@@ -125,13 +134,13 @@ plan_nodes(const char *plan, const char *path)
 }
 
 bool
-mlc_remote_is_indexed(MlcLogin *conn, const char *query)
+mlc_remote_is_indexed(MlcLogin *conn, const char *query, const char *columns)
 {
 	List	   *row = linitial(mlc_login_ask(conn, psprintf("SET LOCAL enable_seqscan = off; EXPLAIN (FORMAT JSON) %s", query)));
 	const char *plan = linitial(row);
-	const char *scans = plan_nodes(plan, LONG_INDEX_SCANS);
+	const char *scans = plan_nodes(plan, LONG_SCANS);
 
 	if (strcmp(plan_nodes(plan, WHOLE_SCAN), "[]") != 0)
 		return false;
-	return strcmp(scans, "[]") == 0 || mlc_login_ask(conn, psprintf(WHOLE_INDEX_SCANS, quote_literal_cstr(scans))) == NIL;
+	return strcmp(scans, "[]") == 0 || mlc_login_ask(conn, psprintf(WASTEFUL_SCANS, quote_literal_cstr(scans), columns)) == NIL;
 }

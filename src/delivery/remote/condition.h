@@ -27,7 +27,10 @@ extern int	mlc_remote_key_number(const char *text, int from, int to);
  */
 extern char *mlc_remote_condition(MlcLogin *conn, const MlcFollowed *followed, bool is_exact);
 
-/* Would the primary answer this query through its indexes, without reading a table or an index whole? */
-extern bool mlc_remote_is_indexed(MlcLogin *conn, const char *query);
+/*
+ * Would the primary answer this query through its indexes, without reading much more than a key's rows?
+ * columns has the names of the key's columns, as literals with commas between them.
+ */
+extern bool mlc_remote_is_indexed(MlcLogin *conn, const char *query, const char *columns);
 
 #endif							/* MLC_REMOTE_CONDITION_H */

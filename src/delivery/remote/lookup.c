@@ -179,21 +179,28 @@ read_columns(MlcRemoteTable *table, Oid relid, const char *name)
 	relation_close(relation, NoLock);
 }
 
+static char *
+key_columns(const MlcFollowed *followed)
+{
+	StringInfo	columns = makeStringInfo();
+
+	for (int i = 0; i < followed->rule->template->ncolumns; i++)
+		appendStringInfo(columns, "%s%s", i > 0 ? ", " : "", quote_literal_cstr(followed->columns[i]));
+	return columns->data;
+}
+
 MlcRemoteTable *
 mlc_remote_table_open(const MlcRule *rule, bool is_restrained)
 {
 	MlcRemoteTable *table = palloc0(sizeof(MlcRemoteTable));
 	MlcFollowed *followed = mlc_followed_make(rule);
 	char	   *name = quote_literal_cstr(mlc_followed_table(followed));
-	StringInfo	columns = makeStringInfo();
 	List	   *facts;
 
 	table->conn = mlc_login_connect_as_caller(GetForeignTable(rule->relid)->serverid);
 	if (table->conn == NULL)
 		return NULL;
-	for (int i = 0; i < rule->template->ncolumns; i++)
-		appendStringInfo(columns, "%s%s", i > 0 ? ", " : "", quote_literal_cstr(followed->columns[i]));
-	facts = linitial(ask(table, psprintf(TABLE_FACTS, columns->data, name)));
+	facts = linitial(ask(table, psprintf(TABLE_FACTS, key_columns(followed), name)));
 	table->is_restrained = is_restrained;
 	table->has_xmin = is_true(linitial(facts));
 	table->hides_rows = is_true(lsecond(facts));
@@ -236,7 +243,7 @@ is_indexed(const MlcRemoteLookup *lookup)
 	for (int i = 0; i < lookup->followed->rule->template->ncolumns; i++)
 		appendStringInfo(query, ", NULL::text AS column%d", i + 2);
 	appendStringInfo(query, " OFFSET 0) k, LATERAL (%s OFFSET 0) found", lookup->select);
-	return mlc_remote_is_indexed(lookup->table->conn, query->data);
+	return mlc_remote_is_indexed(lookup->table->conn, query->data, key_columns(lookup->followed));
 }
 
 MlcRemoteLookup *
@@ -253,9 +260,9 @@ mlc_remote_lookup_open(MlcRemoteTable *table, const MlcRule *rule, const char *p
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("no index of %s finds the rows of a key", mlc_followed_table(lookup->followed)),
-				 errdetail("The whole table would be read."),
+				 errdetail("Each key would read the rows of many others."),
 				 table->hides_rows ? errhint("Row security may be the cause. Use a role with BYPASSRLS.") :
-				 errhint("Create an index that begins with a column of the template.")));
+				 errhint("Create an index that begins with the columns of the template.")));
 	return lookup;
 }
 
