@@ -11,6 +11,7 @@ import re
 import sys
 import time
 from argparse import ArgumentParser
+from contextlib import suppress
 from itertools import islice
 from typing import Any
 
@@ -52,6 +53,8 @@ class Command(BaseCommand):
         else:
             self.redis = cache._cache.get_client(write=True)
             self.decode = cache._cache._serializer.loads
+        with suppress(Exception):  # An ACL or a Redis before 7.2 refuses, and counts keys as used.
+            self.redis.execute_command("CLIENT", "NO-TOUCH", "ON")
         if options["decode"]:
             self.answer()
         elif template is None:

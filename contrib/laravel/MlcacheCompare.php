@@ -35,6 +35,11 @@ class MlcacheCompare extends Command
     public function handle(): void
     {
         $this->store = $this->laravel['cache']->store($this->option('store'))->getStore();
+        try {
+            $this->store->connection()->executeRaw(['CLIENT', 'NO-TOUCH', 'ON']);
+        } catch (Throwable) {
+            // An ACL or a Redis before 7.2 refuses, and counts keys as used.
+        }
         if ($this->option('decode')) {
             $this->answer();
         } elseif ($this->argument('template') === null) {

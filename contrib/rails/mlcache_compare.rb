@@ -30,6 +30,7 @@ class MlcacheCompare
     @table = table
     @template = template
     @model = Class.new(ActiveRecord::Base) { self.table_name = table }
+    keep_idle_times
   end
 
   # @return [Hash] the bytes of those keys that are there
@@ -61,6 +62,12 @@ class MlcacheCompare
   end
 
   private
+
+  def keep_idle_times
+    Rails.cache.redis.with { |redis| redis.call('CLIENT', 'NO-TOUCH', 'ON') }
+  rescue StandardError
+    nil # An ACL or a Redis before 7.2 refuses, and counts keys as used.
+  end
 
   def connect
     @database = ActiveRecord::Base.connection.raw_connection

@@ -183,6 +183,18 @@ class Compare(unittest.TestCase):
         self.assertEqual(whole_scans(), scans)
         self.assertNotIn("session9f", report + primary.log.read_text())
 
+    def test_keys_do_not_count_as_used(self):
+        if tuple(map(int, cache.info()["redis_version"].split(".")[:2])) < (7, 2):
+            self.skipTest("this Redis has no CLIENT NO-TOUCH")
+        cache.execute_command("ACL SETUSER reader +client|no-touch")
+        self.addCleanup(cache.execute_command, "ACL SETUSER reader -client|no-touch")
+        self.plant(count=20)
+        cache.hset("shop:product/21", mapping={"id": 21, "name": "Secret 21", "price": 21})
+        for key in cache.keys():
+            cache.restore(key, 0, cache.dump(key), replace=True, idletime=100000)
+        self.assertRegex(compare("product shop:product/{id}")[1], "19 fresh, 2 stale")
+        self.assertGreater(min(cache.object("idletime", key) for key in cache.keys()), 90000)
+
     def test_lists(self):
         primary.sql(
             """CREATE TABLE seat (id int PRIMARY KEY, hall int, name text, price int);

@@ -42,6 +42,7 @@ typedef struct MlcRemote
 	Oid			serverid;
 	const char *server;			/* its name */
 	int64		compared;		/* so far, for the error message */
+	bool		refuses_no_touch;	/* CLIENT NO-TOUCH */
 
 	/* where a server that is lost is waited for */
 	int			patience;		/* ms; 0: it is not */

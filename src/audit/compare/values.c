@@ -107,6 +107,32 @@ take_reply(ValueStep step, MlcCopy *copy, const MlcRowColumns *columns, const Ml
 	return STEP_DONE;
 }
 
+static MlcCommand *
+no_touch(const char *state)
+{
+	MlcCommand *cmd = mlc_call_args("CLIENT", strlen("CLIENT"));
+
+	mlc_command_add_cstr(cmd, "NO-TOUCH");
+	mlc_command_add_cstr(cmd, state);
+	return cmd;
+}
+
+/*
+ * Keys that count as used make a full Redis evict others.  The session's own reads share the connection, so the
+ * mode ends in the same pipeline.  A Redis before 7.2 refuses it, as may an ACL, and is then not asked again.
+ */
+static List *
+send_untouching(MlcRemote *remote, List *commands)
+{
+	List	   *replies;
+
+	if (remote->refuses_no_touch)
+		return mlc_remote_commands(remote, commands);
+	replies = mlc_remote_commands(remote, lappend(lcons(no_touch("ON"), commands), no_touch("OFF")));
+	remote->refuses_no_touch = ((MlcReply *) linitial(replies))->type == MLC_REPLY_ERROR;
+	return list_delete_last(list_delete_first(replies));
+}
+
 /* Takes the next step for all keys in one pipeline.  Returns false if none has one. */
 static bool
 advance(MlcRemote *remote, const MlcRowColumns *columns, MlcCopy *copies, ValueStep *steps, int n)
@@ -119,13 +145,15 @@ advance(MlcRemote *remote, const MlcRowColumns *columns, MlcCopy *copies, ValueS
 		if (steps[i] != STEP_DONE)
 			commands = lappend(commands, command_for(steps[i], &copies[i], columns));
 	}
-	replies = mlc_remote_commands(remote, commands);
+	if (commands == NIL)
+		return false;
+	replies = send_untouching(remote, commands);
 	for (int i = 0, next = 0; i < n; i++)
 	{
 		if (steps[i] != STEP_DONE)
 			steps[i] = take_reply(steps[i], &copies[i], columns, list_nth(replies, next++));
 	}
-	return commands != NIL;
+	return true;
 }
 
 void
