@@ -130,8 +130,11 @@ BEGIN
             GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
             report := 'not compared: ' || sidecar.explain(SQLERRM, regexp_replace(detail, '\s+', ' ', 'g'), CASE WHEN hint !~ 'check_setup' THEN hint END);
 
-            -- After a lost connection or a conflict with recovery the line begins again.  A slow query would only be slow again.
-            EXIT WHEN try = 2 OR SQLSTATE NOT IN ('08006', '40001') OR SQLERRM LIKE 'the primary has not answered%';
+            -- After a lost connection, a conflict with recovery or a moved hash slot the line begins again.
+            EXIT WHEN SQLSTATE NOT IN ('08006', '40001') AND detail !~ '^(MOVED|ASK) ';
+
+            -- A slow query would only be slow again.
+            EXIT WHEN try = 2 OR SQLERRM LIKE 'the primary has not answered%';
             PERFORM pg_sleep(2);
         END;
     END LOOP;

@@ -3,6 +3,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use IPC::Run;
 use MlcCluster;
 use MlcKeys;
 use Test::More;
@@ -52,6 +53,30 @@ $t->sql("CREATE TABLE fleet (id int, label text, seats int) PARTITION BY RANGE (
 	CREATE FOREIGN TABLE vehicle PARTITION OF fleet DEFAULT SERVER far");
 like($t->messages("SELECT mlcache.compare('fleet', 'car:{id}')"), qr/WARNING: .*may be older/, 'a foreign partition gets a warning');
 
+# The decoder holds the first look until the key is on the other master.
+sub compare_while_slot_moves
+{
+	my ($cluster) = @_;
+	my $dir = PostgreSQL::Test::Utils::tempdir_short();
+	my $slot = $cluster->slot('car:77');
+	my $decoder = 'while read -r line; do : >"$0/asked"; until [ -e "$0/moved" ] || [ ! -d "$0" ]; do sleep 0.1; done; printf "%s\n" "$1"; done';
+	local @ENV{qw(MLCACHE_SIDECAR_DIR MLCACHE_REDIS_URL MLCACHE_PRIMARY_URL)} = (
+		$dir, "redis://127.0.0.1:$cluster->{nodes}[0]{port}?cluster=true&connect_timeout=$ENV{MLC_PATIENCE}000",
+		"postgres://app@/far?host=${\ $node->host }&port=${\ $node->port }");
+
+	$_->command(qw(ACL SETUSER default +info)) for $cluster->running;
+	$cluster->command('SET', 'car:77', 'encoded');
+	PostgreSQL::Test::Utils::append_to_file("$dir/rules", 'vehicle car:{id}');
+	my $run = IPC::Run::start([ 'mlcache-sidecar', 'compare', "$dir/rules", 'sh', '-c', $decoder, $dir, '{"copies":{"car:77":"{\"id\":77}"}}' ],
+		'>', \my $report);
+
+	$t->wait_for('the first look', sub { -e "$dir/asked" });
+	$cluster->move_slot($slot, grep { $_ != $cluster->owner($slot) } $cluster->masters);
+	PostgreSQL::Test::Utils::append_to_file("$dir/moved", '');
+	$run->finish;
+	return $report;
+}
+
 # The ACL is that of a login which can only read.
 for my $masters (1, 2)
 {
@@ -66,6 +91,7 @@ for my $masters (1, 2)
 		is(scalar($t->messages("SELECT mlcache.$call") =~ /cluster mode.*cluster 'true'/s), $masters > 1,
 			"$call on one of $masters masters, without the option");
 	}
+	like(compare_while_slot_moves($cluster), qr/1 keys: .*1 without a row/, 'the command begins again after a slot has moved') if $masters > 1;
 	$cluster->stop;
 }
 $t->stop;
