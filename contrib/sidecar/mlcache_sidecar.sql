@@ -72,7 +72,9 @@ BEGIN
                               'port', string_agg(coalesce(substring(host FROM ':(\d+)$'), '5432'), ','))
     INTO address FROM string_to_table(main.hosts, ',') host;
     CALL sidecar.create_server('main', 'postgres_fdw',
-        address || jsonb_build_object('dbname', sidecar.unescape(substr(main.path, 2)), 'connect_timeout', 30,
+        address || jsonb_build_object('dbname', sidecar.unescape(substr(main.path, 2)),
+                                      -- A dead host must not hold up the next for long.
+                                      'connect_timeout', CASE WHEN coalesce(main.options ->> 'host', main.hosts) ~ ',' THEN 4 ELSE 30 END,
                                       'target_session_attrs', coalesce(current_setting('sidecar.target_session_attrs', true), 'primary'),
                                       'keepalives_idle', 15, 'keepalives_interval', 5) ||
         main.options || '{"updatable": false, "truncatable": false}');

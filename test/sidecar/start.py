@@ -138,15 +138,19 @@ class Start(unittest.TestCase):
         (WORK / "password").write_text(f"{PASSWORD}\r\n")
         url = os.environ["MLC_REDIS_URL"].replace("://", "://raw:hush%ab@")
         (WORK / "url").write_text(f"{url}\n")
-        self.start(
+        host = f"{primary.host}:{primary.port}"
+        sidecar = self.start(
             primary,
             "product p:{id}",
-            MLCACHE_PRIMARY_URL=f'"postgres://cache@{primary.host}:{primary.port}/shop"\r',
+            MLCACHE_PRIMARY_URL=f'"postgres://cache@{host},{host}/shop"\r',
             MLCACHE_PRIMARY_PASSWORD_FILE=str(WORK / "password"),
             MLCACHE_REDIS_URL="",
             MLCACHE_REDIS_URL_FILE=str(WORK / "url"),
-        ).healthy()
+        )
+        sidecar.healthy()
         until(lambda: is_connected("raw"), "the login")
+        options = sidecar.sql("SELECT srvoptions FROM pg_foreign_server WHERE srvname = 'main'")
+        self.assertIn("connect_timeout=4", options)
 
     @unittest.skipUnless(shutil.which("pgbouncer"), "there is no pgbouncer")
     def test_pooler_keeps_its_session(self):
