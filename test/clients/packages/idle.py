@@ -210,8 +210,8 @@ class OneRedis(Idle, unittest.TestCase):
             job(0)
             until(lambda: not own & self.balancer.flows)
 
+    @unittest.skipIf(redis.VERSION < (5,), "only redis-py 5 and later close the pool of a dropped client")
     def test_a_reconnect_spares_the_connections_of_other_threads(self) -> None:
-        """Newer versions of redis-py than 4 close the pool of a dropped client from a URL."""
         with mlcache.Cache(self.address, self.session, mlcache.Options(timeout=PATIENCE)) as cache:
             asyncio.run(cache._io.reconnect())
             busy = cache._io.client.connection_pool.get_connection(*PURPOSE)
