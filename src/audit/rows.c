@@ -19,9 +19,11 @@
 #include "audit/rows.h"
 #include "audit/rows_state.h"
 #include "base/list.h"
+#include "catalog/pg_type.h"
 #include "ddl/unique.h"
 #include "delivery/remote/tables.h"
 #include "miscadmin.h"
+#include "parser/parse_coerce.h"
 #include "rule/access.h"
 #include "rule/equal.h"
 #include "utils/lsyscache.h"
@@ -252,4 +254,17 @@ bool
 mlc_rows_have_exact_keys(MlcRows *rows)
 {
 	return rows->exact;
+}
+
+bool
+mlc_rows_keys_may_be_secret(const MlcRule *rule)
+{
+	for (int i = 0; i < rule->template->ncolumns; i++)
+	{
+		Oid			type = get_atttype(rule->relid, get_attnum(rule->relid, rule->template->columns[i]));
+
+		if (!OidIsValid(type) || TypeCategory(type) == TYPCATEGORY_STRING || getBaseType(type) == UUIDOID)
+			return true;
+	}
+	return false;
 }

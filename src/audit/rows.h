@@ -89,4 +89,7 @@ extern int64 mlc_rows_estimate(MlcRows *rows);
  */
 extern int	mlc_rows_next(MlcRows *rows, MlcCopy *copies, int max, bool *more);
 
+/* A text or a UUID in a key may be the token of a session, so such a key is not for the log. */
+extern bool mlc_rows_keys_may_be_secret(const MlcRule *rule);
+
 #endif							/* MLC_AUDIT_ROWS_H */

@@ -281,6 +281,7 @@ report_failure(const MlcRule *rule, const MlcCopy *copy, const ErrorData *error)
 				(errcode(error->sqlerrcode),
 				 errmsg("keys of cache rule '%s' could not be audited: %s", rule->key,
 						is_auditor ? mlc_redact_message(error) : error->message),
+				 is_auditor && mlc_rows_keys_may_be_secret(rule) ? 0 :
 				 errdetail("The first is \"%.*s\".", (int) copy->keylen, copy->key)));
 }
 

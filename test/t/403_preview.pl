@@ -72,7 +72,12 @@ is($t->sql("SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlcac
 	'u:2 stale, u:7 stale, u:77 orphan, user_Bob orphan', 'the audit finds orphans and fields that differ');
 like($t->messages("SELECT mlcache.audit('users')"),
 	qr/11 cached keys compared: 2 stale, 2 orphan, 7 not comparable/, '...and counts what it cannot read');
+$t->apply("CREATE TABLE pass (token text PRIMARY KEY, who int); INSERT INTO pass VALUES ('sesame', 1);"
+	  . " SELECT mlcache.attach('pass', 'pass:{token}', action => 'delete')");
+$t->quiesce;
+$redis->command('SET', 'pass:sesame', '{"who": 2}');
 $t->set_conf('mlcache.audit_rate = 1000');
+$t->wait_log(qr/cached copy "pass:\{token\}" on server "redis" is stale/);
 $t->wait_log(qr/cached copy "u:2" on server "redis" is stale/);
 
 # Only a later round can find this, so the first has ended then.
@@ -82,8 +87,8 @@ $redis->command('SET', 'u:1', '{"name": "Ann Lee", "active": true, "age": 30}');
 $redis->command('HSET', 'u:6', 'age', 30);
 $redis->command('SET', 'u:4', '{"age": "thirty"}');
 $t->set_conf('mlcache.audit_rate = 0');
-unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/is orphan/,
-	'...the auditor logs stale values, but no key without a row');
+unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/is orphan|pass:sesame/,
+	'...the auditor logs stale values, but no key without a row or with a text');
 is($t->sql("SELECT count(*) FROM mlcache.health() WHERE severity = 'critical'"), 0, '...and none is critical');
 $t->apply("SELECT mlcache.audit('users', repair => true)");
 is($t->present(map { "u:$_" } 1 .. 8, 77), 'u:1,u:3,u:4,u:5,u:6,u:8', 'a repair takes only the findings');

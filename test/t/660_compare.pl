@@ -253,6 +253,20 @@ for my $case (
 	like($t->messages("SELECT mlcache.audit('login')"), $audited, '...and in an audit');
 	$t->redis->command('DEL', map { "login:t$_" } 1 .. $count);
 }
+for my $case (
+	[ 'users', '"name": "Ann"', '12 not comparable' ],
+	[ 'users with a name of a column', '"name": "Ann", "kind": 2', '12 not comparable' ],
+	[ 'parts of old rows', '"who": 1', '12 stale' ],
+	[ 'parts of old rows with a further field', '"name": "Ann", "kind": 1', '12 stale' ])
+{
+	my ($name, $field, $audited) = @$case;
+
+	$t->redis->command('MSET', map { ("login:t$_", qq({"id": ${\ ($_ + 100)}, $field})) } 1 .. 12);
+	like($t->messages("SELECT mlcache.audit('login')"), qr/: $audited/, "$name, without the token: $audited");
+}
+$t->redis->command('MSET', map { ("login:t$_", qq({"id": ${\ ($_ > 1 ? $_ : 101)}, "name": "Ann"})) } 1 .. 12);
+is($t->sql("SELECT key || ' ' || class FROM mlcache.audit('login')"), 'login:t1 stale', 'another id among right ones is stale');
+$t->redis->command('DEL', map { "login:t$_" } 1 .. 12);
 
 # ---------- audit() ----------
 

@@ -27,6 +27,7 @@
 #include "audit/compare/recheck.h"
 #include "audit/compare/remote.h"
 #include "audit/consistency.h"
+#include "audit/rows.h"
 #include "audit/worker.h"
 #include "base/clock.h"
 #include "base/guc.h"
@@ -40,6 +41,7 @@
 #include "redis/command.h"
 #include "delivery/remote/upstream.h"
 #include "rule/access.h"
+#include "rule/hint.h"
 #include "rule/match.h"
 #include "session/link.h"
 #include "shm/delivery.h"
@@ -101,17 +103,27 @@ is_to_be_logged(const MlcFinding *finding)
 static void
 log_finding(void *arg, const MlcFinding *finding)
 {
+	MlcFinding	shown = *finding;
+	bool		is_secret = mlc_rows_keys_may_be_secret(finding->rule);
+
 	/* An application's key without a row may be a login, and so a secret. */
 	if (finding->verdict == MLC_VERDICT_ORPHAN && finding->rule->template->verbatim)
 		return;
 	if (mlc_finding_is_violation(finding))
 		mlc_consistency_found(finding->rule->relid);
-	if (is_to_be_logged(finding))
+	if (is_secret)
+	{
+		shown.key = finding->rule->key;
+		shown.keylen = strlen(shown.key);
+	}
+	if (is_to_be_logged(&shown))
 		ereport(LOG,
 				(errmsg("mlcache: cached copy \"%.*s\" on server \"%s\" is %s",
-						(int) finding->keylen, finding->key, finding->server,
+						(int) shown.keylen, shown.key, finding->server,
 						mlc_verdict_name(finding->verdict)),
-				 errdetail("%s", finding->detail)));
+				 errdetail("%s", finding->detail),
+				 is_secret ? errhint("SELECT * FROM mlcache.audit(%s); -- shows the keys, which may be secrets",
+									 mlc_hint_regclass(finding->rule->relid)) : 0));
 }
 
 /* ---- comparing ---- */

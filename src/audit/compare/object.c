@@ -301,6 +301,33 @@ take_other_row(ObjectSearch *search, const MlcValuePart *part, List *fields, con
 	return identity->is_this_key;
 }
 
+MlcFieldMatch *
+mlc_object_match_top_id(const MlcRowColumns *columns, const MlcValuePart *root, Jsonb *row)
+{
+	List	   *fields = mlc_columns_fields(columns, root->container);
+	ObjectIdentity identity = identity_of(columns, fields, row);
+	MlcFieldMatch *match = NULL;
+
+	foreach_ptr(MlcNamedField, field, fields)
+	{
+		if (field->column->identifies && !field->column->in_template)
+			match = mlc_object_new_match(field->column, root->place);
+	}
+	if (match == NULL || identity.is_other_key)
+		return NULL;
+	if (identity.other_row == NULL)
+	{
+		match->is_equal = true;
+		return identity.is_this_row ? match : NULL;
+	}
+
+	/* Such a value may be the key's old row, however few columns it has. */
+	if (JsonContainerSize(root->container) == (uint32) list_length(fields) || has_equal_field(fields, row))
+		return NULL;
+	match->may_be_foreign = true;
+	return list_length(fields) < columns->count ? match : NULL;
+}
+
 /* Returns whether the search is over. */
 static bool
 take_object(ObjectSearch *search, const MlcValuePart *part, List *fields)

@@ -74,4 +74,10 @@ extern MlcRowObject mlc_object_compare_member(const MlcRowColumns *columns, cons
  */
 extern MlcRowObject mlc_object_mark_top_level(const MlcRowColumns *columns, Jsonb *value, Jsonb *row, bool were_compared);
 
+/*
+ * For a value that only fields.c has compared.  Returns the match of the id at its top level if
+ * that is the row's, or if the value may be another table's row; otherwise NULL.
+ */
+extern MlcFieldMatch *mlc_object_match_top_id(const MlcRowColumns *columns, const MlcValuePart *root, Jsonb *row);
+
 #endif							/* MLC_AUDIT_OBJECT_H */

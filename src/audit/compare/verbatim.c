@@ -187,6 +187,7 @@ mlc_verbatim_names(MlcWalk *walk, MlcReply **names, size_t n)
 		return;
 	mlc_seen_begin(&walk->seen);
 	self = begin(walk, walk->remote->serverid);
+	self->comparison.ids_vote = true;
 	mlc_sources_names(&self->comparison, walk, walk->remote, names, n);
 	mlc_comparison_end_look(&self->comparison);
 	finish(self);
@@ -298,6 +299,7 @@ mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 		 */
 		self->comparison.by_vote = rule->loader == NULL && mlc_is_table_owner(rule->relid, GetUserId()) &&
 			mlc_keyspace_shows_names(server->serverid);
+		self->comparison.ids_vote = self->comparison.by_vote;
 		if (self->comparison.by_vote)
 			self->comparison.members = mlc_members_open(rule, walk.rows, self->comparison.columns);
 		mlc_sources_scan(&self->comparison, &walk, server, "audit");

@@ -198,6 +198,12 @@ finish_look(const MlcComparison *comparison, MlcValueLook *look)
 	{
 		MlcRowObject top = mlc_object_mark_top_level(comparison->columns, look->value, look->row, look->plain == MLC_VERDICT_FRESH);
 
+		if (comparison->ids_vote && look->plain != MLC_VERDICT_NOTHING)
+		{
+			MlcFieldMatch *id = mlc_object_match_top_id(comparison->columns, mlc_parts_root(look->value, false), look->row);
+
+			top.matches = id ? list_make1(id) : NIL;
+		}
 		mlc_object_merge(comparison->columns, &look->object, &top);
 	}
 }
