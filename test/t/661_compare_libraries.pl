@@ -94,11 +94,15 @@ for my $prefix (grep { !/keyv/ } sort keys %programs)
 	my $dir = PostgreSQL::Test::Utils::tempdir_short();
 	local @ENV{qw(MLCACHE_SIDECAR_DIR MLCACHE_REDIS_URL MLCACHE_PRIMARY_URL)} =
 	  ($dir, "$url?timeout=$ENV{MLC_PATIENCE}000", "postgres://$ENV{PGUSER}@/postgres?host=$ENV{PGHOST}&port=$ENV{PGPORT}");
+	my $idle = "${prefix}booking:20";
 
+	$t->redis->command('RESTORE', $idle, 0, $t->redis->command('DUMP', $idle), qw(REPLACE IDLETIME 100000));
 	PostgreSQL::Test::Utils::append_to_file("$dir/rules", "bookings ${prefix}booking:{id}");
 	IPC::Run::run([ 'mlcache-sidecar', 'compare', "$dir/rules", $interpreter, "$FindBin::RealBin/libraries/$file", $file =~ /rails/ ? 'decode' : '--decode' ],
 		'>', \my $report);
 	like($report, qr/39 keys: 28 fresh, 8 stale .*1 differing, 1 without a row, 1 not comparable/, "$file decodes for the sidecar");
+	cmp_ok($t->redis->command('OBJECT', 'IDLETIME', $idle), '>', 90000, '...and no key counts as used')
+	  if !ref $t->redis->try(qw(CLIENT NO-TOUCH OFF));
 }
 like(start($_, 'bookings', "${_}sealed:{id}")->(), qr/sealed:2 stale fare/, "$programs{$_}[1]: a value may give other JSON each time")
   for ':1:', 'laravel_database_laravel_cache:';

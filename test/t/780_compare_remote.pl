@@ -36,6 +36,7 @@ $session->query_safe('SET client_min_messages = error; BEGIN; SELECT FROM car');
 $node->safe_psql('far', 'UPDATE vehicle SET seats = 2 WHERE id IN (1, 2)');
 $t->redis->command('SET', 'car:1', '{"id": 1, "model": "Model 1", "seats": 2}');
 is($session->query_safe($found), 'car:2 stale', "a foreign table's latest rows are compared");
+unlike($t->redis->command(qw(CLIENT LIST)), qr/ flags=\w*T/, "the session's later reads count as uses again");
 $session->quit;
 
 # Redis may take long to give a page of keys.
