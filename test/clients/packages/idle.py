@@ -210,7 +210,7 @@ class OneRedis(Idle, unittest.TestCase):
             job(0)
             until(lambda: not own & self.balancer.flows)
 
-    @unittest.skipIf(redis.VERSION < (5,), "only redis-py 5 and later close the pool of a dropped client")
+    @unittest.skipIf(redis.VERSION < (5,), "older versions never close a dropped client's pool")
     def test_a_reconnect_spares_the_connections_of_other_threads(self) -> None:
         with mlcache.Cache(self.address, self.session, mlcache.Options(timeout=PATIENCE)) as cache:
             asyncio.run(cache._io.reconnect())
