@@ -164,7 +164,8 @@ class Stream(LibraryTest):
         self.fit(50_000_000)
         before_wide = self.fill(300, 1)
         before_small = self.fill(20, 100_000)
-        end = self.fill(3000, 1)
+        self.fill(3000, 1)
+        end = self.fill(600, 1)  # one chunk, whose time no other has
 
         def length(after):
             return self.fcall("mlc_state", [], "db", after)[5]
