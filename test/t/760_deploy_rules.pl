@@ -105,7 +105,6 @@ for my $encoding (qw(LATIN1 SQL_ASCII UTF8))
 
 	$session->run($_) for 'CREATE EXTENSION mlcache; CREATE TABLE a (id int PRIMARY KEY); SET client_encoding = LATIN1', call($file);
 	is($session->run("SELECT convert_to(key, 'UTF8') FROM mlcache.rules"), '\x636166c3a93a7b69647d', "UTF-8 from a client in LATIN1, into $encoding");
-	$session->run('DROP EXTENSION mlcache CASCADE');
 	$session->terminate;
 	$t->sql_patiently('DROP DATABASE other');
 }
