@@ -443,7 +443,7 @@ a!
 a* SELECT count(*) FROM u
 a* SELECT count(*) FROM t
 b: INSERT INTO t VALUES (3, 0, 0)
-b: DO $$ BEGIN FOR i IN 1 .. 20 LOOP INSERT INTO u SELECT generate_series(1, 800); COMMIT; END LOOP; END $$
+b: DO $$ BEGIN FOR i IN 1 .. 80 LOOP INSERT INTO u SELECT generate_series(1, 200); COMMIT; END LOOP; END $$
 a!
 
 # a value that is too large for the log [delta-missing-value]
