@@ -9,29 +9,26 @@
 
 #include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
+#include "redis/cursor.h"
 #include "refill/evictable.h"
 
-#define PAGE_KEYS "1000"
 #define MOST_PAGES 50
 
 /* Returns false on a failure.  Otherwise advances the cursor, and lists the keys as StringInfos. */
 static bool
-scan_page(MlcConn *conn, const char **cursor, List **keys)
+scan_page(MlcConn *conn, MlcCursor *cursor, List **keys)
 {
-	MlcReply   *reply = mlc_command_simple(conn, "SCAN", *cursor, "COUNT", PAGE_KEYS, NULL);
+	MlcReply   *reply = mlc_call_ask(conn, mlc_cursor_scan(cursor, "*", MLC_SCAN_COUNT));
+	MlcReply   *names;
 
-	if (reply == NULL || reply->type != MLC_REPLY_ARRAY || reply->nelements != 2)
+	if (reply == NULL || reply->type == MLC_REPLY_ERROR)
 		return false;
-	if (reply->elements[0]->type != MLC_REPLY_STRING || reply->elements[1]->type != MLC_REPLY_ARRAY)
-		return false;
-	*cursor = pstrdup(reply->elements[0]->str);
-	for (size_t i = 0; i < reply->elements[1]->nelements; i++)
+	names = mlc_cursor_advance(cursor, reply);
+	for (size_t i = 0; i < names->nelements; i++)
 	{
-		MlcReply   *name = reply->elements[1]->elements[i];
+		MlcReply   *name = names->elements[i];
 		StringInfo	key = palloc(sizeof(StringInfoData));
 
-		if (name->type != MLC_REPLY_STRING)
-			return false;
 		*key = (StringInfoData)
 		{
 			.data = palloc(name->len),.len = (int) name->len
@@ -89,7 +86,7 @@ bool
 mlc_evictable_measure(MlcConn *conn, double enough, double *bytes)
 {
 	MlcReply   *reply = mlc_command_simple(conn, "MEMORY", "USAGE", "", NULL);
-	const char *cursor = "0";
+	MlcCursor	cursor = {0};
 	double		all_keys;
 	double		seen_keys = 0;
 	double		seen_bytes = 0;
@@ -122,7 +119,7 @@ mlc_evictable_measure(MlcConn *conn, double enough, double *bytes)
 		if (sum < 0)
 			return false;
 		seen_bytes += sum;
-		if (strcmp(cursor, "0") == 0)
+		if (cursor.done)
 		{
 			*bytes = seen_bytes;
 			break;

@@ -23,6 +23,7 @@
 #include "read/load.h"
 #include "read/rewrite.h"
 #include "redis/calls.h"
+#include "redis/maxmemory.h"
 #include "redis/size.h"
 #include "shm/uncached.h"
 #include "refill/evictable.h"
@@ -201,15 +202,18 @@ static double
 room_of(MlcRefillRound *round, MlcLink *node)
 {
 	MlcReply   *info = mlc_command_simple(node->conn, "INFO", "memory", NULL);
+	MlcMaxmemory maxmemory = {0};
 	double		room;
 	double		wanted = 0;
 	double		evictable;
 	int			databases;
 
-	if (info == NULL || info->type != MLC_REPLY_STRING || info_number(info->str, "\nmaxmemory:") == 0)
+	if (info != NULL && info->type == MLC_REPLY_STRING)
+		mlc_maxmemory_read(info, &maxmemory);
+	if (maxmemory.bytes == 0)
 		return ALL_THE_ROOM;
-	room = info_number(info->str, "\nmaxmemory:") * MEMORY_SHARE - info_number(info->str, "\nused_memory:");
-	if (strstr(info->str, "\nmaxmemory_policy:volatile-") == NULL)
+	room = (double) maxmemory.bytes * MEMORY_SHARE - info_number(info->str, "\nused_memory:");
+	if (strncmp(maxmemory.policy, "volatile-", strlen("volatile-")) != 0)
 		return room;
 
 	/* Redis can evict these very entries. */
