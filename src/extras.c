@@ -9,21 +9,16 @@
  */
 #include "postgres.h"
 
-#include "access/xact.h"
-#include "audit/health/totals.h"
 #include "base/extras.h"
 #include "ddl/unique.h"
 #include "delivery/relay/feed.h"
-#include "miscadmin.h"
 #include "queries/audit/serving.h"
 #include "queries/read/query.h"
 #include "queries/read/readset.h"
 #include "queries/read/stamped.h"
 #include "queries/recording/depend/recording.h"
-#include "queries/resultcache/invalidate/config.h"
 #include "queries/resultcache/invalidate/database_mode.h"
 #include "queries/resultcache/invalidate/writes.h"
-#include "queries/resultcache/stats/shapes.h"
 #include "queries/shared/watched.h"
 #include "queries/watch/readsets.h"
 #include "queries/watch/watch.h"
@@ -285,18 +280,7 @@ mlc_extras_invalidate_results(void)
 void
 mlc_extras_cache_written(void)
 {
-	/* Stamped entries have no keys that could be named. */
-	if (mlc_config_watches_alone())
-	{
-		(void) GetTopTransactionId();	/* or its commit would stamp nothing */
-		mlc_writes_everything();
-	}
-	else if (mlc_mode_is_present())
-	{
-		/* Other sessions may still go by stamps. */
-		(void) GetTopTransactionId();
-		mlc_writes_tag(MLC_TAG_FETCHED(MyDatabaseId));
-	}
+	mlc_stamped_invalidate();
 }
 
 /* ---- findings and statistics ---- */
@@ -322,13 +306,7 @@ mlc_extras_settings_findings(void)
 void
 mlc_extras_read_totals(Oid dbid, MlcTotals *totals)
 {
-	uint64		results[MLC_SHAPE_COUNTERS];
-	uint64		writing = mlc_shapes_totals(dbid, results);
-
-	totals->result_hits = results[MLC_SHAPE_HITS];
-	totals->result_misses = results[MLC_SHAPE_MISSES] + results[MLC_SHAPE_SKIPPED];
-	totals->saved_ns = results[MLC_SHAPE_SAVED];
-	totals->spent_ns = results[MLC_SHAPE_SPENT] + results[MLC_SHAPE_RECHECKING] + writing;
+	mlc_serving_totals(dbid, totals);
 }
 
 void

@@ -16,6 +16,7 @@
 #include "queries/resultcache/invalidate/config.h"
 #include "queries/resultcache/invalidate/database_mode.h"
 #include "queries/resultcache/invalidate/twophase.h"
+#include "queries/resultcache/stats/shapes.h"
 
 #define SUBJECT "result cache"
 #define WINDOW 60				/* s */
@@ -65,4 +66,16 @@ mlc_serving_settings(void)
 						pstrdup("Transactions are SERIALIZABLE by default, and those get no hits."),
 						pstrdup("SET default_transaction_isolation = 'repeatable read'; -- in the sessions for which that is enough"));
 	return findings;
+}
+
+void
+mlc_serving_totals(Oid dbid, MlcTotals *totals)
+{
+	uint64		results[MLC_SHAPE_COUNTERS];
+	uint64		writing = mlc_shapes_totals(dbid, results);
+
+	totals->result_hits = results[MLC_SHAPE_HITS];
+	totals->result_misses = results[MLC_SHAPE_MISSES] + results[MLC_SHAPE_SKIPPED];
+	totals->saved_ns = results[MLC_SHAPE_SAVED];
+	totals->spent_ns = results[MLC_SHAPE_SPENT] + results[MLC_SHAPE_RECHECKING] + writing;
 }

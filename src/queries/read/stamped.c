@@ -20,6 +20,7 @@
 #include "queries/recording/depend/role_tags.h"
 #include "queries/resultcache/invalidate/config.h"
 #include "queries/resultcache/invalidate/database_mode.h"
+#include "queries/resultcache/invalidate/writes.h"
 #include "queries/resultcache/results/checksum.h"
 #include "queries/resultcache/results/statement.h"
 #include "queries/resultcache/results/verify.h"
@@ -199,4 +200,20 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 		store(result, &load, expiry);
 	mlc_key_settings_known = false; /* the caller's statement goes on */
 	mlc_recording_end(load.recording);
+}
+
+void
+mlc_stamped_invalidate(void)
+{
+	if (mlc_config_watches_alone())
+	{
+		(void) GetTopTransactionId();	/* or its commit would stamp nothing */
+		mlc_writes_everything();
+	}
+	else if (mlc_mode_is_present())
+	{
+		/* Other sessions may still go by stamps. */
+		(void) GetTopTransactionId();
+		mlc_writes_tag(MLC_TAG_FETCHED(MyDatabaseId));
+	}
 }

@@ -21,6 +21,9 @@ extern bool mlc_stamped_begin(void);
  */
 extern void mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded) (MlcResult *result));
 
+/* Makes the commit invalidate all stamped results, since no key names them.  It may assign an xid. */
+extern void mlc_stamped_invalidate(void);
+
 /* The tag of all stamped results of fetch().  queries/resultcache/invalidate/stamps.h has its neighbors. */
 #define MLC_TAG_FETCHED(dbid) mlc_readtag_relation(dbid, 3)
 
