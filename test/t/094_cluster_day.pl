@@ -66,6 +66,14 @@ sub some_keys
 
 sub has_slots { my ($node) = @_; return MlcCluster::knows_master($node, $node) }
 
+sub serves
+{
+	my ($node) = @_;
+	my $state = $node->try('FCALL', 'mlc_state', 0, $t->ns);
+
+	return ref $state eq 'ARRAY' && $state->[4];
+}
+
 sub other_owner
 {
 	my ($slot) = @_;
@@ -80,7 +88,12 @@ sub move_around
 	my ($slot, $to) = @_;
 	my ($range) = grep { $_->[0] <= $slot && $slot <= $_->[1] } @{ $cluster->owner($slot)->command('CLUSTER', 'SLOTS') };
 
-	return $cluster->move_range($slot - 30 < $range->[0] ? $range->[0] : $slot - 30, $slot, $to // other_owner($slot));
+	$cluster->move_range($slot - 30 < $range->[0] ? $range->[0] : $slot - 30, $slot, $to // other_owner($slot));
+
+	# An atomic move may disconnect both masters.  A second one while they are being connected can count as a loss.
+	$t->wait_for('all masters to serve', sub { !grep { has_slots($_) && !serves($_) } $cluster->masters })
+	  if $cluster->migrates_atomically;
+	return;
 }
 
 sub evict
