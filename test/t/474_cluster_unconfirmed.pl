@@ -23,6 +23,13 @@ sub logins
 	return scalar grep { $t->present($_) } @logins;
 }
 
+# Says for each row of the rule's finding whether it tells of spared keys.
+sub warns_of_stale_keys
+{
+	return $t->sql(
+		"SELECT detail ~ 'may be stale.*invalidate_pattern' FROM mlcache.health() WHERE finding = 'rule not confirmed'");
+}
+
 $t->put(@logins);
 $t->sql("CREATE TABLE session (id int PRIMARY KEY); SELECT mlcache.pause('redis')");
 like($t->messages("SELECT mlcache.attach('session', 'session:{id}', action => 'delete')"), qr/held back/, 'the rule is held');
@@ -58,6 +65,8 @@ my $added;
 $t->wait_for_record;
 $t->without_relay(sub { $added = grow($logins[1]) });
 is(logins(), 30, '...also if it came while no relay ran');
+$t->wait_for_record;
+is(warns_of_stale_keys(), 'f', 'first purges are not reported');
 
 $added->command('DEL', states($added));
 is(logins(), 30, 'a master that has only lost its state keeps them');
@@ -74,6 +83,8 @@ $t->without_relay(sub {
 $t->wait_for_record;
 is($t->count_log(qr/is purged/, $position), 5, 'two restarts purge all masters');
 is(logins() . $t->present('session:1'), 30, '...which takes only the key of the changed row');
+is($t->count_log(qr/server "redis" may have stale keys/, $position), 1, 'the log says that the others may be stale');
+is(warns_of_stale_keys(), 't', 'and so does the finding of the rule');
 
 # Keys that were out of reach have missed changes, which are not sent again.
 my ($giver, $receiver) = @masters;
@@ -112,6 +123,7 @@ is(survivors(), 0, 'a loss beside an open hash slot costs them all, also under t
 
 $t->without_relay(sub { restart_with_keys($giver); $cluster->move_slot(slot_with_login(), $receiver) });
 is(survivors(), 0, 'and so do keys that have left a lost master before the relay saw it');
+is($t->count_log(qr/may have stale keys/, $position), 1, 'purges that spare nothing are not reported');
 
 $cluster->move_slot(slot_with_login(), $receiver);
 $t->wait_for_record;

@@ -638,6 +638,10 @@ check_troubles(Check *check)
 
 		if (mlc_refusal_is_outdated(trouble))
 			continue;
+
+		/* It is part of each rule's own finding, and ends with that. */
+		if (kind == MLC_FINDING_UNCONFIRMED)
+			continue;
 		if (check->raised && mlc_findings[kind].alerting == MLC_ALERTING_CONFIDENTIAL)
 			add(check, kind, get_database_name(MyDatabaseId),
 				pstrdup("The details may hold data of rows, so only health() shows them."),

@@ -38,8 +38,10 @@
 #include "rule/trust.h"
 #include "rule/unconfirmed.h"
 #include "rule/written.h"
+#include "shm/trouble.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/timestamp.h"
 
 static char *
 table_name(Oid relid)
@@ -263,10 +265,25 @@ add_ended(List **findings, const MlcEndedRule *rule)
 					psprintf("%s -- or, if they are no longer cached: DELETE FROM mlcache.attached_table WHERE rule = %d%s;", remedy, rule->id, of_name));
 }
 
+/* Begins with what the relay has reported of a purge on this server, if anything. */
+static char *
+held_detail(const char *reason, const char *server)
+{
+	char	   *detail = mlc_unconfirmed_detail(reason);
+
+	foreach_ptr(MlcTrouble, purge, mlc_trouble_list())
+	{
+		if (purge->kind == MLC_FINDING_UNCONFIRMED && strcmp(purge->subject, server) == 0)
+			return psprintf("%s %s (Server \"%s\", last at %s.) %s", purge->detail, purge->advice, server,
+							timestamptz_to_str(purge->last_at), detail);
+	}
+	return detail;
+}
+
 static void
 check_deletions(List **findings)
 {
-	const char *held = "SELECT r.key, h.reason FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule"
+	const char *held = "SELECT r.key, h.reason, h.server FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule"
 	" JOIN pg_foreign_server s ON s.srvname = h.server"
 	" WHERE r.action = 'delete' AND (r.servers IS NULL OR s.srvname = ANY (r.servers))";
 	ListCell   *lc;
@@ -275,7 +292,7 @@ check_deletions(List **findings)
 	{
 		char	  **row = lfirst(lc);
 
-		mlc_finding_add(findings, MLC_FINDING_UNCONFIRMED, row[0], mlc_unconfirmed_detail(row[1]),
+		mlc_finding_add(findings, MLC_FINDING_UNCONFIRMED, row[0], held_detail(row[1], row[2]),
 						mlc_unconfirmed_advice(row[0]));
 	}
 	foreach_ptr(MlcEndedRule, ended, mlc_ended_rules())
