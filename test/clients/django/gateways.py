@@ -101,6 +101,33 @@ class Gateways(Case):
                 for _ in range(2):      # the second is not tried
                     self.assert_withheld(Client().get(url))
 
+    def test_a_response_that_is_no_page_leaves_the_pages_of_its_view_alone(self):
+        def with_site(request):
+            request.site = object()
+            return view(request)
+
+        @cache_view(vary=())
+        def view(request):
+            made.append(Product.objects.count())
+            if "gone" not in request.GET:
+                return HttpResponse()
+            touch(request)
+            return HttpResponse(status=int(request.GET["gone"]), headers=SHARED)
+
+        client = Client()
+        client.force_login(User.objects.create(username="lost"))
+        for status, touch in itertools.product((302, 404), (
+                lambda request: request.user.is_staff, lambda request: dict(request.headers),
+                lambda request: request.site, lambda request: setattr(request, "token", "1"))):
+            url, made = url_of(with_site), []
+            vary = client.get(url).get("Vary")
+            with self.assertNoLogs("mlcache", "WARNING"):
+                response = client.get(url, {"gone": status})
+            self.assert_private(response)
+            self.assertNotIn("Surrogate-Key", response)
+            self.assertEqual(client.get(url).get("Vary"), vary)
+            self.assertEqual(len(made), 2)
+
     def test_browsers_keep_a_redirect_without_keys(self):
         url = url_of(answering(301, {"Cache-Control": "public, max-age=99"}, str))
         self.assertEqual(Client().get(url)["Cache-Control"], "max-age=99, private")
