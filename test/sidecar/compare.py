@@ -134,6 +134,19 @@ class Compare(unittest.TestCase):
             END LOOP; END $$;
             INSERT INTO bin SELECT g, g, g FROM generate_series(1, 12000) g;
             CREATE INDEX ON bin (n); ANALYZE bin;
+            CREATE TABLE cart (shop int, item int, n int); CREATE INDEX ON cart (shop);
+            INSERT INTO cart SELECT greatest(g, 6000), g, 1 FROM generate_series(1, 20000) g;
+            CREATE TABLE visit (shop int, day int, item int, PRIMARY KEY (shop, day, item));
+            INSERT INTO visit SELECT g % 10, g, g FROM generate_series(1, 20000) g;
+            CREATE TABLE rack (shop int, item int, n int) PARTITION BY LIST (shop);
+            CREATE TABLE rack0 PARTITION OF rack FOR VALUES IN (0);
+            CREATE TABLE rack1 PARTITION OF rack FOR VALUES IN (1);
+            INSERT INTO rack SELECT g % 2, g / 200, g FROM generate_series(1, 20000) g;
+            CREATE INDEX ON rack (item);
+            CREATE TABLE shelf AS SELECT g / 900 AS shop, g / 30 AS item
+                FROM generate_series(1, 20000) g ORDER BY md5(g::text);
+            CREATE INDEX ON shelf (item); ANALYZE cart, visit, rack, shelf;
+            GRANT SELECT ON cart, visit, rack, shelf TO reader;
             CREATE TABLE hidden (id int PRIMARY KEY, n int); INSERT INTO hidden VALUES (1, 1);
             ALTER TABLE hidden ENABLE ROW LEVEL SECURITY;
             CREATE POLICY other ON hidden USING (n = 2);
@@ -168,6 +181,10 @@ class Compare(unittest.TestCase):
             "sale sale:{shop}:{n}": r"1 fresh",
             "bin bin:{item}": r"not compared: no index of public.bin",
             "bin bin:{n}": r"1 fresh",
+            "cart cart:{shop}:{item}": r"not compared: no index of public.cart",
+            "visit visit:{shop}:{item}": r"not compared: no index of public.visit",
+            "rack rack:{shop}:{item}": r"no key matches",
+            "shelf shelf:{shop}:{item}": r"no key matches",
             "product pickle:{id}": r"name a decoder",
             "product typo:{id}": r"no key matches",
             "product offer:{pk}": r'not compared: column "pk"',
@@ -262,6 +279,13 @@ class Compare(unittest.TestCase):
         cache.mset({key: cache.get(key)[::-1] for key in cache.keys()})
         decoder = [sys.executable, "-c", DECODER, "cache.client_kill_filter(user='reader')"]
         self.assertRegex(compare("product shop:product/{id}", *decoder)[1], "198 fresh, 2 stale")
+
+    def test_replica_of_redis_without_its_master(self):
+        self.plant(count=20)
+        cache.execute_command("REPLICAOF", "127.0.0.1", 0)
+        self.addCleanup(cache.execute_command, "REPLICAOF NO ONE")
+        status, report = compare("product shop:product/{id}")
+        self.assertEqual((status, "has lost its master" in report), (2, True))
 
     def test_first_host_says_nothing(self):
         self.plant(count=20)

@@ -89,6 +89,24 @@ scan_node(MlcComparison *comparison, MlcWalk *walk, MlcRemote *remote, const cha
 	return done;
 }
 
+/* Such a replica goes on serving the values that it had. */
+static void
+refuse_cut_off_replica(MlcRemote *remote)
+{
+	MlcCommand	cmd;
+	MlcReply   *info;
+
+	mlc_command_init(&cmd);
+	mlc_command_add_cstr(&cmd, "INFO");
+	mlc_command_add_cstr(&cmd, "replication");
+	info = linitial(mlc_remote_commands(remote, list_make1(&cmd)));
+	if (info->type == MLC_REPLY_STRING && strstr(info->str, "\nmaster_link_status:down"))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this Redis is a replica that has lost its master"),
+				 errhint("Compare with the master.")));
+}
+
 void
 mlc_sources_scan(MlcComparison *comparison, MlcWalk *walk, MlcLink *server, const char *activity)
 {
@@ -103,6 +121,7 @@ mlc_sources_scan(MlcComparison *comparison, MlcWalk *walk, MlcLink *server, cons
 
 		mlc_remote_open(remote, node, walk->audit->timeout);
 		mlc_ready_check_whole(mlc_server_load(server->serverid), node->conn);
+		refuse_cut_off_replica(remote);
 		total += mlc_remote_size(remote);
 		remotes = lappend(remotes, remote);
 	}

@@ -30,23 +30,34 @@
 	"strict $.** ? (exists(@.\"Relation Name\") && (!exists(@.\"Index Cond\") && !exists(@.\"Recheck Cond\")" \
 	" || @.\"Total Cost\" > 2000 + 100 * @.\"Plan Rows\"))"
 
-/* Scans that cost more than finding one row, which is about 10. */
-#define LONG_SCANS "strict $.** ? ((exists(@.\"Index Cond\") || exists(@.\"Recheck Cond\")) && @.\"Total Cost\" > 10)"
+#define USED_INDEXES "strict $.**.\"Index Name\""
 
 /*
- * Gives a row if those scans together waste more than about ten pages.  Below that are tiny indexes, and skip scans
- * over a few values.  A scan without a condition on its B-tree's first column reads all of the index.  One that has
- * a column of the key only in its filter reads the rows of other keys.
+ * Gives a row if keys would read the rows of many others.  A plan's costs cannot tell, since they are those of an
+ * average value.  It takes the table, the key's columns, and the indexes of the plan.  Each partition needs one of:
+ *
+ * - an index that begins with the key's columns, except those that have chosen a partition of a list;
+ * - a unique index on some of them;
+ * - only such indexes in the plan whose first column is the key's, and has no value in over 500 rows.
+ *
+ * The partitions that have none may take ten pages together.
  */
 #define WASTEFUL_SCANS \
-	"SELECT FROM json_to_recordset(%s) scan(\"Index Name\" name, \"Index Cond\" text, \"Recheck Cond\" text, \"Filter\" text, \"Total Cost\" float8)" \
-	" WHERE \"Index Name\" IS NOT NULL AND NOT EXISTS (" \
-	"  SELECT FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE relname = \"Index Name\" AND (amname <> 'btree'" \
-	"   OR strpos(translate(\"Index Cond\", ')', ' '), translate('(' || pg_get_indexdef(c.oid, 1, false) || ' ', ')', ' ')) > 0))" \
-	" OR EXISTS (SELECT FROM unnest(ARRAY[%s]::text[]) name, translate(' ' || quote_ident(name) || ' ', '().', '   ') word" \
-	"  WHERE strpos(translate(\"Filter\", '().', '   '), word) > 0" \
-	"  AND strpos(translate(concat(\"Index Cond\", \"Recheck Cond\"), '().', '   '), word) = 0)" \
-	" HAVING sum(\"Total Cost\" - 10) > 40"
+	"WITH RECURSIVE tree(relid, names, needed) AS (SELECT %s::regclass::oid, names, names FROM CAST(ARRAY[%s] AS name[]) names" \
+	"  UNION SELECT inhrelid, names, array_remove(needed, (SELECT attname FROM pg_partitioned_table JOIN pg_attribute" \
+	"    ON (attrelid, attnum) = (partrelid, partattrs[0]) WHERE partrelid = relid AND partstrat = 'l'))" \
+	"  FROM tree JOIN pg_inherits ON inhparent = relid)," \
+	" indexed AS (SELECT relid, indexrelid, indisunique, indisvalid AND indpred IS NULL AS is_whole, ARRAY(" \
+	"   SELECT coalesce(attname, '') FROM generate_series(0, indnkeyatts - 1) n" \
+	"   LEFT JOIN pg_attribute ON (attrelid, attnum) = (relid, indkey[n]) ORDER BY n) AS columns" \
+	"  FROM tree JOIN pg_index ON indrelid = relid)" \
+	" SELECT FROM tree JOIN pg_class t ON t.oid = relid JOIN pg_namespace n ON n.oid = relnamespace" \
+	" WHERE relid NOT IN (SELECT relid FROM indexed JOIN tree USING (relid) WHERE is_whole AND (" \
+	"  columns[:cardinality(names)] @> names OR columns[:cardinality(needed)] @> needed OR indisunique AND columns <@ names))" \
+	" AND EXISTS (SELECT FROM indexed i JOIN pg_class c ON c.oid = indexrelid WHERE i.relid = t.oid AND %s::jsonb ? c.relname" \
+	"  AND NOT EXISTS (SELECT FROM pg_stats WHERE (schemaname, tablename, attname) = (nspname, t.relname, columns[1])" \
+	"   AND attname = ANY (names) AND t.reltuples * coalesce(most_common_freqs[1], 1 / nullif(greatest(n_distinct, -n_distinct * t.reltuples), 0)) <= 500))" \
+	" HAVING sum(pg_relation_size(relid)) > 10 * 8192"
 
 char *
 mlc_remote_keys(const MlcFollowed *followed, const List *keys, int from, int to)
@@ -134,13 +145,13 @@ plan_nodes(const char *plan, const char *path)
 }
 
 bool
-mlc_remote_is_indexed(MlcLogin *conn, const char *query, const char *columns)
+mlc_remote_is_indexed(MlcLogin *conn, const char *query, const char *table, const char *columns)
 {
 	List	   *row = linitial(mlc_login_ask(conn, psprintf("SET LOCAL enable_seqscan = off; EXPLAIN (FORMAT JSON) %s", query)));
 	const char *plan = linitial(row);
-	const char *scans = plan_nodes(plan, LONG_SCANS);
+	const char *indexes = quote_literal_cstr(plan_nodes(plan, USED_INDEXES));
 
 	if (strcmp(plan_nodes(plan, WHOLE_SCAN), "[]") != 0)
 		return false;
-	return strcmp(scans, "[]") == 0 || mlc_login_ask(conn, psprintf(WASTEFUL_SCANS, quote_literal_cstr(scans), columns)) == NIL;
+	return mlc_login_ask(conn, psprintf(WASTEFUL_SCANS, quote_literal_cstr(table), columns, indexes)) == NIL;
 }

@@ -31,6 +31,6 @@ extern char *mlc_remote_condition(MlcLogin *conn, const MlcFollowed *followed, b
  * Would the primary answer this query through its indexes, without reading much more than a key's rows?
  * columns has the names of the key's columns, as literals with commas between them.
  */
-extern bool mlc_remote_is_indexed(MlcLogin *conn, const char *query, const char *columns);
+extern bool mlc_remote_is_indexed(MlcLogin *conn, const char *query, const char *table, const char *columns);
 
 #endif							/* MLC_REMOTE_CONDITION_H */

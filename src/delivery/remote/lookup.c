@@ -243,7 +243,7 @@ is_indexed(const MlcRemoteLookup *lookup)
 	for (int i = 0; i < lookup->followed->rule->template->ncolumns; i++)
 		appendStringInfo(query, ", NULL::text AS column%d", i + 2);
 	appendStringInfo(query, " OFFSET 0) k, LATERAL (%s OFFSET 0) found", lookup->select);
-	return mlc_remote_is_indexed(lookup->table->conn, query->data, key_columns(lookup->followed));
+	return mlc_remote_is_indexed(lookup->table->conn, query->data, mlc_followed_table(lookup->followed), key_columns(lookup->followed));
 }
 
 MlcRemoteLookup *
@@ -260,7 +260,7 @@ mlc_remote_lookup_open(MlcRemoteTable *table, const MlcRule *rule, const char *p
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("no index of %s finds the rows of a key", mlc_followed_table(lookup->followed)),
-				 errdetail("Each key would read the rows of many others."),
+				 errdetail("A key could read the rows of many others."),
 				 table->hides_rows ? errhint("Row security may be the cause. Use a role with BYPASSRLS.") :
 				 errhint("Create an index that begins with the columns of the template.")));
 	return lookup;
