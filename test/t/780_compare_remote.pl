@@ -50,6 +50,17 @@ like($t->messages("SELECT mlcache.compare('car', 'model:{model}')"), qr/2 keys: 
 	"a key outside the primary's encoding costs only itself");
 like($t->messages("SET ROLE app; $found"), qr/may be older.*password is required/s, 'a role gets no login by trust');
 
+# On average the index finds few rows, but one garage has a quarter of them.
+my $rows_read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'bay'";
+
+$node->safe_psql('far', 'CREATE TABLE bay (garage int, id int, seats int); CREATE INDEX ON bay (garage);
+	INSERT INTO bay SELECT greatest(g, 5000), g, 4 FROM generate_series(1, 20000) g; ANALYZE bay');
+$t->sql('CREATE FOREIGN TABLE bay (garage int, id int, seats int) SERVER far');
+$t->redis->command('SET', "bay:5000:$_", '{"seats": 4}') for 1 .. 30;
+like($t->messages("SELECT mlcache.compare('bay', 'bay:{garage}:{id}')"), qr/30 fresh/, 'keys of one large tenant are compared');
+$t->wait_for('the statistics', sub { $node->safe_psql('far', $rows_read) > 0 });
+cmp_ok($node->safe_psql('far', $rows_read), '<', 100_000, '... and do not each read its rows');
+
 $t->sql("CREATE TABLE fleet (id int, label text, seats int) PARTITION BY RANGE (id);
 	CREATE FOREIGN TABLE vehicle PARTITION OF fleet DEFAULT SERVER far");
 like($t->messages("SELECT mlcache.compare('fleet', 'car:{id}')"), qr/WARNING: .*may be older/, 'a foreign partition gets a warning');

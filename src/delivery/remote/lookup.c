@@ -273,8 +273,8 @@ read_rows(void *arg)
 	LookupPage *page = arg;
 	MlcRemoteLookup *lookup = page->lookup;
 	char	   *keys = mlc_remote_keys(lookup->followed, page->keys, page->from, page->to);
-	char	   *query = psprintf("SET TRANSACTION READ ONLY; SET LOCAL enable_seqscan = %s; SELECT column1, found.* FROM %s, LATERAL (%s%s) found",
-								 lookup->is_indexed ? "off" : "on", keys, lookup->select, lookup->is_indexed ? " LIMIT 2" : "");
+	char	   *query = psprintf("SET TRANSACTION READ ONLY; SET LOCAL %s = off; SELECT column1, found.* FROM %s, LATERAL (%s%s) found",
+								 lookup->is_indexed ? "enable_seqscan" : "enable_nestloop", keys, lookup->select, lookup->is_indexed ? " LIMIT 2" : "");
 
 	foreach_ptr(List, found, ask(lookup->table, query))
 	{
