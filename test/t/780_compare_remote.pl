@@ -56,7 +56,7 @@ my $rows_read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WH
 $node->safe_psql('far', 'CREATE TABLE bay (garage int, id int, seats int); CREATE INDEX ON bay (garage);
 	INSERT INTO bay SELECT greatest(g, 5000), g, 4 FROM generate_series(1, 20000) g; ANALYZE bay');
 $t->sql('CREATE FOREIGN TABLE bay (garage int, id int, seats int) SERVER far');
-$t->redis->command('SET', "bay:5000:$_", '{"seats": 4}') for 1 .. 30;
+$t->redis->command('SET', "bay:5000:$_", qq({"garage": 5000, "id": $_, "seats": 4})) for 1 .. 30;
 like($t->messages("SELECT mlcache.compare('bay', 'bay:{garage}:{id}')"), qr/30 fresh/, 'keys of one large tenant are compared');
 $t->wait_for('the statistics', sub { $node->safe_psql('far', $rows_read) > 0 });
 cmp_ok($node->safe_psql('far', $rows_read), '<', 100_000, '... and do not each read its rows');
