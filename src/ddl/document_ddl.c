@@ -48,7 +48,9 @@
 #include "ddl/rebind.h"
 #include "ddl/unfollowed.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "nodes/makefuncs.h"
+#include "redis/lineage.h"
 #include "rule/access.h"
 #include "rule/ended.h"
 #include "rule/mention.h"
@@ -685,23 +687,45 @@ rule_rows(const MlcRule *rule)
 	return ((char **) linitial(rows))[0];
 }
 
+static bool
+is_unconfirmed(const MlcRule *rule)
+{
+	return rule->template->verbatim && mlc_unconfirmed_servers(rule->id) != NIL;
+}
+
+static void
+warn_unconfirmed(const MlcRule *rule)
+{
+	/* A test database holds back all purges of such a template. */
+	mlc_lineage_load();
+	if (mlc_lineage_is_for_tests() && mlc_keytype_has_text(rule->template))
+		return;
+	ereport(WARNING,
+			(errmsg("this command deletes all keys that match '%s', although that rule is not confirmed", rule->key),
+			 errhint("To keep them, roll back if you still can, and call mlcache.detach_query() first.")));
+}
+
 /*
- * The keys that match may be the application's own data.  Our update changes no row and no query,
- * so it only repairs the document, once.  That purges it only if the analysis comes out otherwise.
+ * The keys that match an unconfirmed query may be the application's own data.  Our update changes no row
+ * and no query, so it only repairs such a document, once.  That purges it only if the analysis comes out otherwise.
  */
 static void
-follow_unconfirmed(MlcRule *rule, const DdlChange *change)
+follow_command(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 {
-	char	   *before = rule_rows(rule);
+	char	   *before;
 
+	if (!is_unconfirmed(rule))
+	{
+		follow_document(rule, change, aside);
+		return;
+	}
+	before = rule_rows(rule);
 	if (!change->updates_us)
-		follow_document(rule, change, NULL);
+		follow_document(rule, change, aside);
 	else if (!creating_extension)
 		mlc_locks_run(repair_document, rule);
 	if (strcmp(before, rule_rows(rule)) != 0)
-		ereport(WARNING,
-				(errmsg("this command deletes all keys that match '%s', although that rule is not confirmed", rule->key),
-				 errhint("To keep them, roll back if you still can, and call mlcache.detach_query() first.")));
+		warn_unconfirmed(rule);
 }
 
 static void
@@ -713,15 +737,7 @@ follow_change(const DdlChange *change)
 		mlc_document_forget(rule);
 	}
 	foreach_ptr(MlcRule, rule, find_candidates(change))
-	{
-		/* Nobody expects such a command to concern this query. */
-		bool		is_general = change->anything || change->updates_us;
-
-		if (is_general && mlc_unconfirmed_servers(rule->id) != NIL)
-			follow_unconfirmed(rule, change);
-		else
-			follow_document(rule, change, NULL);
-	}
+		follow_command(rule, change, NULL);
 }
 
 static bool
@@ -789,7 +805,7 @@ mlc_document_put_back(List *all)
 	foreach_ptr(MlcViewAside, aside, all)
 	{
 		if (get_rel_name(aside->rule->relid))
-			follow_document(aside->rule, &change, aside);
+			follow_command(aside->rule, &change, aside);
 	}
 }
 
@@ -804,6 +820,8 @@ mlc_document_after_setting(const AlterDatabaseSetStmt * stmt)
 	{
 		mlc_locks_need_one(rule->relid, ShareUpdateExclusiveLock);
 		mlc_document_empty(rule);
+		if (is_unconfirmed(rule))
+			warn_unconfirmed(rule);
 	}
 }
 

@@ -283,6 +283,12 @@ is($t->present(@logins), $all, '...and leaves the other keys');
 like($t->messages('CREATE SCHEMA old; ALTER SCHEMA old RENAME TO older'),
 	qr/WARNING:  this command deletes all keys that match 'session:\{s\}'/, 'DDL that concerns all queries warns');
 $t->ok_soon(sub { $t->present(@logins) eq '' }, '...since it purges');
+for my $ddl ('ALTER TABLE cart ADD note text', 'ALTER FUNCTION twice STRICT', "ALTER DATABASE postgres SET app.tenant = '1'")
+{
+	like($t->messages("BEGIN; $ddl; ROLLBACK"), qr/WARNING:  this command deletes all keys/, "so does $ddl");
+}
+is($t->messages('CREATE TABLE other (); CREATE INDEX ON cart (session); DO $$ BEGIN PERFORM mlcache.repair_rules(); END $$'),
+	'', 'commands that purge nothing do not');
 
 $t->stop;
 
