@@ -504,7 +504,7 @@ persist(LockedWork *work)
 					 errdetail("They were not free at the same moment in %d attempts.", MAX_CLASHES),
 					 work->divisible ?
 					 errhint("Take one table in each transaction, as mlcache.watch_schema() does outside a transaction block.") :
-					 errhint("Try again when they are less busy.")));
+					 errhint("Pause the transactions that use several of them, or try again when they are less busy.")));
 		FreeErrorData(error);
 	}
 }

@@ -81,14 +81,22 @@ return_sources(FunctionCallInfo fcinfo, List *sources)
 	return (Datum) 0;
 }
 
+/* As missing_index of mlcache.document_sources, which lacks the sources that are left to the monitor. */
+#define MISSING_INDEXES \
+	"SELECT DISTINCT s.relation::text, m.lines FROM mlcache.document d, unnest(d.sources) s," \
+	"  LATERAL (SELECT string_agg(line, ' ' ORDER BY line) FROM" \
+	"    (SELECT format('CREATE INDEX ON %%s (%%s);', t, string_agg(DISTINCT quote_ident(c), ', '))" \
+	"     FROM unnest(s.searched_tables, s.searched_columns) u (t, c) GROUP BY t" \
+	"     HAVING NOT bool_or(EXISTS (SELECT FROM pg_index i, pg_attribute a WHERE i.indisvalid" \
+	"       AND (i.indrelid, a.attrelid, a.attnum, a.attname) = (t::oid, t::oid, i.indkey[0], c)))) l (line)) m (lines)" \
+	" WHERE d.rule = %d AND m.lines IS NOT NULL ORDER BY 1, 2"
+
 static void
 tell_missing_indexes(const char *key)
 {
 	ListCell   *lc;
 
-	foreach(lc, mlc_spi_run(psprintf("SELECT DISTINCT relation::text, missing_index FROM mlcache.document_sources"
-									 " WHERE key = %s AND missing_index IS NOT NULL ORDER BY 1, 2",
-									 mlc_spi_text(key))))
+	foreach(lc, mlc_spi_run(psprintf(MISSING_INDEXES, mlc_document_rule(key)->id)))
 	{
 		char	  **row = lfirst(lc);
 
@@ -154,6 +162,24 @@ store_with_locks(const MlcDeclaration *declaration, void (*store) (void *), Stor
 	mlc_locks_run(store, call);
 }
 
+static void
+tell_why_all_tables(void *key)
+{
+	if (geterrcode() == ERRCODE_LOCK_NOT_AVAILABLE)
+		errcontext("query '%s' needs all its tables at once, since the keys that match may not be its own", (char *) key);
+}
+
+/* While the monitor has tables left, each write to them would delete all keys that match. */
+static void
+store_unconfirmed(const MlcDeclaration *declaration, void (*store) (void *), StoreCall *call)
+{
+	ErrorContextCallback callback = {error_context_stack, tell_why_all_tables, pstrdup(declaration->rule.key)};
+
+	error_context_stack = &callback;
+	mlc_locks_run(store, call);
+	error_context_stack = callback.previous;
+}
+
 /* Redis is sampled before any table is locked, and judged once the query is known to be valid. */
 static Datum
 store_document(const MlcDeclaration *declaration, void (*store) (void *), FunctionCallInfo fcinfo)
@@ -162,7 +188,10 @@ store_document(const MlcDeclaration *declaration, void (*store) (void *), Functi
 	StoreCall	call = {.fcinfo = fcinfo};
 
 	mlc_eviction_survey();
-	store_with_locks(declaration, store, &call);
+	if (mlc_takeover_is_unconfirmed(&declaration->rule, doubts))
+		store_unconfirmed(declaration, store, &call);
+	else
+		store_with_locks(declaration, store, &call);
 	mlc_takeover_check(&declaration->rule, doubts);
 	mlc_eviction_warn(&declaration->rule);
 	tell_missing_indexes(declaration->rule.key);

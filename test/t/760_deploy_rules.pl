@@ -165,6 +165,18 @@ is($app->error_of(deploy([ +{ %{ $private[0] }, relation => 'b' }, map { +{ rela
 	'', 'a rule that invalidated gets its loader before the others go');
 is($app->error_of(deploy([$joined])), '', 'a query of both');
 $t->is_soon("SELECT count(*) FROM mlcache.health() WHERE subject = 'both:{id}'", 0, '...is complete soon');
+
+my @carts = map { "cart:$_" } 101 .. 105;
+my $cart = { key => 'cart:{id}', query => $joined->{query}, action => 'delete' };
+
+$t->put(@carts);
+like($t->messages(deploy([$cart])), qr/together with the others.*HINT:  Pause.*may not be its own|held back/s,
+	'a query that would be unconfirmed gets all its tables or none');
+$t->is_soon('SELECT count(*) FROM mlcache.document WHERE unchecked', 0, '...so the monitor has no work');
+$t->apply("SELECT mlcache.invalidate('fence')");
+is($t->present(@carts), join(',', @carts), '...and the keys stay');
+like($t->messages(deploy([ +{ %$cart, key => 'pair:{id}', query => 'SELECT a.n FROM a JOIN b ON b.id = a.n WHERE a.id = {id}' } ])),
+	qr/CREATE INDEX ON public.a \(n\).*attached query/s, 'one whose keys are not in doubt gets through, and suggests its index');
 $load->signal('TERM');
 $load->finish;
 undef $load;

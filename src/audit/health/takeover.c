@@ -458,6 +458,19 @@ mlc_takeover_sample(const MlcAttach *attach, const MlcDeclaration *declaration)
 	return mlc_template_is_verbatim(attach->action) ? add_unmatched(doubts, attach, declaration) : doubts;
 }
 
+bool
+mlc_takeover_is_unconfirmed(const MlcAttach *attach, List *doubts)
+{
+	if (!mlc_template_is_verbatim(attach->action))
+		return false;
+	foreach_ptr(TakeoverSample, sample, doubts)
+	{
+		if (sample->message)
+			return true;
+	}
+	return attach->former && mlc_unconfirmed_servers(attach->former->id) != NIL;
+}
+
 static MlcRule *
 stored_rule(const MlcAttach *attach)
 {

@@ -18,6 +18,9 @@
  */
 extern List *mlc_takeover_sample(const MlcAttach *attach, const MlcDeclaration *declaration);
 
+/* Before the rule is stored: would it delete keys that may not be its own? */
+extern bool mlc_takeover_is_unconfirmed(const MlcAttach *attach, List *doubts);
+
 /* Once the rule is stored: warns of each doubt, holds the rule, or raises 55000. */
 extern void mlc_takeover_check(const MlcAttach *attach, List *doubts);
 
