@@ -140,7 +140,7 @@ compare_with_stored(MlcDeployStep *step, MlcFileEntry *stored, int age)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("entry %d, field \"merge\": merge rules cannot be altered", step->entry->number),
-				 errhint("Detach the rule first.")));
+				 errhint("Detach the rule and call mlcache.apply_rules() in one transaction, so that no write falls in between.")));
 	step->stored = stored;
 	step->age = age;
 	compare_meaning(step, MLC_ENTRY_LOADER, MLC_BOUND_LOADER);
@@ -209,6 +209,8 @@ is_in_the_way(const MlcDeployStep *step, const MlcDeployStep *first)
 static const char *
 pattern_of(const MlcDeployStep *step)
 {
+	if (step->next_merging)
+		return step->next_merging->pattern;
 	return step->successor ? step->successor->pattern : step->entry->pattern;
 }
 
@@ -366,6 +368,22 @@ match_stored(List *listed, bool prune, bool moves_keys)
 	return unlisted;
 }
 
+/* A table must have merge rules at each commit, or merge() fails and sites miss its writes. */
+static void
+pair_merging_rules(List *listed, List *unlisted)
+{
+	foreach_ptr(MlcDeployStep, going, unlisted)
+	{
+		if (going->change != MLC_DEPLOY_DETACH || going->entry->values[MLC_ENTRY_MERGE] == NULL)
+			continue;
+		foreach_ptr(MlcDeployStep, step, listed)
+		{
+			if (step->entry->values[MLC_ENTRY_MERGE] && step->entry->relid == going->entry->relid)
+				going->next_merging = step->entry;
+		}
+	}
+}
+
 /* Rules that the file lacks come first, since detaching frees their templates. */
 List *
 mlc_deploy_plan(Jsonb *file, bool prune, bool moves_keys)
@@ -386,6 +404,7 @@ mlc_deploy_plan(Jsonb *file, bool prune, bool moves_keys)
 	unlisted = match_stored(listed, prune, moves_keys);
 	renewed = renew_sharers(listed);
 	mlc_deploy_extra_resolve(listed, unlisted, moves_keys);
+	pair_merging_rules(listed, unlisted);
 	steps = list_concat(list_concat(unlisted, renewed), listed);
 	check_steps(steps, moves_keys);
 	return steps;
@@ -444,6 +463,8 @@ mlc_deploy_attach_first(List *group)
 
 	foreach_ptr(MlcDeployStep, step, group)
 	{
+		if (step->next_merging)
+			return NIL;
 		if (step->change == MLC_DEPLOY_DETACH)
 		{
 			detaching = lappend(detaching, step->entry);

@@ -34,7 +34,8 @@ extern List *mlc_deploy_groups(List *steps);
 
 /*
  * Orders a group for a commit after each step, so that its keys always have a rule if that is possible.
- * Returns NIL if in between they would show what neither the old rules nor the new ones show.
+ * Returns NIL if in between they would show what neither the old rules nor the new ones show, or a
+ * table would lack its merge rules.
  */
 extern List *mlc_deploy_attach_first(List *group);
 

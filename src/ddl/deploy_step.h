@@ -29,6 +29,8 @@ typedef struct MlcDeployStep
 	MlcFileEntry *stored;		/* the rule that the entry stands for, or NULL */
 	MlcFileEntry *successor;	/* the entry for which an extra rule makes
 								 * way, or NULL */
+	MlcFileEntry *next_merging; /* the entry that gives merge rules to the
+								 * table of a rule that goes, or NULL */
 	int			age;			/* of either stored rule: 1 for the newest, 0
 								 * for none */
 	Bitmapset  *differing;		/* its fields */

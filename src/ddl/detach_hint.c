@@ -14,6 +14,7 @@
 
 #include "base/catalog.h"
 #include "base/compat.h"
+#include "base/extras.h"
 #include "base/list.h"
 #include "base/strings.h"
 #include "base/subxact.h"
@@ -111,11 +112,13 @@ mlc_detach_hint(List *rules)
 {
 	StringInfo	hint = makeStringInfo();
 	List	   *queries = NIL;
+	bool		merges = false;
 
 	foreach_ptr(MlcRule, rule, with_sharers(rules))
 	{
 		MlcRule    *document = rule->document ? mlc_rule_read(rule->document) : NULL;
 
+		merges |= mlc_extras_rule_merges(rule->id);
 		if (document)
 			queries = lappend(queries, document->key);
 		else
@@ -126,6 +129,8 @@ mlc_detach_hint(List *rules)
 		appendStringInfoString(hint, queries != NIL ? "; " : ";");
 	if (queries != NIL)
 		appendStringInfo(hint, "SELECT mlcache.detach_query(key) FROM mlcache.documents WHERE %s;", is_one_of("key", "", queries));
+	if (merges)
+		appendStringInfoString(hint, MLC_HINT_ATTACH_AGAIN);
 	return hint->len > 0 ? hint->data : NULL;
 }
 

@@ -15,6 +15,7 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "base/catalog.h"
+#include "base/extras.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/indexing.h"
@@ -238,7 +239,7 @@ mlc_firing_mend(Oid relid, MlcFiringMend how)
 				(errcode(ERRCODE_WARNING),
 				 errmsg("the capture trigger of \"%s\" stays on, because a strong cache rule needs it",
 						get_rel_name(relid)),
-				 errhint("To write without Redis, call mlcache.disable() or detach the rule.")));
+				 errhint("To write without Redis, call mlcache.disable()%s.", mlc_extras_merges_of(relid) ? "" : " or detach the rule")));
 	return mended;
 }
 

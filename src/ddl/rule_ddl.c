@@ -330,6 +330,7 @@ warn_renamed(Oid relid, const char *old_name)
 	List	   *rules = mlc_rule_of_table(relid);
 	StringInfoData keys;
 	ListCell   *lc;
+	bool		merges = false;
 
 	foreach(lc, mlc_holder_of_relation(relid))
 	{
@@ -349,6 +350,7 @@ warn_renamed(Oid relid, const char *old_name)
 		/* Such a document goes with the name, and has had its own warning. */
 		if (written && written->parser != NIL)
 			continue;
+		merges |= mlc_extras_rule_merges(rule->id);
 		appendStringInfo(&keys, "%s'%s'", keys.len > 0 ? ", " : "", (document ? document : rule)->key);
 	}
 	if (keys.len == 0)
@@ -358,7 +360,8 @@ warn_renamed(Oid relid, const char *old_name)
 			 errmsg("cache rules follow \"%s\" to its new name \"%s.%s\"", old_name,
 					get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid)),
 			 errdetail("These rules go on reading it: %s.", keys.data),
-			 errhint("If another table is to take its place, detach them and attach them again afterwards.")));
+			 errhint("If another table is to take its place, detach them and attach them again %s.",
+					 merges ? "in the same transaction, since merge() and other sites need the merge rules" : "afterwards")));
 }
 
 static void

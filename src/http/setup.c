@@ -137,7 +137,7 @@ check_rules(const MlcHttpServer *server)
 					  psprintf("Each purge %s, and these rules go there only because they name no servers: %s.",
 							   server->provider->bills_keys ? "is billed" : "counts against the account's limit",
 							   rules.data),
-					  psprintf("Detach each, and attach it again with the argument \"servers\". Name %s there only if pages have the rule's keys.",
+					  psprintf("Detach each, and attach it again in the same transaction, with the argument \"servers\". Name %s there only if pages have the rule's keys.",
 							   quote_literal_cstr(server->name)));
 }
 

@@ -121,7 +121,7 @@ find(const MlcHolder *wanted, Query **query)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_FUNCTION_DEFINITION),
 					 errmsg("function mlcache.%s does not hold one query", name),
-					 errhint("Detach the rule and attach it again.")));
+					 errhint("Detach the rule and attach it again, in one transaction.")));
 	}
 	ReleaseSysCacheList(list);
 	return function;

@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #include "base/compat.h"
+#include "base/extras.h"
 #include "miscadmin.h"
 #include "rule/hint.h"
 #include "utils/builtins.h"
@@ -34,8 +35,8 @@ mlc_hint_regclass(Oid relid)
 	return quote_literal_cstr(mlc_hint_table(relid));
 }
 
-char *
-mlc_hint_detach(const MlcRule *rule)
+static char *
+detach_statement(const MlcRule *rule)
 {
 	const MlcRule *document = rule->document ? mlc_rule_read(rule->document) : NULL;
 
@@ -46,7 +47,14 @@ mlc_hint_detach(const MlcRule *rule)
 }
 
 char *
+mlc_hint_detach(const MlcRule *rule)
+{
+	return psprintf("%s%s", detach_statement(rule), mlc_extras_rule_merges(rule->id) ? MLC_HINT_ATTACH_AGAIN : "");
+}
+
+char *
 mlc_hint_detach_if_unused(const MlcRule *rule)
 {
-	return psprintf("%s -- if nobody reads or caches its keys any more", mlc_hint_detach(rule));
+	return psprintf("%s -- if nobody reads or caches its keys any more%s", detach_statement(rule),
+					mlc_extras_rule_merges(rule->id) ? ", and neither merge() nor another site needs its merge rules" : "");
 }

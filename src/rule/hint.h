@@ -24,4 +24,7 @@ extern char *mlc_hint_detach(const MlcRule *rule);
 /* The same as the end of a finding's advice, with the condition under which it is safe. */
 extern char *mlc_hint_detach_if_unused(const MlcRule *rule);
 
+/* An SQL comment, to follow a statement that detaches a rule with merge rules. */
+#define MLC_HINT_ATTACH_AGAIN " -- and attach again in the same transaction, since merge() and other sites need the merge rules"
+
 #endif							/* MLC_RULE_HINT_H */

@@ -411,6 +411,23 @@ like($app->error_of(deploy([ { relation => 'a', key => 'm:{id}' } ])), qr/not in
 $app->run(swap('c', 6));
 is($app->error_of(deploy([$merging])) . $t->sql($drifted), '', '...unless the entry merges too');
 
+$app->run(<<'SQL');
+CREATE TABLE changer (xid xid8);
+CREATE FUNCTION note_changer() RETURNS trigger LANGUAGE plpgsql AS
+	'BEGIN INSERT INTO public.changer VALUES (pg_current_xact_id()); RETURN NULL; END';
+CREATE TRIGGER note_changer AFTER INSERT OR DELETE ON mlcache.merge_column FOR EACH ROW EXECUTE FUNCTION note_changer()
+SQL
+$merging->{key} = 'v2:m:{id}';
+like($t->messages(deploy([$merging])), qr/already has merge rules.*HINT:.*in one transaction/s, 'a second key cannot merge');
+is($app->error_of(deploy([$merging], 'prune')) . $t->sql($rules), 'v2:m:{id}', 'merge rules move to a new key');
+is($t->sql('SELECT count(*), count(DISTINCT xid) FROM changer'), '2|1', '...in one commit');
+$app->run('DROP FUNCTION note_changer CASCADE');
+like($t->messages($_->[0]), qr/HINT:.*(one|the same) transaction/, "the hint keeps the merge rules: $_->[1]")
+  for [ deploy([ +{ %$merging, merge => { n => 'last' } } ]), 'other ones' ],
+  [ 'ALTER TABLE c DROP id', 'a refused migration' ],
+  [ "SELECT mlcache.attach('c', 'v2:m:{id}')", 'a second attach' ],
+  [ 'BEGIN; ALTER TABLE c RENAME TO c_before; ROLLBACK', 'a swap' ];
+
 # ---------- rules that the file never had ----------
 
 $app->run('CREATE TABLE e (slug int, slug2 int)');

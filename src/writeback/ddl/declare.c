@@ -45,7 +45,7 @@ check_others(const MlcRule *rule)
 					(errcode(ERRCODE_DUPLICATE_OBJECT),
 					 errmsg("table %s already has merge rules, under the key '%s'",
 							mlc_merge_table_name(other), other->rule->key),
-					 errhint("Detach that rule first.")));
+					 errhint("Detach that rule and attach this one in one transaction, or deploy your file with prune.")));
 	}
 
 	/* A key is read through the oldest rule that gives it. */
