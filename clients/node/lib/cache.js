@@ -357,22 +357,38 @@ class Cache {
    * @param {string} key @param {string[]} words
    */
   async #offer(key, words) {
-    const [gateway, server] = [this.#gateway, await this.#server()];
+    const merger = this.#merger ??= new (require('./merge').Merger)(this.#redis);
+    const { server, link } = await merger.inOrder(key, () => this.#findLink(merger, key));
+    if (!link) return false;
     try {
-      if (await gateway.obstacle(server, key)) return false;
-      this.#merger ??= new (require('./merge').Merger)(this.#redis);
-      const { reply, cause } = await this.#merger.send(key, server.namespace, words);
+      const { reply, cause } = await merger.send(link, key, server.namespace, words);
       if (reply === undefined) throw new MergeUnknown(`Redis may or may not have the change of '${key}': ${messageOf(cause)}`, { cause });
-      gateway.answered(reply);
+      this.#gateway.answered(reply);
       return reply === 'ok';
     } catch (error) {
       if (messageOf(error).startsWith('MLCARG')) throw new RangeError(messageOf(error));
-      // The driver mends its map of the slots only for commands that it routes itself.
-      if (server.cluster) await gateway.fcall(server, 'mlc_peek', [key], server.namespace);
-      gateway.failed('merging without Redis', error);
+      await this.#offerFailed(server, key, error);
       if (error instanceof MergeUnknown) throw error;
       return false;
     }
+  }
+
+  /** The link is null if Redis must be left alone. @param {import('./merge').Merger} merger @param {string} key */
+  async #findLink(merger, key) {
+    const server = await this.#server();
+    try {
+      return { server, link: await this.#gateway.obstacle(server, key) ? null : await merger.liveLink(key) };
+    } catch (error) {
+      await this.#offerFailed(server, key, error);
+      return { server, link: null };
+    }
+  }
+
+  /** @param {Server} server @param {string} key @param {unknown} error */
+  async #offerFailed(server, key, error) {
+    // The driver mends its map of the slots only for commands that it routes itself.
+    if (server.cluster) await this.#gateway.fcall(server, 'mlc_peek', [key], server.namespace);
+    this.#gateway.failed('merging without Redis', error);
   }
 
   /** A commit on the wrapped pool may have given up waiting. @template {api.ReadOptions} T @param {T} options @returns {T} */

@@ -6,6 +6,7 @@
 const { IDLE_AFTER, PROBE, isReply, messageOf } = require('./redis');
 
 /** @import { Redis } from './redis' */
+/** @typedef {{server: import('./gateway').Server, link: Redis | null}} Way */
 
 /**
  * Unlike JSON.stringify(), this takes a bigint, and turns nothing into null.
@@ -53,6 +54,8 @@ class Merger {
   #links = new Map();
   /** When each link last took a change. @type {WeakMap<Redis, number>} */
   #usedAt = new WeakMap();
+  /** The searches for a link that are under way. @type {Map<string, Promise<Way>>} */
+  #searches = new Map();
 
   /** @param {Redis} redis */
   constructor(redis) {
@@ -60,11 +63,25 @@ class Merger {
   }
 
   /**
-   * Returns Redis' answer, or why that was lost. If it throws, Redis has not taken the change.
-   * @param {string} key @param {string} namespace @param {string[]} words
+   * Calls that overlap share one search, so they go on in the order in which they came.
+   * @param {string} key @param {() => Promise<Way>} search
    */
-  async send(key, namespace, words) {
-    const link = await this.#liveLink(await this.redis.master(key));
+  async inOrder(key, search) {
+    const name = this.redis.isCluster ? key : '';
+    const way = this.#searches.get(name) ?? search();
+    this.#searches.set(name, way);
+    try {
+      return await way;
+    } finally {
+      if (this.#searches.get(name) === way) this.#searches.delete(name);
+    }
+  }
+
+  /**
+   * Returns Redis' answer, or why that was lost. If it throws, Redis has not taken the change.
+   * @param {Redis} link @param {string} key @param {string} namespace @param {string[]} words
+   */
+  async send(link, key, namespace, words) {
     try {
       return { reply: await link.fcall('mlc_merge', [key], namespace, ...words) };
     } catch (cause) {
@@ -81,8 +98,9 @@ class Merger {
     await Promise.allSettled([...this.#links.values()].map(async (link) => (await link).retire()));
   }
 
-  /** A load balancer may have forgotten an idle link, so that must answer first. @param {unknown} master */
-  async #liveLink(master) {
+  /** A load balancer may have forgotten an idle link, so that must answer first. @param {string} key */
+  async liveLink(key) {
+    const master = await this.redis.master(key);
     const link = await this.#link(master);
     const isIdle = performance.now() >= (this.#usedAt.get(link) ?? Infinity) + IDLE_AFTER;
     if (!isIdle || await link.send(PROBE).then(() => true, isReply)) return link;

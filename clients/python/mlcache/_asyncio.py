@@ -141,6 +141,9 @@ class AsyncIo(Exchanges):
     async def gather(self, work: Batch, group: Hashable, item: Any) -> Any:
         return await self.gatherer.gather(work, group, item)
 
+    async def in_order(self, work: Batch, group: Hashable, item: Any) -> Any:
+        return await self.gatherer.in_order(work, group, item)
+
     async def reconnect(self) -> None:
         here = await self._here()
         old, here.client = here.client, own_client(driver, self.given, self.timeout)

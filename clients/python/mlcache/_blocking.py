@@ -75,6 +75,8 @@ class BlockingIo(Exchanges):
     async def gather(self, work: Batch, group: Hashable, item: Any) -> Any:
         return (await work(group, [item]))[0]
 
+    in_order = gather
+
     async def reconnect(self) -> None:
         if self.short_way:
             self.short_way.close()

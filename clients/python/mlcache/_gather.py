@@ -8,6 +8,7 @@ from ._io import Batch
 class Gatherer:
     def __init__(self) -> None:
         self.open: dict[Hashable, list[tuple[Any, asyncio.Future[Any]]]] = {}
+        self.behind: dict[Hashable, list[tuple[Any, asyncio.Future[Any]]]] = {}
         self.running: set[asyncio.Task[None]] = set()      # a loop keeps no task alive
 
     def start(self, step: Coroutine[Any, Any, None],
@@ -36,6 +37,29 @@ class Gatherer:
             if len(waiting) > 1 and not loop.is_closed():
                 self.start(_answer(work, group, waiting), loop)
         return await future if len(waiting) > 1 else (await work(group, [item]))[0]
+
+    async def in_order(self, work: Batch, group: Hashable, item: Any) -> Any:
+        """The first to come starts the work.  Those who come meanwhile go together after it."""
+        loop = asyncio.get_running_loop()
+        name = loop, work, group
+        if name in self.behind:
+            self.behind[name].append((item, future := loop.create_future()))
+            return await future
+        self.behind[name] = []
+        try:
+            return (await work(group, [item]))[0]
+        finally:
+            self._start_next(loop, work, group)
+
+    def _start_next(self, loop: asyncio.AbstractEventLoop, work: Batch, group: Hashable) -> None:
+        name = loop, work, group
+        waiting = self.behind[name]
+        if loop.is_closed() or all(future.done() for _, future in waiting):
+            del self.behind[name]
+            return
+        self.behind[name] = []
+        task = self.start(_answer(work, group, waiting), loop)
+        task.add_done_callback(lambda _: self._start_next(loop, work, group))
 
 
 async def _answer(work: Batch, group: Hashable,

@@ -68,6 +68,9 @@ class Io(Protocol):
     async def gather(self, work: Batch, group: Hashable, item: Any) -> Any:
         """Returns the item's result of work(group, items), with the items of this moment."""
 
+    async def in_order(self, work: Batch, group: Hashable, item: Any) -> Any:
+        """As gather(), but the items of one event loop wait for the group's work under way."""
+
     async def reconnect(self) -> None:
         """Has later commands use new connections to Redis."""
 

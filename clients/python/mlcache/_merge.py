@@ -9,8 +9,10 @@ from uuid import UUID
 from redis.exceptions import AuthenticationError, BusyLoadingError, ReadOnlyError, ResponseError
 
 from ._database import awaits_commit
-from ._io import REDIS_ERRORS, Unsent
-from ._postgres import select
+from ._gateway import Gateway
+from ._interrupts import let_through
+from ._io import REDIS_ERRORS, Io, Unsent
+from ._postgres import Server, select
 from ._reader import Reader
 
 # As text, or a codec that asyncpg has for jsonb would encode the JSON again.
@@ -47,29 +49,66 @@ async def merge(reader: Reader, key: str,
 
 async def _offer(reader: Reader, key: str, words: list[str]) -> bool:
     """Returns False only where it is certain that Redis has not taken the change."""
+    # On connections of their own, a later change could overtake an earlier one and lose to it.
+    outcome = await reader.io.in_order(_offer_all, (reader, key), words)
+    if isinstance(outcome, Exception):
+        raise outcome
+    return bool(outcome)
+
+
+async def _offer_all(group: tuple[Reader, str], changes: list[list[str]]) -> list[bool | Exception]:
+    """Sends changes of one key on one connection."""
+    reader, key = group
     gateway, server = reader.gateway, await reader.server()
     try:
         if await gateway.obstacle(server, key):
-            return False
+            return [False] * len(changes)
     except REDIS_ERRORS as error:
         await gateway.failed("merging without Redis", error)
-        return False
+        return [False] * len(changes)
+    replies: list[str | Exception] = []
     try:
         async with reader.io.link(key, is_tested=True) as link:
-            await reader.io.send(link, "FCALL", "mlc_merge", 1, key, server.namespace, *words)
-            reply: str = await reader.io.reply(link)
+            for words in changes:
+                await reader.io.send(link, "FCALL", "mlc_merge", 1, key, server.namespace, *words)
+            await _read_replies(reader.io, link, len(changes), replies)
     except REDIS_ERRORS as error:
-        if str(error).startswith("MLCARG"):
-            raise ValueError(str(error)) from None
-        if server.cluster:
-            # The driver mends its map of the slots only for commands that it routes itself.
-            await gateway.fcall(server, "mlc_peek", [key], server.namespace)
-        await gateway.failed("merging without Redis", error)
-        if _is_refusal(error):
-            return False
-        raise MergeUnknown(f"Redis may or may not have the change of {key!r}: {error}") from error
-    await gateway.answered(reply)
-    return reply == "ok"
+        let_through(error)
+        replies += [error] * min(1, len(changes) - len(replies))
+        # Redis may have finished loading before it read the next change.
+        later = ConnectionError(str(error)) if isinstance(error, BusyLoadingError) else error
+        replies += [later] * (len(changes) - len(replies))
+    return [await _outcome(gateway, server, key, reply) for reply in replies]
+
+
+async def _read_replies(io: Io, link: object, count: int, replies: list[str | Exception]) -> None:
+    """Raises a refusal after the last reply, which closes a link that may lead to a replica."""
+    refusal = None
+    for _ in range(count):
+        try:
+            replies.append(await io.reply(link))
+        except ResponseError as error:
+            replies.append(refusal := error)
+    if refusal:
+        raise refusal
+
+
+async def _outcome(gateway: Gateway, server: Server, key: str,
+                   reply: str | Exception) -> bool | Exception:
+    if not isinstance(reply, Exception):
+        await gateway.answered(reply)
+        return reply == "ok"
+    if str(reply).startswith("MLCARG"):
+        return ValueError(str(reply))
+    if server.cluster:
+        # The driver mends its map of the slots only for commands that it routes itself.
+        await gateway.fcall(server, "mlc_peek", [key], server.namespace)
+    await gateway.failed("merging without Redis", reply)
+    if _is_refusal(reply):
+        return False
+    unknown = MergeUnknown(f"Redis may or may not have the change of {key!r}: {reply}")
+    unknown.__cause__ = reply
+    return unknown
 
 
 def _is_refusal(error: Exception) -> bool:

@@ -85,6 +85,15 @@ const agent = {
   reads: () => heard,
   keyOfRow: async (template, query) => key(template, (await database.query(query)).rows[0]),
   mergeRow: async (name, query) => cache.merge(name, (await database.query(query)).rows[0]),
+  /** Begins a merge in each turn of the event loop. */
+  async mergeUnawaited(name, changes) {
+    const calls = [];
+    for (const change of changes) {
+      calls.push(cache.merge(name, change).catch(() => 'error'));
+      await new Promise((resolve) => { setImmediate(resolve); });
+    }
+    return Promise.all(calls);
+  },
   async getUntil(name, word) {
     while (!(await cache.get(name, { near: true })).includes(word));
   },

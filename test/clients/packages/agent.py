@@ -118,6 +118,20 @@ class Agent(logging.Filter):
         cursor = await done(self.database.execute(query))
         return await done(self.cache.merge(key, await done(cursor.fetchone())))
 
+    async def merge_unawaited(self, key, changes):
+        """Begins a merge in each turn of the event loop."""
+        async def merge(change):
+            try:
+                return await done(self.cache.merge(key, change))
+            except ValueError:
+                return "error"
+
+        tasks = []
+        for change in changes:
+            tasks.append(asyncio.create_task(merge(change)))
+            await asyncio.sleep(0)
+        return await asyncio.gather(*tasks)
+
     async def get_until(self, key, word):
         while word not in await done(self.cache.get(key, near=True)):
             pass

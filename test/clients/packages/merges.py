@@ -1,5 +1,7 @@
 """merge() of every client, on one Redis or with MLC_CLUSTER on a cluster."""
 import json
+import re
+import time
 
 from mlctest import main, until
 from rig import REDIS, applied, configure, sql
@@ -71,6 +73,18 @@ class OnOneRedis(Anywhere):
         self.fails("MergeUnknown", self.cache.answer)
         self.assertEqual(self.add(10), "redis")
         self.assertEqual(self.stored(), "11")
+
+    def test_calls_that_overlap_keep_their_order(self):
+        self.open()
+        names = [f"step-{n:03}" for n in range(300)]
+        changes = [{"name": name, "views": "many" if name == names[7] else 1} for name in names]
+        for pause in 0, 0.2, 1.1:       # the connection goes idle, and then the claim gets old
+            time.sleep(pause)
+            del WIRE.commands[:]
+            takers = self.cache.merge_unawaited(self.key, changes)
+            self.assertEqual(takers, ["redis"] * 7 + ["error"] + ["redis"] * 292)
+            self.assertEqual(re.findall(r"step-\d+", b"".join(WIRE.commands).decode()), names)
+        self.assertEqual(self.stored("name, views"), "step-299 897")
 
     def test_what_redis_does_not_take_goes_through_sql(self):
         self.open(user=self.allow())
