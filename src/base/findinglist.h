@@ -268,6 +268,8 @@ MLC_FINDING(CHANGES_WAIT, "changes wait", WRITE_BACK, WARNING, ALERT, 0,
 			"Changes have waited for longer than `mlcache.alert_lag`.")
 MLC_FINDING(CHANGES_REJECTED, "changes rejected", WRITE_BACK, WARNING, ALERT, 0,
 			"A table has refused some changes.")
+MLC_FINDING(MANY_CONFLICTS, "many conflicts", WRITE_BACK, WARNING, NO_ALERT, 0,
+			"`mlcache.conflicts` has 10,000 rows or more.")
 MLC_FINDING(SITES_NOT_COMPARED, "sites not compared", SITES, WARNING, ALERT, 4,
 			"A shared table was altered, and [its audit](sites.md#the-audit-after-a-migration) could not "
 			"compare it with another site.")

@@ -11,6 +11,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/list.h"
@@ -35,6 +36,8 @@
 #define VACUUM_ROWS 10000
 #define SMALL_BYTES 65536		/* a table of this size is not shrunk */
 #define ROW_BYTES 512			/* ample for most rows */
+#define MANY_CONFLICTS 10000
+#define COUNT_INTERVAL 5000		/* ms between two counts of the conflicts */
 
 static int64 dead_rows = 0;		/* since the last vacuum */
 static uint64 idle_rounds = 0;
@@ -95,6 +98,29 @@ look_at_rejected(void)
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CHANGES_REJECTED, NULL);
 }
 
+/* Only the user removes conflicts.  The newest ones tell which column makes them. */
+static void
+look_at_conflicts(void)
+{
+	static int64 due = 0;
+	const char *sql =
+	"SELECT mode() WITHIN GROUP (ORDER BY concat_ws('.', relation, quote_ident(column_name)))"
+	" FROM (SELECT relation, column_name FROM mlcache.merge_conflict ORDER BY id DESC LIMIT %d) c HAVING count(*) = %d";
+	List	   *rows;
+
+	if (mlc_clock_ms() < due)
+		return;
+	due = mlc_clock_ms() + COUNT_INTERVAL;
+	rows = mlc_spi_run(psprintf(sql, MANY_CONFLICTS, MANY_CONFLICTS));
+	if (rows != NIL)
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_MANY_CONFLICTS, "mlcache.conflicts",
+								  psprintf("It has %d rows or more, which stay until you delete them. Of the newest, %s has the most.",
+										   MANY_CONFLICTS, ((char **) linitial(rows))[0]),
+								  "DELETE FROM mlcache.conflicts; -- and give a column such as updated_at the merge rule \"greatest\"");
+	else
+		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_MANY_CONFLICTS, NULL);
+}
+
 static void
 look(void *horizon)
 {
@@ -110,6 +136,7 @@ look(void *horizon)
 	oldest = look_at_queue(restoring);
 	finished = pg_atomic_read_u64(&mlc_flush_here()->finished);
 	look_at_rejected();
+	look_at_conflicts();
 	MLC_FAULT("flusher-before-prune");
 	held_back = mlc_horizon_held_back() > 0;
 
@@ -208,5 +235,6 @@ mlc_merge_upkeep_end(void)
 {
 	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CHANGES_WAIT, NULL);
 	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CHANGES_REJECTED, NULL);
+	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_MANY_CONFLICTS, NULL);
 	mlc_pass_report(NULL, NULL);
 }
