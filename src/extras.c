@@ -28,6 +28,7 @@
 #include "writeback/merge/flush.h"
 #include "writeback/merge/write.h"
 #include "writeback/read/pending.h"
+#include "writeback/site/definition.h"
 
 #define FLUSH_PATIENCE 3000		/* ms that detach() waits for a stuck writer */
 
@@ -82,6 +83,12 @@ void
 mlc_extras_merges_forget(const MlcMergeTable *merges)
 {
 	mlc_declare_forget(merges->rule->id, merges->rule->relid, NULL);
+}
+
+char *
+mlc_extras_replaced_merge_column(const MlcRule *rule)
+{
+	return mlc_definition_replaced_column(rule);
 }
 
 int

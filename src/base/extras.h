@@ -58,6 +58,9 @@ extern void mlc_extras_merges_flush(const struct MlcMergeTable *merges);
 /* Removes the merge rules, once their cache rule has been deleted. */
 extern void mlc_extras_merges_forget(const struct MlcMergeTable *merges);
 
+/* At a site, a column without a merge rule that has taken the name of one with such a rule, or NULL. */
+extern char *mlc_extras_replaced_merge_column(const struct MlcRule *rule);
+
 /* How many worker processes the flushers of other databases take. */
 extern int	mlc_extras_count_flushers(void);
 

@@ -15,6 +15,7 @@
 #include "audit/health/rules.h"
 #include "audit/keys/preview.h"
 #include "base/compat.h"
+#include "base/extras.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
@@ -155,6 +156,18 @@ put_off_obstacle(const MlcRule *rule)
 							  "End the long transactions on its tables. If one is always open: SELECT mlcache.repair_rules();" :
 							  "The monitor is turned off, so: SELECT mlcache.repair_rules();");
 	return obstacle;
+}
+
+static void
+check_merge_rules(List **findings, const MlcRule *rule)
+{
+	char	   *column = mlc_extras_replaced_merge_column(rule);
+
+	if (column)
+		mlc_finding_add(findings, MLC_FINDING_RULE_DRIFT, rule->key,
+						psprintf("Column \"%s\" of %s has replaced one with a merge rule, and has none itself. Of concurrent writes at two sites, only the later counts.",
+								 column, table_name(rule->relid)),
+						psprintf("Attach the rule anew after: %s", mlc_hint_detach(rule)));
 }
 
 static void
@@ -327,6 +340,7 @@ mlc_rules_findings(void)
 	foreach_ptr(MlcRule, rule, mlc_rule_every())
 	{
 		check_rule(&findings, rule);
+		check_merge_rules(&findings, rule);
 		if (bms_is_member(rule->id, renamed))
 			check_key(&findings, rule);
 	}

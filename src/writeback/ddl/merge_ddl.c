@@ -31,6 +31,7 @@
 #include "utils/syscache.h"
 #include "writeback/ddl/declare.h"
 #include "writeback/ddl/merge_ddl.h"
+#include "writeback/site/definition.h"
 
 /* A merging column before the statement, which may outlast the transaction. */
 typedef struct NotedColumn
@@ -40,6 +41,7 @@ typedef struct NotedColumn
 	AttrNumber	attnum;
 	Oid			type;
 	char	   *name;
+	bool		is_replaced;	/* see replaced_name() */
 } NotedColumn;
 
 /* Finds out whether a key belongs to a partition. */
@@ -50,6 +52,18 @@ typedef struct PartitionTest
 	const char *key;
 	bool		inside;
 } PartitionTest;
+
+/* A former name of the column that one without a merge rule has now, or NULL. */
+static const char *
+replaced_name(const MlcMergeTable *table, const MlcMergeColumn *column)
+{
+	foreach_ptr(char, name, column->former)
+	{
+		if (mlc_merge_column(table, name) == NULL)
+			return name;
+	}
+	return NULL;
+}
 
 static List *
 note_columns(void)
@@ -67,6 +81,7 @@ note_columns(void)
 			noted->attnum = table->columns[i].attnum;
 			noted->type = table->columns[i].type;
 			noted->name = pstrdup(table->columns[i].name);
+			noted->is_replaced = replaced_name(table, &table->columns[i]) != NULL;
 			columns = lappend(columns, noted);
 		}
 	}
@@ -98,6 +113,29 @@ require_fit(void *column)
 }
 
 static void
+warn_no_rule(Oid relid, const char *name)
+{
+	ereport(WARNING,
+			(errcode(ERRCODE_WARNING),
+			 errmsg("the name \"%s\" in table \"%s\" no longer has a merge rule", name, get_rel_name(relid)),
+			 errdetail("A merge rule stays with its column, and does not pass to another that takes the name."),
+			 errhint("If a column of that name is to merge, detach the table and attach it again in one transaction.")));
+}
+
+/* The column was dropped or renamed. */
+static void
+note_freed_name(const NotedColumn *noted, bool is_dropped)
+{
+	MlcRule    *rule = get_rel_name(noted->relid) ? mlc_rule_read(noted->rule) : NULL;
+
+	if (rule == NULL)
+		return;
+	mlc_definition_note_freed_name(rule, noted->name);
+	if (is_dropped)
+		warn_no_rule(noted->relid, noted->name);
+}
+
+static void
 follow_column(const NotedColumn *noted)
 {
 	char	   *name = get_attname(noted->relid, noted->attnum, true);
@@ -105,11 +143,18 @@ follow_column(const NotedColumn *noted)
 	MlcMergeColumn *column;
 
 	if (name == NULL || strcmp(name, noted->name) != 0)
+	{
+		bool		is_renamed = name && SearchSysCacheExistsAttName(noted->relid, name);
+
 		mlc_carrier_note(noted->rule);
-	if (name && strcmp(name, noted->name) != 0 && SearchSysCacheExistsAttName(noted->relid, name))
-		rename_column(noted, name);
+		note_freed_name(noted, !is_renamed);
+		if (is_renamed)
+			rename_column(noted, name);
+	}
 	table = mlc_merge_table_of_rule(noted->rule);
 	column = table && name ? mlc_merge_column(table, name) : NULL;
+	if (column && !noted->is_replaced && replaced_name(table, column))
+		warn_no_rule(noted->relid, replaced_name(table, column));
 	if (column == NULL)
 		mlc_declare_forget(noted->rule, noted->relid, noted->name);
 	else if (column->type != noted->type)

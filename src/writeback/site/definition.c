@@ -20,6 +20,7 @@
 #include "parser/parse_collate.h"
 #include "parser/parse_expr.h"
 #include "rule/disguise.h"
+#include "rule/spi.h"
 #include "writeback/site/definition.h"
 #include "writeback/site/pending.h"
 #include "writeback/site/state.h"
@@ -28,6 +29,9 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/ruleutils.h"
+
+/* The attnum of a row that has a rule's id and a name which one of its merging columns has had. */
+#define FREED_NAME (-3)
 
 typedef struct UsingClause
 {
@@ -176,7 +180,8 @@ ask_for_audit(Oid relid, int64 stamp)
 {
 	(void) mlc_site_query("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
 						  " SELECT relation, 0, $2, definition, true, true FROM mlcache.site_definition"
-						  " WHERE relation = $1::oid AND attnum = 0 ORDER BY since DESC LIMIT 1 ON CONFLICT DO NOTHING",
+						  " WHERE relation = $1::oid AND attnum = 0 ORDER BY since DESC LIMIT 1"
+						  " ON CONFLICT (relation, attnum, since) DO UPDATE SET to_retry = true, to_audit = true",
 						  "ii", (int64) relid, stamp);
 }
 
@@ -204,4 +209,32 @@ mlc_definition_note(Node *statement, const List *altered)
 		ask_for_audit(list_nth_oid(altered, i), stamp);
 	mlc_disguise_take_off(&disguise);
 	SPI_finish();
+}
+
+void
+mlc_definition_note_freed_name(const MlcRule *rule, const char *name)
+{
+	const char *sql =
+	"INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
+	" SELECT %u::oid, %d, greatest(max(since) + 1, %lld), '%d ' || %s, false, false FROM mlcache.site_definition"
+	" HAVING bool_or(relation = %u::oid)";
+
+	/* A table without notes, as in a restored site, must stay without. */
+	if (mlc_site_exists() && mlc_site_knows_definitions())
+		(void) mlc_spi_run(psprintf(sql, rule->relid, FREED_NAME, (long long) mlc_flush_stamp(), rule->id, mlc_spi_text(name), rule->relid));
+}
+
+char *
+mlc_definition_replaced_column(const MlcRule *rule)
+{
+	const char *sql =
+	"SELECT attname FROM mlcache.site_definition d JOIN pg_attribute ON attrelid = relation AND definition = '%d ' || attname"
+	" WHERE relation = %u::oid AND d.attnum = %d"
+	" AND attname::text NOT IN (SELECT name FROM mlcache.merge_column WHERE rule = %d) ORDER BY 1 LIMIT 1";
+	List	   *rows;
+
+	if (mlc_merge_table_of_rule(rule->id) == NULL || !mlc_site_exists() || !mlc_site_knows_definitions())
+		return NULL;
+	rows = mlc_spi_run(psprintf(sql, rule->id, rule->relid, FREED_NAME, rule->id));
+	return rows != NIL ? ((char **) linitial(rows))[0] : NULL;
 }

@@ -58,11 +58,30 @@ note_reused_names(void)
 		mlc_rewrite_note(DatumGetObjectId(mlc_site_field(found, i, 0)), MLC_REWRITE_NAME_REUSED);
 }
 
+/* Rows from before a table was shared are not sent, so only an audit can tell whether other sites have them. */
+static List *
+newly_shared_with_rows(SPITupleTable *added)
+{
+	const char *has_pages = "SELECT 1 FROM (SELECT $1::oid UNION SELECT relid FROM pg_partition_tree($1::oid)) t (relid)"
+	" WHERE pg_relation_size(relid) > 0 LIMIT 1";
+	List	   *tables = NIL;
+
+	for (uint64 i = 0; i < added->numvals; i++)
+	{
+		Oid			relid = DatumGetObjectId(mlc_site_field(added, i, 0));
+
+		if (DatumGetInt16(mlc_site_field(added, i, 1)) == 0 && mlc_site_query(has_pages, "i", (int64) relid)->numvals > 0)
+			tables = lappend_oid(tables, relid);
+	}
+	return tables;
+}
+
 static void
 follow_tables(Node *statement, const List *altered)
 {
 	MlcDisguise disguise;
 	SPITupleTable *added;
+	List	   *to_audit;
 	Bitmapset  *attnums = NULL;
 
 	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
@@ -71,10 +90,11 @@ follow_tables(Node *statement, const List *altered)
 						   " SELECT attnum FROM pg_attribute WHERE attrelid = relation AND attnum > 0 AND NOT attisdropped) a (attnum)"
 						   " WHERE EXISTS (SELECT FROM mlcache.site_self WHERE state = 'member' AND place = mlcache.site_place())"
 						   " EXCEPT SELECT relation, attnum FROM mlcache.site_name ORDER BY 1", "");
+	to_audit = list_concat(newly_shared_with_rows(added), altered);
 	note_reused_names();
 	fit_triggers();
 	mlc_disguise_take_off(&disguise);
-	mlc_definition_note(statement, altered);
+	mlc_definition_note(statement, to_audit);
 	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
 	for (uint64 i = 0; i < added->numvals; i++)
 	{

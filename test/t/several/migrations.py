@@ -275,6 +275,37 @@ def test_what_the_migrations_leave_different_is_found() -> None:
         "SELECT count(*) FROM mlcache.site_definition WHERE to_audit"), 0.2)
 
 
+def test_rows_from_before_a_table_was_shared_are_audited() -> None:
+    share("swapped", "n int")
+    for site in BOTH:
+        site("CREATE TABLE seeded (id int PRIMARY KEY) PARTITION BY RANGE (id);"
+             "CREATE TABLE seeds PARTITION OF seeded DEFAULT; ALTER TABLE swapped RENAME TO former;"
+             "CREATE TABLE swapped (LIKE former INCLUDING ALL); SELECT mlcache.detach('former')")
+    for table in "swapped", "seeded":
+        fra(f"INSERT INTO {table} VALUES (1)")
+        for site in BOTH:
+            site(attach(table))
+    until("the findings", lambda: fra(
+        "SELECT count(*) = 2 FROM mlcache.health() WHERE finding = 'sites differ'"
+        " AND subject ~ 'swapped|seeded'"), 0.2)
+
+
+def test_a_column_that_replaces_a_counter_is_reported() -> None:
+    drifted = "SELECT detail FROM mlcache.health() WHERE finding = 'rule drifted' AND subject ~ %s"
+    for table, removal in ("dropped", "DROP n"), ("renamed", "RENAME n TO o"):
+        share(table, "n int, wide bigint", n="sum")
+        del ams.connection.notices[:]
+        for site in BOTH:
+            site(f"ALTER TABLE {table} {removal}")
+            same(site(drifted, table), None)
+            site(f"ALTER TABLE {table} RENAME wide TO n")
+            site(f"ALTER TABLE {table} ADD other int")
+            assert 'Column "n"' in site(drifted, table)
+            site(f"SELECT mlcache.detach('{table}');" + attach(table, n="sum"))
+            same(site(drifted, table), None)
+        same(sum("no longer has a merge rule" in each for each in ams.connection.notices), 1)
+
+
 def test_the_audit_stops_where_a_migration_has_left_all_rows_different() -> None:
     count = 90000
     for site in BOTH:
