@@ -70,6 +70,11 @@ COMMIT;
 SELECT mlcache.merge('t:11', '{"n": 7}'), mlcache.flush('u');
 SELECT n FROM u;
 
+-- The trigger fires always again once it is enabled.
+ALTER TABLE u DISABLE TRIGGER ALL;
+ALTER TABLE u ENABLE TRIGGER ALL;
+SELECT DISTINCT tgenabled FROM pg_trigger WHERE tgname = 'mlcache_merge';
+
 -- Nothing outlives the table.
 SELECT mlcache.merge('t:11', '{"n": 8}');
 DROP TABLE u;

@@ -21,6 +21,7 @@
 #include "ddl/detach_hint.h"
 #include "writeback/merge/owner.h"
 #include "writeback/merge/removal.h"
+#include "writeback/merge/trigger.h"
 #include "writeback/merge/value.h"
 #include "writeback/merge/write.h"
 #include "miscadmin.h"
@@ -205,6 +206,8 @@ mlc_merge_ddl_after(const MlcStatement *statement)
 		return;
 	foreach(lc, statement->columns)
 		follow_column(lfirst(lc));
+	if (statement->alter)
+		mlc_merge_trigger_fire_always(RangeVarGetRelid(statement->alter->relation, NoLock, true));
 	foreach(lc, statement->truncated)
 	{
 		MlcMergeTable *table = mlc_merge_table_of_relation(lfirst_oid(lc));

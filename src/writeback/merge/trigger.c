@@ -11,9 +11,13 @@
 #include "postgres.h"
 
 #include "access/sysattr.h"
+#include "access/table.h"
 #include "access/xact.h"
 #include "catalog/dependency.h"
+#include "catalog/pg_inherits.h"
 #include "catalog/pg_trigger.h"
+#include "ddl/firing.h"
+#include "ddl/locks.h"
 #include "executor/tuptable.h"
 #include "writeback/merge/apply.h"
 #include "writeback/merge/flush.h"
@@ -50,6 +54,42 @@ mlc_merge_trigger_fit(Oid relid)
 	(void) CreateTriggerFiringOn(stmt, NULL, relid, InvalidOid, InvalidOid, InvalidOid, InvalidOid,
 								 InvalidOid, NULL, false, false, TRIGGER_FIRES_ALWAYS);
 	CommandCounterIncrement();
+}
+
+static void
+fire_always(Oid relid)
+{
+	Relation	relation = table_open(relid, NoLock);
+	Oid			enabled = InvalidOid;
+
+	for (int i = 0; relation->trigdesc && i < relation->trigdesc->numtriggers; i++)
+	{
+		const Trigger *trigger = &relation->trigdesc->triggers[i];
+
+		if (strcmp(trigger->tgname, TRIGGER_NAME) == 0 && trigger->tgenabled == TRIGGER_FIRES_ON_ORIGIN)
+			enabled = trigger->tgoid;
+	}
+	if (OidIsValid(enabled))
+		mlc_firing_always(relation, enabled);
+	table_close(relation, NoLock);
+}
+
+void
+mlc_merge_trigger_fire_always(Oid relid)
+{
+	ListCell   *lc;
+
+	if (!OidIsValid(relid) || mlc_merge_table_of_relation(relid) == NULL)
+		return;
+	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
+	{
+		/*
+		 * A statement has locked the partitions whose triggers it has
+		 * changed.
+		 */
+		if (mlc_locks_holds(lfirst_oid(lc), ShareRowExclusiveLock))
+			fire_always(lfirst_oid(lc));
+	}
 }
 
 /* Has the statement named the column, or a trigger changed it? */

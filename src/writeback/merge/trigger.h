@@ -15,6 +15,9 @@
 /* Makes, changes or drops the trigger, as the locked table's merge rules need. */
 extern void mlc_merge_trigger_fit(Oid relid);
 
+/* After ALTER TABLE, makes an enabled trigger fire in every session_replication_role again. */
+extern void mlc_merge_trigger_fire_always(Oid relid);
+
 extern void mlc_merge_trigger_fire(TriggerData *data);
 
 #endif							/* MLC_MERGE_TRIGGER_H */
