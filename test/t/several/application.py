@@ -23,6 +23,12 @@ def attach(table: str, key: str = "{id}", **rules: str) -> str:
     return f"SELECT mlcache.attach('{table}', '{table}:{key}', merge => '{json.dumps(rules)}');"
 
 
+def no_audit(table: str) -> str:
+    """Follows attach() in its transaction, where an audit in the background would disturb."""
+    return ("UPDATE mlcache.site_definition SET to_audit = false"
+            f" WHERE relation = '{table}'::regclass;")
+
+
 def merge(key: str, **operands: object) -> str:
     return f"SELECT mlcache.merge('{key}', '{json.dumps(operands)}');"
 

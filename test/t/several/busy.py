@@ -4,7 +4,7 @@ import time
 from functools import partial
 from itertools import count
 
-from application import (SLOW_TO_VACUUM, VACUUM_PID, attach, like_two_posts, merge,
+from application import (SLOW_TO_VACUUM, VACUUM_PID, attach, like_two_posts, merge, no_audit,
                          open_transaction, spare_in_deadlocks, start_autovacuum, writers)
 from world import Site, agreed, apart, connect, same, settle, until
 
@@ -18,7 +18,7 @@ ASLEEP = """SELECT query FROM pg_stat_activity
 def share(table: str, more: str = "", after: str = "") -> None:
     for site in BOTH:
         site(f"CREATE TABLE {table} (id int PRIMARY KEY, n int DEFAULT 0{more}); {after};"
-             + attach(table, n="sum"))
+             + attach(table, n="sum") + no_audit(table))
 
 
 def in_one_batch(*transactions: str) -> None:

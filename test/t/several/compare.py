@@ -8,6 +8,7 @@ from contextlib import closing, contextmanager
 
 import psycopg2
 
+from application import no_audit
 from mlctest import LONG
 from world import (Session, Site, agreed, connect, heal, partition, refusal, same, settle,
                    until)
@@ -58,7 +59,8 @@ def share(table, definition, key="id", fill="", sites=ALL, merge='{"n": "sum"}')
     template = ":".join(["t" + table.strip('"').lower()] + [f"{{{k}}}" for k in key.split()])
     for site in sites:
         site(f"CREATE TABLE {table} {definition}; {fill}")
-        site("SELECT mlcache.attach(%s::regclass, key => %s, merge => %s)", table, template, merge)
+        site("SELECT mlcache.attach(%s::regclass, key => %s, merge => %s);" + no_audit(table),
+             table, template, merge)
 
 
 def drop(table):

@@ -3,6 +3,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+from application import no_audit
 from world import (Session, Site, agreed, apart, connect, refusal, same, settle, stop_at, until)
 
 ALL = ams, fra, nyc = (
@@ -20,7 +21,7 @@ def attach(table, **rules):
 def share(table, more="", after="", **rules):
     for site in ALL:
         site(f"CREATE TABLE {table} (id int PRIMARY KEY, n int DEFAULT 0{more}) {after};"
-             + attach(table, n="sum", **rules))
+             + attach(table, n="sum", **rules) + no_audit(table))
 
 
 def write(site, statement):
