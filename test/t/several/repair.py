@@ -46,8 +46,8 @@ def retry(*sites):
 def delete_entry(site, key):
     """A second or two after DDL the flusher tries refused rows, and would list this one again."""
     until("the retries after DDL", lambda: not site.rows(
-        "SELECT FROM mlcache.site_definition WHERE to_retry"
-        " UNION ALL SELECT FROM mlcache.site_stamp WHERE number = 0"))
+        "SELECT 1 FROM mlcache.site_definition WHERE to_retry"
+        " UNION ALL SELECT 1 FROM mlcache.site_stamp WHERE number = 0"))
     site("DELETE FROM mlcache.rejected WHERE key = %s", key)
 
 
