@@ -56,6 +56,7 @@ typedef struct LockedWork
 	bool		brief;			/* no wait is longer than BRIEF_PATIENCE */
 	bool		divisible;		/* the user can do it one table at a time */
 	bool		optional;		/* the caller has another way */
+	bool		unlimited;		/* it stays in the queue until its turn */
 	MemoryContext context;		/* of the locks */
 	List	   *locks;			/* all that it has asked for */
 	MlcTableLock *busy;			/* the one that has ended the last attempt */
@@ -324,7 +325,12 @@ take_all(LockedWork *work, List *locks, int patience)
 	{
 		work->busy = lock;
 		if (!take_if_free(lock))
+		{
+			/* A holder that already waits for us may look before we do. */
+			if (work->unlimited)
+				mlc_locks_check_deadlock(lock);
 			queue_for(lock, work->brief ? patience : (int) (began + patience - mlc_clock_ms()));
+		}
 		if (work->divisible)
 			patience = Min(patience, DeadlockTimeout / 2);
 	}
@@ -529,6 +535,38 @@ mlc_locks_try(void (*work) (void *), void *arg)
 		return persist(&locked);
 	work(arg);
 	return true;
+}
+
+void
+mlc_locks_run_queued(List *locks, void (*work) (void *), void *arg)
+{
+	LockedWork	locked = {.work = work,.arg = arg,.locks = list_copy(locks),.began = mlc_clock_ms()};
+	ErrorData  *error;
+
+	/*
+	 * The first attempt finds a busy lock, to wait for while we hold no
+	 * other.
+	 */
+	while ((error = attempt(&locked)) != NULL)
+	{
+		if (locked.unlimited || locked.busy == NULL)
+		{
+			/* Go on only if the rollback has ended a deadlock. */
+			if (!is_deadlock(error) || anybody_waits_for_us())
+				ReThrowError(error);
+
+			/* Those whom we have held up take their other locks first. */
+			mlc_process_nap(FIRST_PATIENCE);
+		}
+		FreeErrorData(error);
+		if (locked.busy != NULL)
+		{
+			(void) time_left(locked.busy, locked.began);
+			(void) put_busy_first(&locked);
+		}
+		locked.unlimited = true;
+		locked.patience = INT_MAX;
+	}
 }
 
 typedef struct LockedCall

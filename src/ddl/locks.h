@@ -42,6 +42,13 @@ extern void mlc_locks_run(void (*work) (void *), void *arg);
 /* The same, but returns false after it has backed out of a few deadlocks. */
 extern bool mlc_locks_try(void (*work) (void *), void *arg);
 
+/*
+ * Takes the locks and runs work.  It waits in their queues, which blocks all who come later, so
+ * it is not for an application's tables.  It backs out of a deadlock, and begins again.
+ * Raises as mlc_locks_run() does.
+ */
+extern void mlc_locks_run_queued(List *locks, void (*work) (void *), void *arg);
+
 /* As mlc_locks_run(), for the body of an SQL function. */
 extern Datum mlc_locks_call(PGFunction body, FunctionCallInfo fcinfo);
 

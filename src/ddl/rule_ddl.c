@@ -125,7 +125,8 @@ is_capture_trigger(CreateTrigStmt *stmt)
 
 /*
  * What monitoring reads and the scripts lock exclusively, with the last release whose script does.
- * Readers take these in any order, so the update must not hold one while it waits for another.
+ * Readers take these in any order, so the update takes them all before its scripts begin.
+ * Tables come first, so that the views stay free while it waits for a dump.
  */
 #define ALTERED_RELATIONS \
 	"SELECT c.oid FROM (VALUES ('rules', '{1,9}'), ('rule_entries', '{1,9}'), ('attached_table', '{1,9}')," \
@@ -134,26 +135,24 @@ is_capture_trigger(CreateTrigStmt *stmt)
 	"    ('result_payoff', '{1,5}')) a (name, release)" \
 	"  JOIN pg_class c ON c.relname = a.name AND c.relnamespace = 'mlcache'::regnamespace" \
 	"  JOIN pg_extension e ON e.extname = 'mlcache'" \
-	" WHERE string_to_array(e.extversion, '.')::int[] < a.release::int[]"
-
-static void
-lock_altered_relations(void)
-{
-	List	   *locks = NIL;
-
-	foreach_ptr(void, row, mlc_spi_run(ALTERED_RELATIONS))
-		locks = mlc_locks_add(locks, atooid(((char **) row)[0]), AccessExclusiveLock);
-	mlc_locks_need(locks);
-}
+	" WHERE string_to_array(e.extversion, '.')::int[] < a.release::int[] ORDER BY c.relkind"
 
 /*
  * The update scripts lock our tables in another order than the flusher does.  Each of its
  * transactions locks the extension first, so the same lock keeps the two from a deadlock.
+ * It stops write-back, so it comes after the waits for readers.
  */
+static void
+lock_extension(void *extension)
+{
+	LockDatabaseObject(ExtensionRelationId, *(Oid *) extension, 0, AccessExclusiveLock);
+}
+
 static void
 before_update(void)
 {
 	Oid			extension = get_extension_oid("mlcache", true);
+	List	   *locks = NIL;
 
 	mlc_capacity_check_update();
 	if (MLC_FAULT_SKIP("update-lock"))
@@ -162,8 +161,9 @@ before_update(void)
 	/* Anybody else is about to be refused, and must not hold up the flusher. */
 	if (!OidIsValid(extension) || !superuser())
 		return;
-	LockDatabaseObject(ExtensionRelationId, extension, 0, AccessExclusiveLock);
-	lock_altered_relations();
+	foreach_ptr(void, row, mlc_spi_run(ALTERED_RELATIONS))
+		locks = mlc_locks_add(locks, atooid(((char **) row)[0]), AccessExclusiveLock);
+	mlc_locks_run_queued(locks, lock_extension, &extension);
 }
 
 PlannedStmt *

@@ -1,5 +1,6 @@
 # ALTER EXTENSION UPDATE does not deadlock with a flusher that works between two of its scripts,
-# nor with monitoring that reads several relations in one transaction.
+# nor with monitoring that reads several relations in one transaction.  While it waits for a reader,
+# it keeps its turn, and write-back goes on.
 use strict;
 use warnings;
 use FindBin;
@@ -76,5 +77,40 @@ for my $release ('1.7', '1.8')
 	$_->quit for $admin, $monitor;
 	$t->sql('DROP EXTENSION mlcache');
 }
+
+$t->sql(q{CREATE EXTENSION mlcache VERSION '1.8'; CREATE TABLE counter (id int PRIMARY KEY, n int);
+	SELECT mlcache.attach('counter', 'c:{id}', merge => '{"n": "sum"}')});
+my ($admin, $monitor, $dump) = map { MlcSession->new($t) } 1 .. 3;
+
+sub wait_in_queue
+{
+	my ($relation, $mode) = @_;
+
+	return $t->wait_for("a wait for $relation", sub {
+		$t->sql("SELECT count(*) FROM pg_locks WHERE relation = 'mlcache.$relation'::regclass AND mode = '$mode' AND NOT granted");
+	});
+}
+
+$monitor->ask('BEGIN; SELECT FROM mlcache.rules');
+$admin->begin('BEGIN; ALTER EXTENSION mlcache UPDATE');
+$t->wait_for('the update to wait', sub { waits('client backend') });
+$t->sql(q{SELECT mlcache.merge('c:1', '{"n": 1}')});
+$t->is_soon('SELECT n FROM counter', 1, 'write-back goes on while the update waits');
+unlike($monitor->ask("SELECT mlcache.flush('counter')"), qr/ERROR/, '...also for the reader that it waits for');
+$monitor->begin('COMMIT AND CHAIN; SELECT FROM mlcache.rules');
+is($admin->ask('ROLLBACK'), '', 'the update comes before the next transaction of that reader');
+
+# The monitor queues behind the update for the table, and holds the view that the update needs next.
+$monitor->ask('SELECT');
+$dump->ask('BEGIN; LOCK mlcache.attached_table IN ACCESS SHARE MODE');
+$admin->begin('BEGIN; ALTER EXTENSION mlcache UPDATE');
+wait_in_queue('attached_table', 'AccessExclusiveLock');
+is($t->sql('SELECT key FROM mlcache.rules'), 'c:{id}', 'the rules can be read while the update waits for a dump');
+$monitor->begin('SELECT FROM mlcache.attached_table');
+wait_in_queue('attached_table', 'AccessShareLock');
+$dump->ask('COMMIT');
+unlike($monitor->ask('COMMIT'), qr/ERROR/, 'the update gives way to a second reader');
+is($admin->ask('COMMIT'), '', '...and then gets through');
+$_->quit for $admin, $monitor, $dump;
 $t->stop;
 done_testing();
