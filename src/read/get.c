@@ -56,6 +56,7 @@
 #include "rule/trust.h"
 #include "shm/delivery.h"
 #include "shm/stats.h"
+#include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -120,7 +121,9 @@ check_standby(MlcRead *reads, int n)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("key \"%s\" of a strong rule is not cached, and this is a standby",
 						pnstrdup(read->key, pg_mbcliplen(read->key, read->keylen, 100))),
-				 errhint("Read it from the primary.")));
+				 strcmp(GetConfigOption("hot_standby_feedback", false, false), "on") == 0 ?
+				 errhint("Read it from the primary.") :
+				 errhint("Read it from the primary. A standby needs hot_standby_feedback = on to load such keys reliably.")));
 }
 
 /* A key that no rule gives has no row: it is what Redis holds. */
