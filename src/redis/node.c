@@ -239,6 +239,16 @@ mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was)
 		!mlc_node_is_unchanged(was, &is);
 }
 
+static bool
+writes_plain_aof(MlcConn *conn)
+{
+	MlcReply   *reply = mlc_command_simple(conn, "CONFIG", "GET", "aof-use-rdb-preamble", NULL);
+
+	if (reply == NULL)
+		return true;
+	return mlc_call_fits(reply, "[ss") && strcmp(reply->elements[1]->str, "no") == 0;
+}
+
 bool
 mlc_node_may_have_loaded_keys(MlcConn *conn)
 {
@@ -246,7 +256,20 @@ mlc_node_may_have_loaded_keys(MlcConn *conn)
 
 	if (reply == NULL || reply->type != MLC_REPLY_STRING)
 		return true;
-	return strstr(reply->str, "\nrdb_last_load_keys_loaded:0\r") == NULL;
+	if (strstr(reply->str, "\nrdb_last_load_keys_loaded:0\r") == NULL)
+		return true;
+	if (strstr(reply->str, "\naof_enabled:1\r") == NULL)
+		return false;
+
+	/*
+	 * That count omits an AOF's commands.  A process that found no AOF has no
+	 * base until it rewrites.
+	 */
+	if (strstr(reply->str, "\naof_base_size:0\r") == NULL)
+		return true;
+
+	/* Without a preamble, the base that it has found may be empty. */
+	return writes_plain_aof(conn);
 }
 
 /* The address is "ip:port@bus port,host name,further fields".  Returns "" if it has no name. */

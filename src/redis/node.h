@@ -80,7 +80,7 @@ extern void mlc_node_read_keyspace(MlcNodeStatus *status, const MlcReply *reply)
 /* May keys of an open slot have left the node, which had this status?  Asks INFO, and waits. */
 extern bool mlc_node_may_be_giving(MlcConn *conn, const MlcNodeStatus *was);
 
-/* Has the process loaded keys from a snapshot, or does it refuse to tell?  Asks INFO, and waits. */
+/* May the process have loaded keys from a snapshot or an AOF?  Asks it, and waits. */
 extern bool mlc_node_may_have_loaded_keys(MlcConn *conn);
 
 /* The masters (MlcNamedNode) that are up and own no slot, by the text of CLUSTER NODES that the host asked has given. */

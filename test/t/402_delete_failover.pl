@@ -1,6 +1,7 @@
 # The action "delete" loses no deletion when hash slots move or a master is replaced.
 use strict;
 use warnings;
+use File::Path qw(remove_tree);
 use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcKeys;
@@ -99,6 +100,29 @@ $t->without_relay(
 		$t->redis->start('--port', $t->redis->{port});
 	});
 is($t->present(@logins), '', '...also if the relay restarts meanwhile');
+
+# Returns the logins that are left after the relay has met a new process with an AOF and no state.
+sub restart_with_aof
+{
+	my ($is_replayed, @options) = @_;
+
+	$t->quiesce;
+	$t->without_relay(
+		sub {
+			$t->redis->kill9;
+			remove_tree(map { $t->redis->{dir} . "/$_" } qw(dump.rdb appendonlydir));
+			$t->redis->start('--port', $t->redis->{port}, qw(--appendonly yes --appendfsync always), @options);
+			$t->put(@logins);
+			return if !$is_replayed;
+			$t->redis->kill9;
+			$t->redis->start;
+		});
+	return $t->present(@logins);
+}
+
+is(restart_with_aof(0), join(',', @logins), 'a process that began a new AOF costs it nothing');
+is(restart_with_aof(1), '', '...unlike one that has replayed commands');
+is(restart_with_aof(1, qw(--aof-use-rdb-preamble no)), '', '...also without a preamble');
 $t->stop;
 
 # With a second server the relay decodes on, so only a purge brings the change to the first.

@@ -40,7 +40,7 @@ end_probe(MlcProbe *probe)
 
 /*
  * Asks which process the target is, and returns 0 if that fails.  Only its state can tell what another than
- * the last has missed.  A new target knows no last one, so there the same holds if it has loaded a snapshot.
+ * the last has missed.  A new target knows no last one, so there the same holds if it has loaded keys.
  */
 static uint64
 ask_process(MlcTarget *target, uint64 last)
