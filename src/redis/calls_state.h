@@ -200,6 +200,12 @@ mlc_call_refill(const char *ns, int rule, const char *token, bool finished)
 	return mlc_call("mlc_refill", "s", "sdsd", ns, rule, token, finished);
 }
 
+static inline MlcCall *
+mlc_call_may_measure(void)
+{
+	return mlc_call("mlc_may_measure", "i", "");
+}
+
 /* rule is the text of an id, or NULL for all. */
 static inline MlcCall *
 mlc_call_incomplete(const char *ns, const char *rule)

@@ -199,6 +199,12 @@ mlc_conn_port(MlcConn *conn)
 	return conn->options.port;
 }
 
+int
+mlc_conn_database(MlcConn *conn)
+{
+	return conn->options.database;
+}
+
 pgsocket
 mlc_conn_socket(MlcConn *conn)
 {

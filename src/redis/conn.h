@@ -62,6 +62,9 @@ extern int	mlc_conn_sqlstate(MlcConn *conn);
 extern const char *mlc_conn_host(MlcConn *conn);
 extern int	mlc_conn_port(MlcConn *conn);
 
+/* The number of its database in Redis. */
+extern int	mlc_conn_database(MlcConn *conn);
+
 /* For WaitEventSet / WaitLatchOrSocket; PGINVALID_SOCKET when closed. */
 extern pgsocket mlc_conn_socket(MlcConn *conn);
 

@@ -9,6 +9,7 @@
 
 #include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
+#include "redis/calls_state.h"
 #include "redis/cursor.h"
 #include "refill/evictable.h"
 
@@ -85,17 +86,14 @@ ask_each(MlcConn *conn, const char *command, const char *subcommand, List **keys
 bool
 mlc_evictable_measure(MlcConn *conn, double enough, double *bytes)
 {
-	MlcReply   *reply = mlc_command_simple(conn, "MEMORY", "USAGE", "", NULL);
+	MlcReply   *reply = mlc_call_ask(conn, mlc_call_may_measure());
 	MlcCursor	cursor = {0};
 	double		all_keys;
 	double		seen_keys = 0;
 	double		seen_bytes = 0;
 
-	/*
-	 * An ACL that hides sizes or the application's keys then logs one
-	 * refusal, not a page of them.
-	 */
-	if (reply == NULL || (reply->type == MLC_REPLY_ERROR && reply->error == MLC_REDIS_NOPERM))
+	/* Redis would log each command that its ACL refuses. */
+	if (reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer == 0)
 		return false;
 	reply = mlc_command_simple(conn, "DBSIZE", NULL);
 	if (reply == NULL || reply->type != MLC_REPLY_INTEGER)

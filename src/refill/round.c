@@ -161,31 +161,33 @@ info_number(const char *info, const char *field)
 	return at ? strtod(at + strlen(field), NULL) : 0;
 }
 
-/*
- * Has the node keys with a ttl besides the round's leases?  Sets *databases to the
- * number of databases that have any.
- */
-static bool
-has_expiring_keys(MlcRefillRound *round, MlcLink *node, int *databases)
+/* Counts the keys with a ttl in the node's database, and in all others. */
+static void
+count_expiring_keys(MlcLink *node, double *here, double *elsewhere)
 {
 	MlcReply   *info = mlc_command_simple(node->conn, "INFO", "keyspace", NULL);
-	double		expiring = 0;
 
-	*databases = 0;
+	*here = *elsewhere = 0;
 	if (info == NULL || info->type != MLC_REPLY_STRING)
-		return false;
+		return;
 	for (const char *line = strstr(info->str, "\ndb"); line; line = strstr(line + 1, "\ndb"))
 	{
-		double		here = info_number(line, ",expires=");
-
-		expiring += here;
-		if (here > 0)
-			(*databases)++;
+		if ((int) info_number(line, "\ndb") == mlc_conn_database(node->conn))
+			*here += info_number(line, ",expires=");
+		else
+			*elsewhere += info_number(line, ",expires=");
 	}
+}
+
+static int
+count_leases(MlcRefillRound *round, MlcLink *node)
+{
+	int			leases = 0;
+
 	for (int i = 0; i < round->nrows; i++)
 		if (round->rows[i].node == node && round->rows[i].leased)
-			expiring--;
-	return expiring > 0;
+			leases++;
+	return leases;
 }
 
 static double
@@ -206,7 +208,8 @@ room_of(MlcRefillRound *round, MlcLink *node)
 	double		room;
 	double		wanted = 0;
 	double		evictable;
-	int			databases;
+	double		expiring;
+	double		expiring_elsewhere;
 
 	if (info != NULL && info->type == MLC_REPLY_STRING)
 		mlc_maxmemory_read(info, &maxmemory);
@@ -225,18 +228,16 @@ room_of(MlcRefillRound *round, MlcLink *node)
 			wanted += bytes_of(&round->rows[i]);
 	if (wanted <= room)
 		return room;
-	if (!has_expiring_keys(round, node, &databases))
-		return room;
 
-	/*
-	 * The leases are in this database, and the keys of others cannot be
-	 * measured.
-	 */
-	if (databases > 1)
+	/* The keys of other databases cannot be measured. */
+	count_expiring_keys(node, &expiring, &expiring_elsewhere);
+	if (expiring_elsewhere > 0)
 		return ALL_THE_ROOM;
-	if (!mlc_evictable_measure(node->conn, wanted - room, &evictable))
-		return ALL_THE_ROOM;
-	return room + evictable;
+	if (mlc_evictable_measure(node->conn, wanted - room, &evictable))
+		return room + evictable;
+
+	/* Fewer keys than leases prove nothing, since Redis evicts leases too. */
+	return expiring == count_leases(round, node) ? room : ALL_THE_ROOM;
 }
 
 /* Queues the fills of one master, and takes the payload from the rows that get none. */

@@ -274,5 +274,19 @@ $t->wait_for('a finding', sub { findings() ne '' });
 is(count('page:*'), 3000, 'many small keys are not evicted for wide rows that do not fit');
 unlike($redis->command('INFO', 'errorstats'), qr/OOM/, '...and Redis refuses nothing');
 
+# This policy evicts the leases first.
+$redis->command(qw(CONFIG SET maxmemory-policy volatile-ttl));
+replicate_beside(100, 200_000, 3000, 1);
+$t->is_soon(sub { count('big:*') }, 3000, 'large keys also make room where leases are evicted');
+
+$redis->command(qw(CONFIG SET maxmemory-policy volatile-lru));
+$redis->command(qw(ACL SETUSER default -memory));
+replicate_beside(100, 200_000, 3000, 1);
+$t->is_soon(sub { count('big:*') }, 3000, '...and where the ACL hides their size');
+replicate_beside(0, 1, 1200, 20_000);
+$t->wait_for('a finding', sub { findings() ne '' });
+unlike($redis->command('INFO', 'errorstats'), qr/OOM/, 'under that ACL the refill stops if nothing expires');
+is(scalar(grep { "@$_" =~ /memory/ } @{ $redis->command(qw(ACL LOG)) }), 0, '...and tries nothing that is forbidden');
+
 $t->stop;
 done_testing();

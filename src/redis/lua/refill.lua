@@ -88,7 +88,16 @@ do
 		return lost and 1 or 0
 	end
 
+	-- 0 keys -> 1 if the caller's ACL lets it ask for the size of any key, else 0.
+	local function mlc_may_measure(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 0, 0)
+		local is_known, is_allowed = pcall(redis.acl_check_cmd, 'MEMORY', 'USAGE', '')
+		return is_known and is_allowed and 1 or 0
+	end
+
 	reading.STEADY.mlc_reloading = true
+	register('mlc_may_measure', mlc_may_measure, 'no-writes')
 	register('mlc_reloading', mlc_reloading, 'allow-oom')
 	register('mlc_refilled', mlc_refilled, 'no-writes')
 	register('mlc_refill', mlc_refill, 'allow-oom')
