@@ -19,6 +19,7 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "access/relation.h"
 #include "access/xact.h"
 #include "base/catalog.h"
 #include "base/compat.h"
@@ -59,6 +60,7 @@
 #include "rule/unconfirmed.h"
 #include "rule/uses.h"
 #include "rule/written.h"
+#include "storage/bufmgr.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/formatting.h"
@@ -645,6 +647,17 @@ may_concern_any(const DdlChange *change)
 	return change->functions != NIL || change->schemas != NIL || !mlc_written_is_stored();
 }
 
+/* Unlike a query, this leaves no lock. */
+static bool
+has_had_documents(void)
+{
+	Relation	documents = relation_open(mlc_spi_document_relid(), AccessShareLock);
+	bool		has_pages = RelationGetNumberOfBlocks(documents) > 0;
+
+	relation_close(documents, AccessShareLock);
+	return has_pages;
+}
+
 /* The documents for which renew() may have work, and perhaps a few more. */
 static List *
 find_candidates(const DdlChange *change)
@@ -654,6 +667,8 @@ find_candidates(const DdlChange *change)
 
 	if (may_concern_any(change))
 		return mlc_rule_documents();
+	if (!has_had_documents())
+		return NIL;
 	foreach_ptr(RangeVar, name, change->names)
 		names = lappend(names, asc_tolower(name->relname, strlen(name->relname)));
 	foreach_ptr(void, row, mlc_spi_run(psprintf("SELECT rule FROM mlcache.document"
