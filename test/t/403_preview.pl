@@ -73,11 +73,14 @@ is($t->sql("SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlcac
 like($t->messages("SELECT mlcache.audit('users')"),
 	qr/11 cached keys compared: 2 stale, 2 orphan, 7 not comparable/, '...and counts what it cannot read');
 $t->apply("CREATE TABLE pass (token text PRIMARY KEY, who int); INSERT INTO pass VALUES ('sesame', 1);"
-	  . " SELECT mlcache.attach('pass', 'pass:{token}', action => 'delete')");
+	  . " SELECT mlcache.attach('pass', 'pass:{token}', action => 'delete');"
+	  . " CREATE TABLE part (id int PRIMARY KEY, sku int UNIQUE); INSERT INTO part VALUES (2, 7);"
+	  . " SELECT mlcache.attach('part', 'part:{sku}', action => 'delete')");
 $t->quiesce;
-$redis->command('SET', 'pass:sesame', '{"who": 2}');
+$redis->command('MSET', 'pass:sesame', '{"who": 2}', 'part:7', '{"id": 1}');
 $t->set_conf('mlcache.audit_rate = 1000');
 $t->wait_log(qr/cached copy "pass:\{token\}" on server "redis" is stale/);
+$t->wait_log(qr/cached copy "part:7" on server "redis" is possibly stale/);
 $t->wait_log(qr/cached copy "u:2" on server "redis" is stale/);
 
 # Only a later round can find this, so the first has ended then.

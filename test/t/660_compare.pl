@@ -240,33 +240,33 @@ $t->apply("CREATE TABLE login (id int PRIMARY KEY, token text UNIQUE, who int, k
 	  . " INSERT INTO login SELECT g, 't' || g, g + 100 FROM generate_series(1, 12) g;"
 	  . " SELECT mlcache.attach('login', 'login:{token}', action => 'delete')");
 $t->quiesce;
-for my $case (
-	[ 'users under their tokens', 12, '"name": "Ann"', '12 not comparable', qr/: 12 not comparable/ ],
-	[ 'imported rows with a further field', 12, '"name": "Ann", "kind": 1, "who": 1', '12 differs', qr/: 12 stale/ ],
-	[ 'a few users', 3, '"name": "Ann"', '3 differs', qr/: 3 not comparable/ ],
-	[ 'rows that all have new ids', 12, '"who": 1', '12 differs', qr/: 12 stale/ ])
-{
-	my ($name, $count, $field, $compared, $audited) = @$case;
+$t->sql("CREATE TABLE pass AS SELECT md5(id::text)::uuid AS id, token, kind FROM login; ALTER TABLE pass ADD PRIMARY KEY (id), ADD UNIQUE (token);"
+	  . ' ALTER TABLE login OWNER TO app');
+$t->apply("SELECT mlcache.attach('pass', 'pass:{token}', action => 'delete')");
+$t->quiesce;
 
-	$t->redis->command('MSET', map { ("login:t$_", qq({"id": ${\ ($_ + 100)}, "token": "t$_", $field})) } 1 .. $count);
-	like($t->messages("SELECT mlcache.compare('login', 'login:{token}')"), qr/keys: $compared$/m, "$name: $compared");
-	like($t->messages("SELECT mlcache.audit('login')"), $audited, '...and in an audit');
-	$t->redis->command('DEL', map { "login:t$_" } 1 .. $count);
-}
-for my $case (
-	[ 'users', '"name": "Ann"', '12 not comparable' ],
-	[ 'users with a name of a column', '"name": "Ann", "kind": 2', '12 not comparable' ],
-	[ 'parts of old rows', '"who": 1', '12 stale' ],
-	[ 'parts of old rows with a further field', '"name": "Ann", "kind": 1', '12 stale' ])
-{
-	my ($name, $field, $audited) = @$case;
+my $twelve_differ = qr/WARNING:  12 values .* in: id\n.*: 12 not comparable/s;
 
-	$t->redis->command('MSET', map { ("login:t$_", qq({"id": ${\ ($_ + 100)}, $field})) } 1 .. 12);
-	like($t->messages("SELECT mlcache.audit('login')"), qr/: $audited/, "$name, without the token: $audited");
+# Nothing tells the users under these tokens from rows that an import has replaced.
+for my $fields ('"name": "Ann"', '"name": "Ann", "kind": 1', '"name": "Ann", "kind": 2', '"who": 1',
+	'"token": "t#", "name": "Ann"', '"token": "t#", "name": "Ann", "kind": 1, "who": 1')
+{
+	$t->redis->command('MSET', map { ("login:t$_", qq({"id": ${\ ($_ + 100)}, ${\ ($fields =~ s/#/$_/r)}})) } 1 .. 12);
+	like($t->messages("SELECT mlcache.audit('login')"), $twelve_differ, "values with another id and $fields differ");
 }
-$t->redis->command('MSET', map { ("login:t$_", qq({"id": ${\ ($_ > 1 ? $_ : 101)}, "name": "Ann"})) } 1 .. 12);
+like($t->messages("SELECT mlcache.compare('login', 'login:{token}')"), qr/keys: 12 differs$/m, '...in compare() too');
+like($t->messages("SET ROLE app; SELECT mlcache.audit('login')"), $twelve_differ, '...and without a vote');
+for my $id ('7', '"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"')
+{
+	$t->redis->command('MSET', map { ("pass:t$_", qq({"id": $id, "kind": 2})) } 1 .. 12);
+	like($t->messages("SELECT mlcache.audit('pass')"), qr/WARNING:  12 values .*: 12 not comparable/s, "$id is another id than the row's UUID");
+}
+$t->redis->command('MSET', map { ("login:t$_", qq({"id": ${\ ($_ > 1 ? $_ : 101)}, "token": "t$_", "kind": 1})) } 1 .. 12);
 is($t->sql("SELECT key || ' ' || class FROM mlcache.audit('login')"), 'login:t1 stale', 'another id among right ones is stale');
-$t->redis->command('DEL', map { "login:t$_" } 1 .. 12);
+$t->redis->command('MSET', map { ("login:t$_", qq({"id": ${\ ($_ > 4 ? $_ + 100 : $_)}, "name": "Ann"})) } 1 .. 12);
+like($t->messages("SELECT mlcache.audit('login', repair => true)"), qr/: 4 fresh, 8 not comparable/, '...but not if a few are right by chance');
+$t->quiesce;
+is($t->present(map { "login:t$_" } 3 .. 6), 'login:t3,login:t4', 'a repair removes the values with another id');
 
 # ---------- audit() ----------
 

@@ -120,7 +120,7 @@ log_finding(void *arg, const MlcFinding *finding)
 		ereport(LOG,
 				(errmsg("mlcache: cached copy \"%.*s\" on server \"%s\" is %s",
 						(int) shown.keylen, shown.key, finding->server,
-						mlc_verdict_name(finding->verdict)),
+						finding->verdict == MLC_VERDICT_UNKNOWN ? "possibly stale" : mlc_verdict_name(finding->verdict)),
 				 errdetail("%s", finding->detail),
 				 is_secret ? errhint("SELECT * FROM mlcache.audit(%s); -- shows the keys, which may be secrets",
 									 mlc_hint_regclass(finding->rule->relid)) : 0));

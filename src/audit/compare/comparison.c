@@ -234,7 +234,7 @@ has_match(List *matches, const MlcFieldMatch *match)
 {
 	foreach_ptr(MlcFieldMatch, other, matches)
 	{
-		if (other->ballot == match->ballot && other->is_equal == match->is_equal && other->may_be_foreign == match->may_be_foreign &&
+		if (other->ballot == match->ballot && other->is_equal == match->is_equal &&
 			other->may_be_stale == match->may_be_stale && other->may_be_rounded == match->may_be_rounded)
 			return true;
 	}

@@ -47,7 +47,6 @@ typedef struct MlcComparison
 	MlcDecoder *decoder;		/* of the values in Redis, or NULL */
 	bool		by_vote;		/* use object.c and vote.c */
 	List	   *plain_fields;	/* for fields.c, which needs no vote; or NIL */
-	bool		ids_vote;		/* on whether those are another table's */
 	List	   *sharing;		/* rules of other tables, whose rows some
 								 * values may be */
 

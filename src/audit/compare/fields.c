@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "access/relation.h"
+#include "access/sysattr.h"
 #include "audit/compare/fields.h"
 #include "audit/compare/scalar.h"
 #include "base/list.h"
@@ -47,6 +48,7 @@ List *
 mlc_fields_of(const MlcRule *rule)
 {
 	Relation	relation = relation_open(rule->relid, NoLock);
+	Bitmapset  *primary = RelationGetIndexAttrBitmap(relation, INDEX_ATTR_BITMAP_PRIMARY_KEY);
 	List	   *fields = NIL;
 
 	for (int i = 0; i < RelationGetNumberOfAttributes(relation); i++)
@@ -59,10 +61,18 @@ mlc_fields_of(const MlcRule *rule)
 		field = palloc(sizeof(MlcField));
 		field->name = pstrdup(NameStr(column->attname));
 		field->type = field_type(column->atttypid);
+		field->is_id = bms_is_member(column->attnum - FirstLowInvalidHeapAttributeNumber, primary) &&
+			(OidIsValid(field->type) || getBaseType(column->atttypid) == UUIDOID);
 		fields = lappend(fields, field);
 	}
 	relation_close(relation, NoLock);
 	return fields;
+}
+
+static bool
+find_field(Jsonb *object, const MlcField *field, JsonbValue *value)
+{
+	return getKeyJsonValueFromContainer(&object->root, field->name, (int) strlen(field->name), value) != NULL;
 }
 
 /* The field as PostgreSQL would print it, or NULL if it does not read as its type. */
@@ -73,7 +83,7 @@ field_text(Jsonb *object, const MlcField *field)
 	char	   *text;
 	bool		truth;
 
-	if (!getKeyJsonValueFromContainer(&object->root, field->name, (int) strlen(field->name), &value))
+	if (!find_field(object, field, &value))
 		return NULL;
 	if (value.type == jbvString)
 		text = pnstrdup(value.val.string.val, value.val.string.len);
@@ -99,8 +109,28 @@ has_value(Jsonb *object, const MlcField *field, bool if_null)
 {
 	JsonbValue	value;
 
-	return getKeyJsonValueFromContainer(&object->root, field->name, (int) strlen(field->name), &value) &&
-		(value.type != jbvNull || if_null);
+	return find_field(object, field, &value) && (value.type != jbvNull || if_null);
+}
+
+/* Returns the name of an id in the value that is not the row's, or NULL. */
+static const char *
+other_id(List *fields, Jsonb *value, Jsonb *row)
+{
+	foreach_ptr(MlcField, field, fields)
+	{
+		JsonbValue	cached;
+		JsonbValue	stored;
+
+		if (!field->is_id || !find_field(value, field, &cached) || !find_field(row, field, &stored) || cached.type == jbvNull)
+			continue;
+
+		/* The caller may have no right to confirm guesses about other types. */
+		if (cached.type != jbvString && (cached.type != jbvNumeric || field->type != INT8OID))
+			return field->name;
+		if (strcmp(mlc_scalar_text(&cached), mlc_scalar_text(&stored)) != 0)
+			return field->name;
+	}
+	return NULL;
 }
 
 MlcVerdict
@@ -124,7 +154,11 @@ mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, const char **differs)
 		}
 		if (strcmp(cached, stored) != 0)
 		{
-			*differs = field->name;
+			const char *id = other_id(fields, value, row);
+
+			*differs = id ? id : field->name;
+			if (id)
+				return MLC_VERDICT_NOTHING;
 			if (field->type != TEXTOID || !mlc_scalar_is_cut_or_recased(cached, stored))
 				return MLC_VERDICT_STALE;
 			has_unread = true;

@@ -17,6 +17,7 @@ typedef struct MlcField
 {
 	const char *name;
 	Oid			type;			/* INT8OID, BOOLOID, TEXTOID; or none */
+	bool		is_id;			/* an integer, text or UUID of the primary key */
 } MlcField;
 
 /* The MlcField of the rule's table, which is locked.  Those of the key tell nothing. */
@@ -25,7 +26,8 @@ extern List *mlc_fields_of(const MlcRule *rule);
 /*
  * Compares the top level of a value with a row.  Returns FRESH, STALE with the
  * name of a field in *differs, or NOTHING unless it has fields and all could be compared.
- * A text that may only be cut or recased is named too, but is not STALE.
+ * A text that may only be cut or recased is named too, but is not STALE.  Nor is a value with
+ * another id, which may be the key's old row or another table's; the id is named then.
  */
 extern MlcVerdict mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, const char **differs);
 

@@ -260,22 +260,6 @@ typedef struct ObjectSearch
 	MlcFieldMatch *other_row;	/* the id of a whole one that is not */
 } ObjectSearch;
 
-/* Does a field outside the primary key and the template have the row's value, other than null? */
-static bool
-has_equal_field(List *fields, Jsonb *row)
-{
-	foreach_ptr(MlcNamedField, field, fields)
-	{
-		bool		is_null = false;
-
-		if (field->column->identifies || field->column->in_template)
-			continue;
-		if (compare_field(field, row, &is_null) == MLC_AGREE_EQUAL && !is_null)
-			return true;
-	}
-	return false;
-}
-
 /*
  * An object with another primary key is the old row of this key if it has the key's values.
  * Otherwise it may be an association.  Returns whether the search is over.
@@ -284,9 +268,6 @@ static bool
 take_other_row(ObjectSearch *search, const MlcValuePart *part, List *fields, const ObjectIdentity *identity)
 {
 	bool		is_whole = mlc_columns_are_most(search->columns, fields);
-	bool		has_all_columns = list_length(fields) == search->columns->count;
-	bool		has_only_columns = JsonContainerSize(part->container) == (uint32) list_length(fields);
-	bool		is_like_row = has_all_columns || (is_whole && (has_only_columns || has_equal_field(fields, search->row)));
 	MemoryContext old;
 
 	if (!identity->is_this_key && (!is_whole || part->in_list || search->other_row))
@@ -294,38 +275,10 @@ take_other_row(ObjectSearch *search, const MlcValuePart *part, List *fields, con
 	old = MemoryContextSwitchTo(search->context);
 	search->other_row = mlc_object_new_match(identity->other_row, part->place);
 	search->other_row->may_be_stale = is_whole && !identity->is_other_key;
-	search->other_row->may_be_foreign = !is_like_row;
 	if (identity->is_this_key)
 		search->found = mlc_object_begin(search->columns);
 	MemoryContextSwitchTo(old);
 	return identity->is_this_key;
-}
-
-MlcFieldMatch *
-mlc_object_match_top_id(const MlcRowColumns *columns, const MlcValuePart *root, Jsonb *row)
-{
-	List	   *fields = mlc_columns_fields(columns, root->container);
-	ObjectIdentity identity = identity_of(columns, fields, row);
-	MlcFieldMatch *match = NULL;
-
-	foreach_ptr(MlcNamedField, field, fields)
-	{
-		if (field->column->identifies && !field->column->in_template)
-			match = mlc_object_new_match(field->column, root->place);
-	}
-	if (match == NULL || identity.is_other_key)
-		return NULL;
-	if (identity.other_row == NULL)
-	{
-		match->is_equal = true;
-		return identity.is_this_row ? match : NULL;
-	}
-
-	/* Such a value may be the key's old row, however few columns it has. */
-	if (JsonContainerSize(root->container) == (uint32) list_length(fields) || has_equal_field(fields, row))
-		return NULL;
-	match->may_be_foreign = true;
-	return list_length(fields) < columns->count ? match : NULL;
 }
 
 /* Returns whether the search is over. */

@@ -24,7 +24,6 @@ typedef struct MlcFieldMatch
 	bool		is_equal;
 	bool		may_be_stale;	/* stale if the vote trusts the field */
 	bool		may_be_rounded; /* an id that has no row */
-	bool		may_be_foreign; /* the id of what may be another table's row */
 } MlcFieldMatch;
 
 /* What a value, or one of its objects, has of rows. */
@@ -73,11 +72,5 @@ extern MlcRowObject mlc_object_compare_member(const MlcRowColumns *columns, cons
  * were_compared says whether that has compared all which it can find.
  */
 extern MlcRowObject mlc_object_mark_top_level(const MlcRowColumns *columns, Jsonb *value, Jsonb *row, bool were_compared);
-
-/*
- * For a value that only fields.c has compared.  Returns the match of the id at its top level if
- * that is the row's, or if the value may be another table's row; otherwise NULL.
- */
-extern MlcFieldMatch *mlc_object_match_top_id(const MlcRowColumns *columns, const MlcValuePart *root, Jsonb *row);
 
 #endif							/* MLC_AUDIT_OBJECT_H */

@@ -36,10 +36,23 @@ typedef struct VerbatimAudit
 	MlcWalk    *walk;
 	ForeignServer *server;
 	MlcComparison comparison;
+	bool		is_background;	/* it gives no warning in the end */
 	int64		nfresh;
 	int64		ndiffering;
 	bool	   *differs;		/* for each column, in some of those keys */
 } VerbatimAudit;
+
+static void
+report_other_id(const VerbatimAudit *self, const MlcOutcome *outcome)
+{
+	MlcAudit   *audit = self->walk->audit;
+	MlcFinding	finding = {.rule = self->walk->rule,.server = self->server->servername,.verdict = MLC_VERDICT_UNKNOWN};
+
+	finding.key = outcome->copy->key;
+	finding.keylen = outcome->copy->keylen;
+	finding.detail = psprintf("By its field \"%s\" it is a former row, or another table's.", outcome->stale_field);
+	audit->report(audit->arg, &finding);
+}
 
 /* Such a key is no finding, since the application may only have formatted it.  To remove it costs a miss. */
 static void
@@ -51,7 +64,13 @@ take_differing(VerbatimAudit *self, const MlcOutcome *outcome)
 	foreach_ptr(MlcFieldMatch, match, outcome->differences)
 		self->differs[match->column - columns->sorted] = true;
 	for (int i = 0; i < columns->count && outcome->stale_field; i++)
-		self->differs[i] |= strcmp(columns->sorted[i].name, outcome->stale_field) == 0;
+	{
+		if (strcmp(columns->sorted[i].name, outcome->stale_field) != 0)
+			continue;
+		self->differs[i] = true;
+		if (self->is_background && columns->sorted[i].identifies)
+			report_other_id(self, outcome);
+	}
 	if (self->walk->audit->repair)
 		mlc_xact_add(self->walk->rule, MLC_OP_INVALIDATE, outcome->copy->key, outcome->copy->keylen, NULL, 0);
 }
@@ -187,7 +206,7 @@ mlc_verbatim_names(MlcWalk *walk, MlcReply **names, size_t n)
 		return;
 	mlc_seen_begin(&walk->seen);
 	self = begin(walk, walk->remote->serverid);
-	self->comparison.ids_vote = true;
+	self->is_background = true;
 	mlc_sources_names(&self->comparison, walk, walk->remote, names, n);
 	mlc_comparison_end_look(&self->comparison);
 	finish(self);
@@ -299,7 +318,6 @@ mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 		 */
 		self->comparison.by_vote = rule->loader == NULL && mlc_is_table_owner(rule->relid, GetUserId()) &&
 			mlc_keyspace_shows_names(server->serverid);
-		self->comparison.ids_vote = self->comparison.by_vote;
 		if (self->comparison.by_vote)
 			self->comparison.members = mlc_members_open(rule, walk.rows, self->comparison.columns);
 		mlc_sources_scan(&self->comparison, &walk, server, "audit");

@@ -198,12 +198,6 @@ finish_look(const MlcComparison *comparison, MlcValueLook *look)
 	{
 		MlcRowObject top = mlc_object_mark_top_level(comparison->columns, look->value, look->row, look->plain == MLC_VERDICT_FRESH);
 
-		if (comparison->ids_vote && look->plain != MLC_VERDICT_NOTHING)
-		{
-			MlcFieldMatch *id = mlc_object_match_top_id(comparison->columns, mlc_parts_root(look->value, false), look->row);
-
-			top.matches = id ? list_make1(id) : NIL;
-		}
 		mlc_object_merge(comparison->columns, &look->object, &top);
 	}
 }
@@ -249,15 +243,8 @@ mlc_verdict_class(const MlcComparison *comparison, MlcValueLook *look, bool is_f
 	MlcOutcome *outcome = &look->outcome;
 	const MlcFieldMatch *proof = is_first ? NULL : mlc_vote_stale_field(comparison->votes, look->object.matches);
 	bool		is_complete = !look->object.is_incomplete;
-	bool		was_found;
+	bool		was_found = look->plain == MLC_VERDICT_FRESH;
 
-	/* The plain fields of another table's row prove nothing. */
-	if (!is_first && look->object.matches != NIL && mlc_vote_seems_foreign(comparison->votes, linitial(look->object.matches)))
-	{
-		look->plain = MLC_VERDICT_NOTHING;
-		look->plain_field = NULL;
-	}
-	was_found = look->plain == MLC_VERDICT_FRESH;
 	outcome->stale_field = look->plain_field;
 	if (proof)
 		add_difference(outcome, unconstify(MlcFieldMatch *, proof));

@@ -19,7 +19,6 @@
 #define LEAST_PERCENT 80
 #define LEAST_PERCENT_ALIKE 20	/* of members, for a list to be reported */
 #define LEAST_PERCENT_SAME 50	/* of members, for a list to be stale */
-#define LEAST_FOREIGN 10		/* values, to be taken for another table's */
 #define DIGITS_BALLOT (MLC_LIKENESS_FULL + 1)	/* behind the list's */
 #define FIRST_BALLOTS 64
 #define MOST_BALLOTS 100000		/* the names that lead to a row may be data */
@@ -90,18 +89,8 @@ mlc_vote_cast_digits(HTAB *votes, uint64 list, bool is_unrounded)
 }
 
 bool
-mlc_vote_seems_foreign(HTAB *votes, const MlcFieldMatch *match)
-{
-	return match->may_be_foreign && !has_share(votes, match->ballot, 1, LEAST_PERCENT_ALIKE);
-}
-
-bool
 mlc_vote_says_nothing(HTAB *votes, const MlcFieldMatch *match)
 {
-	/* A few values may all be old rows of their keys. */
-	if (mlc_vote_seems_foreign(votes, match) && mlc_vote_of(votes, match).compared >= LEAST_FOREIGN)
-		return true;
-
 	/* If rounding loses digits, most ids lack them and have no row. */
 	if (match->may_be_rounded && !has_share(votes, match->list + DIGITS_BALLOT, 1, LEAST_PERCENT_SAME) &&
 		!has_share(votes, match->ballot, 1, LEAST_PERCENT))

@@ -34,10 +34,7 @@ extern void mlc_vote_cast_member(HTAB *votes, uint64 list, MlcLikeness likeness)
 /* For a member whose id is of a kind that libraries round. */
 extern void mlc_vote_cast_digits(HTAB *votes, uint64 list, bool is_unrounded);
 
-/* Is it the id of an object that is unlike the table's rows, where hardly any value has the right id? */
-extern bool mlc_vote_seems_foreign(HTAB *votes, const MlcFieldMatch *match);
-
-/* Do the values or lists at its place seem to hold the rows of another table, or ids that are rounded? */
+/* Do the lists at its place seem to hold the rows of another table, or ids that are rounded? */
 extern bool mlc_vote_says_nothing(HTAB *votes, const MlcFieldMatch *match);
 
 /* Returns the first MlcFieldMatch that shows its value to be stale, or NULL. */
