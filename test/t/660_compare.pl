@@ -109,6 +109,13 @@ is($t->sql(given_as($_)), $stale, "the row is found in $_")
 like($t->messages(given_as($_)), qr/20 keys: 20 not comparable/, "but not in $_")
   for q{jsonb_build_array(v || '{"id": 0}')}, q{'{"id": 0, "seats": 4}'::jsonb}, "jsonb_build_array(v - 'id')", q{(repeat('[', 16) || v || repeat(']', 16))::jsonb}, q{repeat('[', 100000)},
   q{v || jsonb_build_object('pad', repeat('x', 1048576))}, q{'{"id": "\u0000"}'::text}, 'NULL::int';
+
+my $beside = "jsonb_build_object('dayRate', v -> 'dayRate', 'car', v - 'dayRate')";
+
+is($t->sql(given_as($_)), $stale, "a column may lie beside the object: $_")
+  for $beside, "jsonb_build_object('value', ${beside}::text)", "jsonb_build_object('dayRate', v -> 'dayRate', 'car', v - 'dayRate' - 'Model')",
+  "jsonb_build_object('id', id, 'dayRate', v -> 'dayRate', 'attributes', v - 'dayRate')";
+is($t->sql(given_as("jsonb_build_object('tags', v)")), $stale, 'the field that holds the object is no column');
 is($t->sql(given_as(q{v || '{"id": 0}'}, 'id = 2')), 'car:2 differs id 0 1', 'a key may hold another row');
 is($t->sql("BEGIN; UPDATE car SET id = 22 WHERE id = 2; SELECT $lines FROM mlcache.compare('car', 'm:{model}', (SELECT jsonb_object_agg('m:' || (v ->> 'Model'), $_) FROM cached))"),
 	'm:Model 1 stale day_rate 18 19, m:Model 2 stale id 19 20', "...which is stale if it once had that key: $_")
@@ -280,10 +287,13 @@ like($t->messages($audit), qr/18 fresh, 1 stale, 1 not comparable/, 'an audit vo
 like($t->messages("SET ROLE app; $audit"), qr/GRANT mlcache_admin TO app.*: 20 not comparable/s, '...nor does it for a role that may not look inside');
 for my $case (
 	[ '{"model": "shop.car", "pk": 2, "fields": {"model": "Model 2", "day_rate": 2.5, "seats": 4, "tags": null}}', qr/19 fresh, 1 stale$/ ],
-	[ '{"model": "reply", "seats": 0, "data": {"id": 2, "model": "Model 2", "day_rate": 2.5, "seats": 4}}', qr/19 fresh, 1 stale$/ ],
-	[ '{"model": "reply", "seats": 0, "data": {"id": 2, "model": "Model 2", "day_rate": 9, "seats": 4}}', qr/differ from their rows in: day_rate\n/ ],
+	[ '{"model": "reply", "seats": 0, "data": {"id": 2, "model": "Model 2", "day_rate": 2.5, "seats": 4}}', qr/in: model, seats\n.*18 fresh, 1 stale, 1 not comparable/s ],
+	[ '{"model": "reply", "seats": 0, "data": {"id": 2, "model": "Model 2", "day_rate": 9, "seats": 4}}', qr/differ from their rows in: day_rate, model, seats\n/ ],
 	[ '{"model": "Old", "seats": 4, "maker": {"id": 3, "model": "Model 2", "seats": 4}}', qr/18 fresh, 2 stale$/ ],
-	[ '{"model": "Old", "maker": {"day_rate": 2.5, "seats": 4}}', qr/18 fresh, 2 stale$/ ],
+	map({ [ $_, qr/in: model\n.*18 fresh, 1 stale, 1 not comparable/s ] }
+		'{"model": "Old", "maker": {"day_rate": 2.5, "seats": 4}}',
+		'{"model": "reply", "data": {"model": "Model 2", "day_rate": 2.5, "seats": 4}, "seats": 4}',
+		'{"model": "Old", "seats": 4, "original": {"id": 2, "model": "Model 2", "day_rate": 2.5, "seats": 4}}'),
 	[ '{"model": "MODEL 2", "seats": 4}', qr/18 fresh, 1 stale, 1 not comparable/ ],
 	[ '{"model": "MODEL 2", "seats": 5}', qr/18 fresh, 2 stale$/ ],
 	[ '{"model": "Model 21", "seats": 4}', qr/18 fresh, 2 stale$/ ],
@@ -304,8 +314,10 @@ $t->redis->command('DEL', map { "car:$_" } 1 .. 20);
 $t->redis->command('MSET', 'car:2', '{"model": "Model 2"}', 'car:3', '{"model": "Model 3", "seats": 4}', 'car:4', '{"model": "Model 4", "Seats": 5}');
 like($t->messages("SET ROLE app; $audit"), qr/1 fresh, 2 not comparable$/, 'without a vote, too, a field that is left out or not read is not fresh');
 $t->redis->command('DEL', map { "car:$_" } 1 .. 20);
-$t->redis->command('SET', 'car:2', '{"model": "reply", "data": {"id": 2, "seats": 4}}');
+$t->redis->command('SET', 'car:2', '{"model": "reply", "data": {"id": 2, "model": "Model 2"}}');
 like($t->messages($audit), qr/compared: 1 fresh$/, 'the field of an envelope around few columns is not the column');
+$t->redis->command('SET', 'car:2', '{"model": "reply", "data": {"model": "Model 2", "seats": 4}}');
+like($t->messages($audit), qr/in: model\n.*compared: 1 not comparable$/s, '...but may be, if the object has no id');
 for my $case ([ 'not Model 2', 'car:2|stale' ], [ 'Model -2', 'car:2|stale' ], [ ' MODEL_2', '' ], [ 'Mod...', '' ])
 {
 	$t->redis->command('SET', 'car:2', qq({"model": "$case->[0]", "seats": 4}));

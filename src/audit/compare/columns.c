@@ -14,6 +14,7 @@
 #include "access/sysattr.h"
 #include "audit/compare/columns.h"
 #include "audit/compare/nested.h"
+#include "base/list.h"
 #include "rule/rule.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -120,6 +121,14 @@ mlc_columns_fields(const MlcRowColumns *columns, JsonbContainer *object)
 		fields = lappend(fields, memcpy(palloc(sizeof(field)), &field, sizeof(field)));
 	}
 	return fields;
+}
+
+Bitmapset *
+mlc_columns_add_attnums(Bitmapset *attnums, List *fields)
+{
+	foreach_ptr(MlcNamedField, field, fields)
+		attnums = bms_add_member(attnums, field->column->attnum);
+	return attnums;
 }
 
 bool

@@ -62,6 +62,9 @@ extern MlcRowColumn *mlc_columns_named(const MlcRowColumns *columns, JsonbContai
 /* Returns an MlcNamedField for each column that an object names, and NIL for an array. */
 extern List *mlc_columns_fields(const MlcRowColumns *columns, JsonbContainer *object);
 
+/* Adds the numbers of these fields' columns to a set, as bms_add_member() does. */
+extern Bitmapset *mlc_columns_add_attnums(Bitmapset *attnums, List *fields);
+
 /* Returns false if the object has no field of exactly this name. */
 extern bool mlc_columns_value(const MlcRowColumn *column, Jsonb *object, JsonbValue *value);
 

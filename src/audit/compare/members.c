@@ -329,10 +329,7 @@ wanted_columns(const MlcMembers *members, List *found)
 	for (int i = 0; i < members->template->ncolumns; i++)
 		attnums = bms_add_member(attnums, members->in_key[i]->attnum);
 	foreach_ptr(ListMember, member, found)
-	{
-		foreach_ptr(MlcNamedField, field, member->fields)
-			attnums = bms_add_member(attnums, field->column->attnum);
-	}
+		attnums = mlc_columns_add_attnums(attnums, member->fields);
 	return attnums;
 }
 

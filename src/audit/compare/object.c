@@ -4,7 +4,8 @@
  *	  Finds the object in a cached value that stands for a row, and compares its fields.
  *
  * The search goes breadth first, down to the objects with at least two names of columns.  What
- * lies inside those is an association, and is left out.
+ * lies inside those is an association, and is left out.  What lies around them is an envelope,
+ * whose fields may be columns too.
  *
  *-------------------------------------------------------------------------
  */
@@ -165,6 +166,35 @@ identity_of(const MlcRowColumns *columns, List *fields, Jsonb *row)
 	return identity;
 }
 
+/* Adds the field's marks to found, and its match unless the result is UNKNOWN. */
+static MlcAgreement
+match_field(const MlcRowColumns *columns, const MlcValuePart *part, const MlcNamedField *field, Jsonb *row, bool may_be_stale, MlcRowObject *found)
+{
+	MlcRowColumn *column = field->column;
+	uint8	   *marks = &found->marks[column - columns->sorted];
+	bool		is_null = false;
+	MlcAgreement agreement = compare_field(field, row, &is_null);
+	MlcFieldMatch *match;
+
+	/* The key has led to this row, however the value spells its id. */
+	if (column->identifies && column->in_template && agreement != MLC_AGREE_EQUAL)
+		return MLC_AGREE_UNKNOWN;
+	*marks |= held_marks(field);
+	if (agreement == MLC_AGREE_UNKNOWN || agreement == MLC_AGREE_IN_PART)
+		*marks |= MLC_MARK_UNREAD;
+	if (agreement == MLC_AGREE_UNKNOWN)
+		return agreement;
+	*marks |= MLC_MARK_COMPARED;
+	match = mlc_object_new_match(column, part->place);
+
+	/* Programs fill in defaults, so rows with a null vote apart. */
+	match->ballot += is_null;
+	match->is_equal = agreement == MLC_AGREE_EQUAL || agreement == MLC_AGREE_IN_PART;
+	match->may_be_stale = may_be_stale && agreement == MLC_AGREE_UNEQUAL;
+	found->matches = lappend(found->matches, match);
+	return agreement;
+}
+
 /* It has no matches unless a field outside the primary key could be compared. */
 static MlcRowObject
 compare_fields(const MlcRowColumns *columns, const MlcValuePart *part, List *fields, Jsonb *row, MlcLikeness *likeness)
@@ -177,32 +207,12 @@ compare_fields(const MlcRowColumns *columns, const MlcValuePart *part, List *fie
 	found.place = part->place;
 	foreach_ptr(MlcNamedField, field, fields)
 	{
-		MlcRowColumn *column = field->column;
-		uint8	   *marks = &found.marks[column - columns->sorted];
-		bool		is_null = false;
-		MlcAgreement agreement = compare_field(field, row, &is_null);
-		MlcFieldMatch *match;
+		MlcAgreement agreement = match_field(columns, part, field, row, mlc_columns_are_most(columns, fields), &found);
 
-		/* The key has led to this row, however the value spells its id. */
-		if (column->identifies && column->in_template && agreement != MLC_AGREE_EQUAL)
-			continue;
-		*marks = held_marks(field);
-		if (agreement == MLC_AGREE_UNKNOWN || agreement == MLC_AGREE_IN_PART)
-			*marks |= MLC_MARK_UNREAD;
-		if (agreement == MLC_AGREE_UNKNOWN)
-			continue;
-		*marks |= MLC_MARK_COMPARED;
-		match = mlc_object_new_match(column, part->place);
-
-		/* Programs fill in defaults, so rows with a null vote apart. */
-		match->ballot += is_null;
-		match->is_equal = agreement == MLC_AGREE_EQUAL || agreement == MLC_AGREE_IN_PART;
-		match->may_be_stale = mlc_columns_are_most(columns, fields) && agreement == MLC_AGREE_UNEQUAL;
-		found.matches = lappend(found.matches, match);
-		if (column->identifies)
+		if (agreement == MLC_AGREE_UNKNOWN || field->column->identifies)
 			continue;
 		ncompared++;
-		nequal += match->is_equal;
+		nequal += agreement == MLC_AGREE_EQUAL || agreement == MLC_AGREE_IN_PART;
 		nunequal += agreement == MLC_AGREE_UNEQUAL;
 	}
 	if (ncompared == 0)
@@ -257,7 +267,10 @@ typedef struct ObjectSearch
 	MemoryContext context;		/* of the results */
 	int			ncompared;		/* objects */
 	MlcRowObject found;			/* the objects so far that may be the row */
+	const MlcValuePart *part;	/* the first of them with a match */
+	bool		is_certain;		/* it has the row's id, or most columns */
 	MlcFieldMatch *other_row;	/* the id of a whole one that is not */
+	const MlcValuePart *other_part;
 } ObjectSearch;
 
 /*
@@ -274,6 +287,7 @@ take_other_row(ObjectSearch *search, const MlcValuePart *part, List *fields, con
 		return false;
 	old = MemoryContextSwitchTo(search->context);
 	search->other_row = mlc_object_new_match(identity->other_row, part->place);
+	search->other_part = part;
 	search->other_row->may_be_stale = is_whole && !identity->is_other_key;
 	if (identity->is_this_key)
 		search->found = mlc_object_begin(search->columns);
@@ -314,26 +328,19 @@ take_object(ObjectSearch *search, const MlcValuePart *part, List *fields)
 	old = MemoryContextSwitchTo(search->context);
 	if (is_whole)
 		search->found = mlc_object_begin(search->columns);
+	if (search->found.matches == NIL)
+	{
+		search->part = part;
+		search->is_certain = is_whole || identity.is_this_row;
+	}
 	mlc_object_merge(search->columns, &search->found, &object);
 	search->found.is_whole = is_whole;
 	search->found.in_list |= part->in_list;
-	if (part->level > 1 && object.matches != NIL)
-		search->found.is_wrapped |= is_whole || identity.is_this_row;
 	MemoryContextSwitchTo(old);
 	return is_whole;
 }
 
-static Bitmapset *
-attnums_of(List *fields)
-{
-	Bitmapset  *attnums = NULL;
-
-	foreach_ptr(MlcNamedField, field, fields)
-		attnums = bms_add_member(attnums, field->column->attnum);
-	return attnums;
-}
-
-/* An object without an id is an envelope if one inside it has this row's id, and all of its fields again. */
+/* An object without an id is an envelope if one inside it has all of its fields and more, and no other row's id. */
 static bool
 is_envelope(const ObjectSearch *search, const MlcValuePart *part, List *fields)
 {
@@ -345,16 +352,14 @@ is_envelope(const ObjectSearch *search, const MlcValuePart *part, List *fields)
 	foreach_ptr(MlcValuePart, inner, mlc_parts_append_inner(NIL, part))
 	{
 		List	   *inner_fields = mlc_columns_fields(search->columns, inner->container);
-		ObjectIdentity identity;
 
-		if (!bms_is_subset(attnums_of(fields), attnums_of(inner_fields)))
+		if (bms_subset_compare(mlc_columns_add_attnums(NULL, fields), mlc_columns_add_attnums(NULL, inner_fields)) != BMS_SUBSET1)
 			continue;
 
 		/* A column may hold a former row. */
 		if (mlc_columns_named(search->columns, part->container, &inner->name))
 			continue;
-		identity = identity_of(search->columns, inner_fields, search->row);
-		if (identity.is_this_row && identity.other_row == NULL)
+		if (identity_of(search->columns, inner_fields, search->row).other_row == NULL)
 			return true;
 	}
 	return false;
@@ -374,6 +379,32 @@ append_attributes(const MlcRowColumns *columns, List *queue, const MlcValuePart 
 			queue = lappend(queue, inner);
 	}
 	return queue;
+}
+
+/* A field around the row may be the envelope's own "status" or a column, so it is compared too. */
+static void
+compare_envelopes(ObjectSearch *search)
+{
+	const MlcRowColumns *columns = search->columns;
+
+	for (const MlcValuePart *part = search->part; part->outer; part = part->outer)
+	{
+		List	   *fields = mlc_columns_fields(columns, part->outer->container);
+
+		foreach_ptr(MlcNamedField, field, fields)
+		{
+			bool		is_repeated = search->found.marks[field->column - columns->sorted] & MLC_MARK_COMPARED;
+
+			/* This field holds the row. */
+			if (field->column == mlc_columns_named(columns, part->outer->container, &part->name))
+				continue;
+
+			/* A single name that the row has too is the envelope's own. */
+			if (is_repeated && search->is_certain && list_length(fields) == 1)
+				continue;
+			(void) match_field(columns, part->outer, field, search->row, !is_repeated, &search->found);
+		}
+	}
 }
 
 MlcRowObject
@@ -407,8 +438,15 @@ mlc_object_compare(const MlcRowColumns *columns, MlcValuePart *root, Jsonb *row)
 	}
 	MemoryContextDelete(scratch);
 	if (search.found.matches != NIL)
+	{
+		compare_envelopes(&search);
 		mark_lacking(columns, &search.found, row);
+		search.found.is_wrapped = search.part != root;
+	}
 	else if (search.other_row)
+	{
 		search.found.matches = list_make1(search.other_row);
+		search.found.is_wrapped = search.other_part != root;
+	}
 	return search.found;
 }

@@ -35,7 +35,7 @@ typedef struct MlcRowObject
 	bool		is_incomplete;	/* an object that may be a row was left out */
 	bool		is_whole;		/* one object has most columns */
 	bool		in_list;		/* one of its objects */
-	bool		is_wrapped;		/* the row lies inside an envelope */
+	bool		is_wrapped;		/* it lies inside an envelope */
 } MlcRowObject;
 
 /* How much speaks for an object being a copy of the row, and not another table's row with that id. */

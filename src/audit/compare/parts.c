@@ -72,6 +72,7 @@ mlc_parts_append_inner(List *queue, const MlcValuePart *outer)
 		part = palloc0(sizeof(MlcValuePart));
 		part->container = value.val.binary.data;
 		part->size = value.val.binary.len;
+		part->outer = outer;
 		part->name = name;
 		part->place = hash_bytes_uint32_extended(step, outer->place);
 		part->list_place = hash_bytes_uint32_extended(0, outer->place);

@@ -20,6 +20,7 @@ typedef struct MlcValuePart
 {
 	JsonbContainer *container;
 	int			size;			/* of the container, in bytes */
+	const struct MlcValuePart *outer;	/* NULL: it is the value */
 	JsonbValue	name;			/* in the outer object; otherwise a null */
 	uint64		place;			/* a hash of the names that lead to it */
 	uint64		list_place;		/* the place that it would have in a list */

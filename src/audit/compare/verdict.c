@@ -190,7 +190,7 @@ finish_look(const MlcComparison *comparison, MlcValueLook *look)
 	if (is_list || look->is_shared)
 		return;
 
-	/* The "status" or "version" of an envelope is not the row's. */
+	/* The "status" of an envelope proves nothing without a vote. */
 	if (look->row == NULL || comparison->plain_fields == NIL || look->object.is_wrapped)
 		return;
 	look->plain = mlc_fields_compare(comparison->plain_fields, look->value, look->row, &look->plain_field);
