@@ -156,7 +156,14 @@ is($t->sql($in_redis), $stale, 'the values of a hash are members');
 is($t->sql($audit), 'list:10 stale, list:3 stale, list:7 stale', 'an audit finds the same');
 $t->quiesce;
 is($t->present(map { "list:$_" } 2 .. 5), 'list:2,list:5', '...and repairs it');
-$t->apply("SELECT mlcache.detach('product')");
+$t->apply("SELECT mlcache.detach('product'); CREATE TABLE profile AS SELECT g AS id, g + 50 AS who, 1 AS score FROM generate_series(1, 12) g;"
+	  . " ALTER TABLE profile ADD PRIMARY KEY (id); SELECT mlcache.attach('profile', 'profile:{who}', action => 'delete')");
+$t->quiesce;
+for my $case ([ 50, qr/WARNING:  12 values .* in: score\n/, "each key's one row is old" ], [ 49, qr/\A(?!.*WARNING).*not comparable$/s, "...but these may be another table's" ])
+{
+	$t->redis->command('MSET', map { ("profile:$_", qq({"id": ${\ ($_ - $case->[0])}, "score": 0, "url": "/"})) } 51 .. 62);
+	like($t->messages("SELECT mlcache.audit('profile')"), $case->[1], "an audit without a unique index: $case->[2]");
+}
 
 my $session = MlcSession->new($t);
 my $hold = $t->hold('compare-second-look');

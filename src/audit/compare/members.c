@@ -234,12 +234,10 @@ hides_a_move(const MlcMembers *members, const ListMember *member)
 	return count_key_fields(member->fields) < members->template->ncolumns;
 }
 
-/* Another key does not prove the value stale, since a list may hold rows that all keys share. */
-static MlcFieldMatch *
-match_key(const MlcMembers *members, const MlcCopy *copy, Jsonb *row, uint64 list)
+static bool
+is_row_of_key(const MlcMembers *members, const MlcCopy *copy, Jsonb *row)
 {
 	const char *texts[MLC_KEY_MAX_COLUMNS];
-	MlcFieldMatch *match = mlc_object_new_match(members->in_key[0], list + 1);
 
 	for (int i = 0; i < members->template->ncolumns; i++)
 	{
@@ -247,22 +245,23 @@ match_key(const MlcMembers *members, const MlcCopy *copy, Jsonb *row, uint64 lis
 
 		texts[i] = mlc_columns_value(members->in_key[i], row, &stored) && stored.type != jbvNull ? mlc_scalar_text(&stored) : NULL;
 	}
-	match->is_equal = mlc_key_renders(members->template, texts, copy->key, copy->keylen);
-	return match;
+	return mlc_key_renders(members->template, texts, copy->key, copy->keylen);
 }
 
-/* For a member that hides a move. */
+/* For a member that hides a move.  Another key does not prove the value stale, since a list may hold rows that all keys share. */
 static void
 check_key(const MlcMembers *members, const ListMember *member, Jsonb *row, uint64 list, MlcRowObject *object)
 {
-	MlcFieldMatch *match = match_key(members, member->list->copy, row, list);
+	MlcFieldMatch *match = mlc_object_new_match(members->in_key[0], list + 1);
+	bool		is_own = is_row_of_key(members, member->list->copy, row);
 
 	/*
 	 * Another key may be only another spelling, and what lies inside a key's
 	 * only row may be its parent.
 	 */
-	bool		is_unsure = !match->is_equal && (!members->has_exact_keys || member->list->is_only_row);
+	bool		is_unsure = !is_own && (!members->has_exact_keys || member->list->is_only_row);
 
+	match->is_equal = is_own;
 	if (is_unsure)
 		member->list->may_have_moved = true;
 	else
@@ -281,6 +280,17 @@ forget_shape(const MlcRowColumns *columns, MlcRowObject *object, MlcLikeness lik
 			object->marks[i] |= MLC_MARK_UNREAD;
 		object->marks[i] &= MLC_MARK_COMPARED | MLC_MARK_UNREAD;
 	}
+}
+
+/* An object outside any list whose id leads back to its key is that row, however much it differs. */
+static bool
+stands_for_key(const MlcMembers *members, const ListMember *member, Jsonb *row)
+{
+	if (member->part->in_list || member->part->in_member)
+		return false;
+
+	/* Every row has a key without columns. */
+	return members->template->ncolumns > 0 && is_row_of_key(members, member->list->copy, row);
 }
 
 /* Whether the member has a row counts as a match of its primary key. */
@@ -302,6 +312,8 @@ compare_member(const MlcMembers *members, const ListMember *member, const MlcRow
 	if (row)
 	{
 		object = mlc_object_compare_member(columns, member->part, member->fields, row, &likeness);
+		if (likeness == MLC_LIKENESS_NONE && stands_for_key(members, member, row))
+			likeness = MLC_LIKENESS_SOME;
 		if (likeness == MLC_LIKENESS_NONE || member->part->in_list_member)
 			forget_shape(columns, &object, likeness);
 		if (votes)
