@@ -348,6 +348,8 @@ $t->sql('ALTER TABLE trailer DROP CONSTRAINT trailer_pkey');
 like($t->messages("SELECT mlcache.audit('trailer')"), qr/older rule are not compared\nHINT: +Index .* 0 cached keys/s, 'without an index, it says that it leaves them out');
 $t->sql('CREATE INDEX ON trailer (id)');
 like($t->messages("SELECT mlcache.audit('trailer')"), qr/: 20 cached keys/, '...which need not be unique');
+$t->apply("SELECT mlcache.attach_query('car:{n}', 'SELECT model FROM plate WHERE id = {n}', 'delete')");
+like($t->messages("SELECT mlcache.audit('plate')"), qr/\A(?!.*older rule).*cached keys compared/s, 'a query leaves its keys to the older rule, and asks for no index');
 unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/Model \d/, 'no value is logged');
 $t->stop;
 

@@ -19,6 +19,7 @@
 #include "base/compat.h"
 #include "base/list.h"
 #include "base/wal.h"
+#include "catalog/pg_class.h"
 #include "commit/xact.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
@@ -270,6 +271,7 @@ static void
 divide_keys(VerbatimAudit *self, List *older)
 {
 	MlcWalk    *walk = self->walk;
+	char		kind = get_rel_relkind(walk->rule->relid);
 	ErrorContextCallback *context = error_context_stack;
 
 	foreach_ptr(MlcRule, other, older)
@@ -284,10 +286,15 @@ divide_keys(VerbatimAudit *self, List *older)
 	walk->older = older;
 	self->comparison.sharing = NIL;
 
+	/* The view of a query has no fields to compare. */
+	if (kind == RELKIND_VIEW)
+		return;
+
 	/* The audit's context lists keys, which must not reach the log. */
 	error_context_stack = NULL;
 	ereport(NOTICE,
 			(errmsg("keys that '%s' shares with an older rule are not compared", walk->rule->key),
+			 kind == RELKIND_FOREIGN_TABLE ? 0 :
 			 errhint("Index the template's columns in \"%s\".", get_rel_name(walk->rule->relid))));
 	error_context_stack = context;
 }
