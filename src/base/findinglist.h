@@ -95,8 +95,8 @@ MLC_FINDING(DRIFT, "document drifted", DOCUMENTS, WARNING, NO_ALERT, 0,
 			"An object in a [document's query](migrations.md#documents-after-a-migration) was renamed. Reads "
 			"use the renamed object, and stay up to date.")
 MLC_FINDING(BROKEN, "document broken", DOCUMENTS, WARNING, NO_ALERT, 0,
-			"An object in its query was dropped, or a new type does not fit. Loads fail with "
-			"SQLSTATE `55000`, and writes may purge it.")
+			"An object in a document's query was dropped, or a new type does not fit. Reads fail with "
+			"SQLSTATE `55000`.")
 MLC_FINDING(DROPPED, "query dropped", RULES, WARNING, NO_ALERT, 0,
 			"[A migration](migrations.md#what-ddl-does) has dropped the view of a query with the action "
 			"`delete`.")

@@ -536,7 +536,7 @@ mlc_document_unfollow(const MlcRule *rule)
 		for (int i = 0; i < source->template->ncolumns; i++)
 			fits &= get_attnum(source->relid, source->template->columns[i]) != InvalidAttrNumber;
 
-		/* Our reads stop caching such a document, but programs may go on. */
+		/* Our reads stop caching such a document, but an application goes on. */
 		if (!fits && rule->template->verbatim)
 			(void) mlc_spi_run(psprintf(WIDEN_SOURCE, source->id));
 		else if (!fits)
@@ -556,13 +556,6 @@ mlc_document_unfollow(const MlcRule *rule)
 	/* The statement that took a column from these tables has locked them. */
 	if (unfit != NIL)
 		change_rules(unfit, "SELECT");
-
-	/* Unlike a widened source, a stopgap has no trigger and is eventual. */
-	for (int i = 0; i < list_length(unfit); i++)
-	{
-		if (get_rel_name(list_nth_oid(unfit, i)))
-			mlc_document_add_stopgap(rule, list_nth_oid(unfit, i));
-	}
 }
 
 void

@@ -394,7 +394,7 @@ mlc_rebind_xact_event(bool committing)
 					 written->last_query ?
 					 errmsg("document '%s' cannot be read until its query fits the schema: %s", rule->key, written->drift) :
 					 errmsg("document '%s' keeps its former meaning: %s", rule->key, written->drift),
-					 written->last_query && rule->template->verbatim ? errdetail(MLC_ENDED_BROKEN) : 0,
+					 written->last_query && rule->template->verbatim ? errdetail(MLC_ENDED_BROKEN) : errdetail(MLC_ENDED_OWN_LOADS),
 					 errhint("If the schema is to stay so, give it a new query with mlcache.alter_query().")));
 	}
 }

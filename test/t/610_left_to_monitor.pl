@@ -254,21 +254,6 @@ for ('ALTER TABLE %s ENABLE ROW LEVEL SECURITY', 'ALTER TABLE %s SET UNLOGGED', 
 $job->run("$without_author; ALTER TABLE author ENABLE ROW LEVEL SECURITY");
 $t->is_soon(q{SELECT mlcache.get('blurb:2'), (mlcache.last_read()).source ~ '^L[12]'}, 'two|t', 'the document is cached again');
 
-# ---------- a broken document, which a program may go on loading ----------
-
-my $triggers = "SELECT count(*) FROM pg_trigger WHERE tgrelid = 'loan'::regclass";
-my $lend = 'INSERT INTO loan (id) VALUES (1)';
-
-$t->sql(<<'SQL');
-CREATE TABLE loan (id int, copy int);
-SELECT mlcache.attach_query('book:{n}', 'SELECT id FROM loan WHERE copy = {n}', consistency => 'strong');
-ALTER TABLE loan DROP copy;
-SQL
-is(survivors($lend), '', 'a change whose keys cannot be found invalidates all');
-is($t->sql($triggers), 0, '...without a trigger');
-$t->sql('ALTER TABLE loan ADD copy int DEFAULT 1');
-is(survivors($lend) . $t->sql($triggers), 'book:21', '...until the query fits again');
-
 $t->stop;
 
 done_testing();

@@ -69,8 +69,8 @@ check_drift(List **findings, const MlcRule *rule)
 		return false;
 	mlc_finding_add(findings, written->last_query ? MLC_FINDING_BROKEN : MLC_FINDING_DRIFT, rule->key,
 					psprintf(written->last_query && rule->template->verbatim ? "Its query must be made to fit the schema: %s. " MLC_ENDED_BROKEN :
-							 written->last_query ? "Reads fail until its query fits the schema: %s." :
-							 "It is up to date, but not what its query would give: %s.", written->drift),
+							 written->last_query ? "Reads fail until its query fits the schema: %s. " MLC_ENDED_OWN_LOADS :
+							 "It is up to date, but not what its query would give: %s. " MLC_ENDED_OWN_LOADS, written->drift),
 					psprintf("Give it the query that it should have: SELECT mlcache.alter_query(%s, query => '...'); or %s",
 							 quote_literal_cstr(rule->key), mlc_hint_detach_if_unused(rule)));
 	return written->last_query != NULL;
