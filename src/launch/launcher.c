@@ -115,7 +115,8 @@ tend_heat(void)
 void
 mlc_standby_main(Datum arg)
 {
-	BackgroundWorkerUnblockSignals();
+	/* PostgreSQL's default handler exits within the signal, which can hang. */
+	mlc_process_handle_signals();
 	if (!MLC_FAULT_SKIP("standby-slots"))
 		mlc_slot_drop_left_behind();
 }
