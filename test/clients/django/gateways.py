@@ -10,7 +10,7 @@ from mlctest import main
 Case.session = sql = start("gateways", 'ROOT_URLCONF = "__main__"')
 
 if True:    # models can be imported only now
-    from asgiref.sync import sync_to_async
+    from asgiref.sync import async_to_sync, sync_to_async
     from blog.models import Draft
     from django.conf import settings
     from django.contrib.auth.models import User
@@ -286,6 +286,40 @@ class Gateways(Case):
             response = Client().get(url, HTTP_X_TENANT="a")
             self.assert_kept(response, "^own$")
             self.assertIn("x-tenant", response["Vary"].lower())
+
+    def test_own_keys_share_no_answer_to_a_member_after_a_stranger_was_turned_away(self):
+        own = {**SHARED, "Surrogate-Key": "own"}
+
+        def blocking(request):
+            if "Authorization" not in request.headers and request.user.is_anonymous:
+                return HttpResponse(status=302)
+            return HttpResponse(Product.objects.count(), status=int(request.GET["status"]))
+
+        async def awaiting(request):
+            return await sync_to_async(blocking)(request)
+
+        views = [cache_view(vary=())(blocking), async_to_sync(cache_view(vary=())(awaiting))]
+        member = Client()
+        member.force_login(User.objects.create(username="member"))
+        for view, status in itertools.product(views, (302, 404, 200)):
+            url = f"{url_of(sending(own, view))}?status={status}"
+            self.assert_kept(Client().get(url), "^own$")
+            for response in member.get(url), Client().get(url, HTTP_AUTHORIZATION="Bearer a"):
+                self.assertEqual(response.status_code, status)
+                self.assert_private(response)
+            self.assert_kept(Client().get(url), "^own$")
+
+    def test_own_keys_keep_a_public_page_of_an_object_that_vary_reads(self):
+        view = cache_view(vary=lambda request: request.shop.name)(lambda request: HttpResponse(
+            [request.shop.name, Draft.objects.count()], headers={**SHARED, "Surrogate-Key": "own"}))
+
+        def with_shop(request):
+            request.shop = Product(id=1, name="acme")
+            return view(request)
+
+        url = url_of(with_shop)
+        for _ in range(2):
+            self.assert_kept(Client().get(url), "^own$")
 
     def test_a_private_page_has_no_other_lifetime(self):
         url = url_of(answering(200, LIFETIMES, vary=lambda: "tenant"))
