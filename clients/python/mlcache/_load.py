@@ -61,6 +61,8 @@ class Request:
     """The functions that have given its vary and scope."""
     private: str = ""
     """Stands for the objects whose identity its name holds."""
+    is_paused: Callable[[], bool] = lambda: False
+    """Whether a new caller would no longer ask for it.  Those who wait for it then stop."""
     spelled_scope: str = ""
 
     def __post_init__(self) -> None:

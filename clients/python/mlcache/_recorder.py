@@ -197,7 +197,7 @@ class Recorder:
                 raise
             if (load := found[0]).outcome != "busy":
                 return load
-            if (waiting.pause and self.refusals.is_failing(request.label)
+            if (waiting.pause and self._is_wait_in_vain(request)
                     or not waiting.goes_on(load.busy_for)):
                 self.gateway.monitor.count_recorded(load.key, "busy")
                 return load
@@ -298,12 +298,14 @@ class Recorder:
         return is_drawn(self.gateway.options)
 
     async def _find(self, load: Load, standby: bool, nested: bool, wait: bool) -> None:
-        label = load.request.label
         may_fill = not standby and self._admits(load)
         await self.entries.find(load, may_fill, not nested,
-                                lambda: wait and not self.refusals.is_failing(label))
+                                lambda: wait and not self._is_wait_in_vain(load.request))
         if standby and load.outcome == "not_stored":
             load.outcome = "standby"
+
+    def _is_wait_in_vain(self, request: Request) -> bool:
+        return self.refusals.is_failing(request.label) or request.is_paused()
 
     def _admits(self, load: Load) -> bool:
         request = load.request

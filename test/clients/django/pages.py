@@ -10,11 +10,12 @@ import os
 import pickle
 import types
 import warnings
+from concurrent.futures import ThreadPoolExecutor
 
 from asgiref.local import Local
 from asgiref.sync import async_to_sync, sync_to_async
-from common import Case, start
-from mlctest import main, until
+from common import REDIS, Case, start
+from mlctest import PATIENCE, main, until
 
 Case.session = sql = start("pages", """
 MLCACHE["WATCH"] = ["auth"]
@@ -316,6 +317,37 @@ class Keys(Case):
             self.settles(lambda: [
                 self.page(cache_view(vary=())(make(Product.objects.filter(name=name))))
                 for name in ("shoe", "boot")], ["1", "0"])
+
+    def test_waiters_wait_for_no_second_load_of_a_page_that_is_no_longer_tried(self):
+        def asks():
+            return REDIS.info("commandstats")["cmdstat_fcall"]["calls"]
+
+        def blocking(_):
+            made.append(Product.objects.count())
+            if len(made) == 1:
+                until(lambda: len(arrived) >= 3)
+                before = asks()
+                until(lambda: asks() > before + 20)
+            else:
+                until(lambda: len(made) == 3, "the other waiter", PATIENCE / 2)
+            return HttpResponse(status=404)
+
+        async def awaiting(request):
+            return await sync_to_async(blocking)(request)
+
+        def get(view):
+            arrived.append(view)
+            try:
+                return view(RequestFactory().get("/gone")).status_code
+            finally:
+                connection.close()
+
+        for view in cache_view(vary=())(blocking), async_to_sync(cache_view(vary=())(awaiting)):
+            made, arrived = [], []
+            with ThreadPoolExecutor(3) as pool:
+                first = pool.submit(get, view)
+                until(lambda: made)
+                self.assertEqual([*pool.map(get, [view, view]), first.result()], [404] * 3)
 
     def test_a_manager_that_filters_by_a_thread_local(self):
         view = cache_view()(showing(lambda _: ChosenProduct.objects.count()))
