@@ -358,7 +358,9 @@ class Cache {
    */
   async #offer(key, words) {
     const merger = this.#merger ??= new (require('./merge').Merger)(this.#redis);
-    const { server, link } = await merger.inOrder(key, () => this.#findLink(merger, key));
+    const search = () => this.#findLink(merger, key);
+    // While Redis is away one call tries it, and the others must not wait for that.
+    const { server, link } = await (this.#gateway.isAway ? search() : merger.inOrder(key, search));
     if (!link) return false;
     try {
       const { reply, cause } = await merger.send(link, key, server.namespace, words);

@@ -49,8 +49,13 @@ async def merge(reader: Reader, key: str,
 
 async def _offer(reader: Reader, key: str, words: list[str]) -> bool:
     """Returns False only where it is certain that Redis has not taken the change."""
-    # On connections of their own, a later change could overtake an earlier one and lose to it.
-    outcome = await reader.io.in_order(_offer_all, (reader, key), words)
+    "".join(words).encode()     # a lone surrogate fails here, and not amid the changes of others
+    if reader.gateway.away_until:
+        # One call tries Redis, and the others must not wait for that.
+        outcome, = await _offer_all((reader, key), [words])
+    else:
+        # On connections of their own, a later change could overtake an earlier one and lose to it.
+        outcome = await reader.io.in_order(_offer_all, (reader, key), words)
     if isinstance(outcome, Exception):
         raise outcome
     return bool(outcome)

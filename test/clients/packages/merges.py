@@ -86,6 +86,26 @@ class OnOneRedis(Anywhere):
             self.assertEqual(re.findall(r"step-\d+", b"".join(WIRE.commands).decode()), names)
         self.assertEqual(self.stored("name, views"), "step-299 897")
 
+    def test_a_text_that_cannot_be_encoded_costs_only_its_call(self):
+        self.open()
+        changes = [{"views": 1, "name": "\ud83d" if n == 10 else "x"} for n in range(20)]
+        takers = self.cache.merge_unawaited(self.key, changes)
+        self.assertEqual(takers[:10] + takers[11:], ["redis"] * 19)
+        self.assertEqual(self.stored(), str(20 - takers.count("error")))    # Node replaces it
+
+    def test_nobody_waits_for_the_call_that_tries_redis_again(self):
+        if self.client == "blocking":
+            self.skipTest("its calls do not overlap")
+        self.open(retry_after=1)
+
+        def second_goes_to_postgres():
+            with WIRE.cut():
+                self.cache.version()        # meanwhile the client sees its connection end
+                self.assertEqual(self.add(1), "postgres")
+            time.sleep(1.1)     # retry_after
+            return self.cache.merge_unawaited(self.key, [{"views": 1}] * 2) == ["redis", "postgres"]
+        until(second_goes_to_postgres)
+
     def test_what_redis_does_not_take_goes_through_sql(self):
         self.open(user=self.allow())
         self.assertEqual(self.cache.merge(self.key, {"views": 1, "name": None}), "postgres")
