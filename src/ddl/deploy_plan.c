@@ -33,6 +33,7 @@ new_step(MlcDeployChange change, MlcFileEntry *entry)
 
 	step->change = change;
 	step->entry = entry;
+	step->group = entry->pattern;
 	return step;
 }
 
@@ -205,21 +206,12 @@ is_in_the_way(const MlcDeployStep *step, const MlcDeployStep *first)
 		changes_whether(step, MLC_ENTRY_ON_UNREACHABLE, "degrade");
 }
 
-/* A rule that makes way for an entry is committed with that one. */
-static const char *
-pattern_of(const MlcDeployStep *step)
-{
-	if (step->next_merging)
-		return step->next_merging->pattern;
-	return step->successor ? step->successor->pattern : step->entry->pattern;
-}
-
 static int
 compare_patterns(const ListCell *a, const ListCell *b)
 {
 	const MlcDeployStep *left = lfirst(a);
 	const MlcDeployStep *right = lfirst(b);
-	int			order = strcmp(pattern_of(left), pattern_of(right));
+	int			order = strcmp(left->group, right->group);
 
 	if (order != 0)
 		return order;
@@ -384,6 +376,40 @@ pair_merging_rules(List *listed, List *unlisted)
 	}
 }
 
+static void
+join_groups(List *steps, const char *from, const char *to)
+{
+	foreach_ptr(MlcDeployStep, step, steps)
+	{
+		if (strcmp(step->group, from) == 0)
+			step->group = to;
+	}
+}
+
+/*
+ * A rule that makes way for an entry is committed with that one.  If its table gets merge rules under
+ * a new key, all steps of both keys go together, since another entry may need the old key.
+ */
+static void
+assign_groups(List *steps)
+{
+	foreach_ptr(MlcDeployStep, step, steps)
+	{
+		if (step->successor)
+			step->group = step->successor->pattern;
+	}
+	foreach_ptr(MlcDeployStep, going, steps)
+	{
+		if (going->next_merging == NULL)
+			continue;
+		foreach_ptr(MlcDeployStep, step, steps)
+		{
+			if (step->entry == going->next_merging)
+				join_groups(steps, going->group, step->group);
+		}
+	}
+}
+
 /* Rules that the file lacks come first, since detaching frees their templates. */
 List *
 mlc_deploy_plan(Jsonb *file, bool prune, bool moves_keys)
@@ -407,6 +433,7 @@ mlc_deploy_plan(Jsonb *file, bool prune, bool moves_keys)
 	pair_merging_rules(listed, unlisted);
 	steps = list_concat(list_concat(unlisted, renewed), listed);
 	check_steps(steps, moves_keys);
+	assign_groups(steps);
 	return steps;
 }
 
@@ -434,9 +461,9 @@ mlc_deploy_groups(List *steps)
 	{
 		if (!mlc_deploy_step_changes(step) && !step->has_former_names)
 			continue;
-		if (pattern == NULL || strcmp(pattern, pattern_of(step)) != 0)
+		if (pattern == NULL || strcmp(pattern, step->group) != 0)
 			groups = lappend(groups, NIL);
-		pattern = pattern_of(step);
+		pattern = step->group;
 		llast(groups) = lappend(llast(groups), step);
 	}
 	list_sort(groups, compare_groups);

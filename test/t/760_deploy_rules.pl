@@ -428,6 +428,16 @@ like($t->messages($_->[0]), qr/HINT:.*(one|the same) transaction/, "the hint kee
   [ "SELECT mlcache.attach('c', 'v2:m:{id}')", 'a second attach' ],
   [ 'BEGIN; ALTER TABLE c RENAME TO c_before; ROLLBACK', 'a swap' ];
 
+$app->run('CREATE TABLE heir (id int PRIMARY KEY, n int)');
+for ([ 'v2:m:{id}', 'old:{id}', 'a merging key passes to an earlier entry' ], [ 'old:{id}', 'v2:m:{id}', 'two merging tables swap their keys' ])
+{
+	my ($of_heir, $of_c, $name) = @$_;
+	my $error = $app->error_of(deploy([ +{ %$merging, relation => 'heir', key => $of_heir }, +{ %$merging, key => $of_c } ], 'prune'));
+
+	is($error . $t->sql("SELECT string_agg(key, ' ' ORDER BY relation::text) FROM mlcache.merge_rules"), "$of_c $of_heir", $name);
+}
+$app->run('DROP TABLE heir');
+
 # ---------- rules that the file never had ----------
 
 $app->run('CREATE TABLE e (slug int, slug2 int)');
