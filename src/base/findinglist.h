@@ -271,7 +271,7 @@ MLC_FINDING(CHANGES_REJECTED, "changes rejected", WRITE_BACK, WARNING, ALERT, 0,
 MLC_FINDING(MANY_CONFLICTS, "many conflicts", WRITE_BACK, WARNING, NO_ALERT, 0,
 			"`mlcache.conflicts` has 10,000 rows or more.")
 MLC_FINDING(SITES_NOT_COMPARED, "sites not compared", SITES, WARNING, ALERT, 4,
-			"A shared table was altered, and [its audit](sites.md#the-audit-after-a-migration) could not "
+			"A table was shared or altered, and [its audit](sites.md#the-audit-after-a-migration) could not "
 			"compare it with another site.")
 MLC_FINDING(NO_WORKER_FOR_SITE_AUDIT, "no worker for the audit of sites", RELAY, WARNING, ALERT, 60,
 			"Raise `max_worker_processes`.")

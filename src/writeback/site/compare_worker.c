@@ -338,13 +338,13 @@ follow_migrations(bool auditing)
 	SPITupleTable *found;
 
 	mlc_rewrite_report();
-	found = mlc_site_query("SELECT format('%s at %s', relation, site), problem, format('Run the migration at all sites, or mend the cause."
+	found = mlc_site_query("SELECT format('%s at %s', relation, site), problem, format('Migrate and attach it at all sites, or mend the cause."
 						   " Then: SELECT * FROM mlcache.site_audit(%L);', relation) FROM mlcache.site_audits"
 						   " WHERE differing = 0 AND problem <> $1 AND relation IN (SELECT relation FROM mlcache.site_unverified)",
 						   "t", auditing ? UNFINISHED : "");
 	for (uint64 i = 0; i < found->numvals; i++)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SITES_NOT_COMPARED, mlc_site_text(found, i, 0),
-								  psprintf("The table was altered, and the audit could not compare it with that site. %s",
+								  psprintf("The table was altered or newly shared, and the audit could not compare it with that site. %s",
 										   mlc_site_text(found, i, 1)), mlc_site_text(found, i, 2));
 	return DatumGetBool(mlc_site_field(mlc_site_query("SELECT mlcache.site_follow_migrations()", ""), 0, 0));
 }
