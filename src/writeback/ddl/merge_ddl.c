@@ -33,6 +33,7 @@
 #include "writeback/ddl/declare.h"
 #include "writeback/ddl/merge_ddl.h"
 #include "writeback/site/definition.h"
+#include "writeback/site/state.h"
 
 /* A merging column before the statement, which may outlast the transaction. */
 typedef struct NotedColumn
@@ -42,6 +43,7 @@ typedef struct NotedColumn
 	AttrNumber	attnum;
 	Oid			type;
 	char	   *name;
+	MlcMergeHow how;
 	bool		is_replaced;	/* see replaced_name() */
 } NotedColumn;
 
@@ -82,6 +84,7 @@ note_columns(void)
 			noted->attnum = table->columns[i].attnum;
 			noted->type = table->columns[i].type;
 			noted->name = pstrdup(table->columns[i].name);
+			noted->how = table->columns[i].how;
 			noted->is_replaced = replaced_name(table, &table->columns[i]) != NULL;
 			columns = lappend(columns, noted);
 		}
@@ -113,14 +116,29 @@ require_fit(void *column)
 	mlc_value_require_fit(column);
 }
 
-static void
-warn_no_rule(Oid relid, const char *name)
+/* Sites treat a column without a merge rule as under "last". */
+static bool
+combines_writes(const NotedColumn *noted)
 {
+	return noted->how != MLC_MERGE_LAST;
+}
+
+static void
+warn_no_rule(const NotedColumn *noted, const char *name)
+{
+	const char *loss = "";
+	const char *remedy = "";
+
+	if (combines_writes(noted) && mlc_site_exists())
+	{
+		loss = " A copy of the column, even one kept by a trigger, has lost changes that sites made at the same time.";
+		remedy = " While the old column exists, pause writes, let the sites catch up, and copy it once more at one site. ALTER COLUMN TYPE needs no copy.";
+	}
 	ereport(WARNING,
 			(errcode(ERRCODE_WARNING),
-			 errmsg("the name \"%s\" in table \"%s\" no longer has a merge rule", name, get_rel_name(relid)),
-			 errdetail("A merge rule stays with its column, and does not pass to another that takes the name."),
-			 errhint("If a column of that name is to merge, detach the table and attach it again in one transaction.")));
+			 errmsg("the name \"%s\" in table \"%s\" no longer has a merge rule", name, get_rel_name(noted->relid)),
+			 errdetail("A merge rule stays with its column, and does not pass to another that takes the name.%s", loss),
+			 errhint("If a column of that name is to merge, detach the table and attach it again in one transaction.%s", remedy)));
 }
 
 /* The column was dropped or renamed. */
@@ -131,9 +149,10 @@ note_freed_name(const NotedColumn *noted, bool is_dropped)
 
 	if (rule == NULL)
 		return;
-	mlc_definition_note_freed_name(rule, noted->name);
+	if (combines_writes(noted))
+		mlc_definition_note_freed_name(rule, noted->name);
 	if (is_dropped)
-		warn_no_rule(noted->relid, noted->name);
+		warn_no_rule(noted, noted->name);
 }
 
 static void
@@ -155,7 +174,7 @@ follow_column(const NotedColumn *noted)
 	table = mlc_merge_table_of_rule(noted->rule);
 	column = table && name ? mlc_merge_column(table, name) : NULL;
 	if (column && !noted->is_replaced && replaced_name(table, column))
-		warn_no_rule(noted->relid, replaced_name(table, column));
+		warn_no_rule(noted, replaced_name(table, column));
 	if (column == NULL)
 		mlc_declare_forget(noted->rule, noted->relid, noted->name);
 	else if (column->type != noted->type)
