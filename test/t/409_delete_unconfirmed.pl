@@ -206,7 +206,24 @@ $t->put(@logins, 'talk:1');
 like($t->messages("ALTER SERVER redis OPTIONS (SET url '$url?db=1')"), $held, 'a new url is checked');
 $t->wait_for('the first purge', sub { $t->present('talk:1') eq '' });
 is(logins(), $all, '...and keeps its logins');
-is($t->messages("ALTER SERVER redis OPTIONS (SET url '$url')") . findings(), 0, 'the right url ends the hold');
+
+# With their rows, the keys would pass another check.
+my $rows = 'INSERT INTO session SELECT generate_series(101, 105)';
+my $mapping = 'CREATE USER MAPPING FOR PUBLIC SERVER redis';
+my $holds = "SELECT 'holds: ' || count(*) FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule WHERE r.key = 'session:{id}'";
+my $needs_login = "ALTER SERVER redis OPTIONS (SET url '$url?db=3');";
+my $wrong_login = "$mapping OPTIONS (username 'nobody', password 'wrong');";
+my $right_login = 'ALTER USER MAPPING FOR PUBLIC SERVER redis OPTIONS (DROP username, DROP password);';
+
+sub holds_after { return $t->sql("BEGIN; SET LOCAL client_min_messages = error; $_[0] $holds; ROLLBACK") }
+
+is(holds_after("$rows; $mapping;"), 'holds: 1', 'a new login ends no hold that the keys have caused');
+is(holds_after("$wrong_login $needs_login $right_login"), 'holds: 1', '...also after a url that could not be checked');
+is(holds_after("ALTER SERVER redis OPTIONS (SET url '$url'); $wrong_login $needs_login $right_login"),
+	'holds: 0', '...but one for a check that has failed');
+like($t->messages("ALTER SERVER redis OPTIONS (SET url '$url')"), qr/WARNING:  .*now counts as confirmed.*5 have none/s,
+	'a url that passes the check warns');
+is(findings(), 0, '...that it ends the hold');
 $t->wait_for('the state to go', sub { !has_state() });
 is($t->present(@logins), $all, '...and they stay when that Redis is left');
 

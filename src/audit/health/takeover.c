@@ -61,6 +61,9 @@
 /* The reason of a hold that ends with the rule's others. */
 #define PASSED "The check has passed here, but not on another server, which a purge would reach too."
 
+/* Matches the reasons that judge() finds in the keys themselves.  It also fits those of older releases. */
+#define OF_THE_KEYS "^Of [0-9]+ |has too many keys"
+
 /* What a sample says of one rule on one server. */
 typedef struct TakeoverSample
 {
@@ -632,10 +635,35 @@ carry_over(const MlcMeetings *before, const MlcServer *server)
 	return ids;
 }
 
+/* The reason of the rule's hold on this server, if a sample of its keys has given it.  Else NULL. */
+static char *
+sampled_reason(const MlcRule *rule, const char *server)
+{
+	List	   *rows;
+
+	if (!mlc_unconfirmed_on(rule->id, server))
+		return NULL;
+	rows = mlc_spi_run(psprintf("SELECT reason FROM mlcache.held_rule WHERE rule = %d AND server = %s AND reason ~ '" OF_THE_KEYS "'",
+								rule->id, mlc_spi_text(server)));
+	return rows != NIL ? ((char **) linitial(rows))[0] : NULL;
+}
+
+/* The new Redis may be a copy of the last, in which cached rows have come to outnumber the logins. */
+static void
+warn_of_dropped_hold(const MlcRule *rule, const char *server, const char *reason)
+{
+	ereport(WARNING,
+			(errcode(ERRCODE_WARNING),
+			 errmsg("cache rule '%s' now counts as confirmed on server \"%s\"", rule->key, server),
+			 errdetail("It has passed the check at this url, so any purge deletes all keys that match, also that of detach. The earlier check said: %s", reason),
+			 errhint("If this Redis has the same keys, see with mlcache.preview() what the template takes.")));
+}
+
 /*
  * The error of a sample is not shown, since it may come from another role's rows.  A server
- * that wants a password can be sampled only when it gets its user mapping.  Returns the
- * rules that are new to the server, if it has answered.
+ * that wants a password can be sampled only when it gets its user mapping.  But a new login
+ * leads to the same keys, so it ends no hold that they have caused.  Returns the rules that
+ * are new to the server, if it has answered.
  */
 static List *
 meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
@@ -649,6 +677,7 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 	{
 		bool		is_known = bms_is_member(rule->id, known);
 		TakeoverSample *sample;
+		char	   *earlier;
 
 		if (!mlc_rule_names(rule->servers, rule->nservers, server->name))
 			continue;
@@ -662,6 +691,9 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 			continue;
 		if (is_known && !(has_new_login && mlc_unconfirmed_on(rule->id, server->name)))
 			continue;
+		earlier = sampled_reason(rule, server->name);
+		if (is_known && earlier)
+			continue;
 		sample = sample_stored(rule, server->serverid, outage);
 		if (sample->error && ERRCODE_TO_CATEGORY(sample->error->sqlerrcode) == ERRCODE_CONNECTION_EXCEPTION)
 			outage = sample->error;
@@ -673,6 +705,12 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 			hold(rule, sample);
 		else if (sample->error == NULL)
 			report(WARNING, sample);
+
+		/* If the keys could not be judged, their earlier hold stays. */
+		if (earlier && sample->message == NULL)
+			warn_of_dropped_hold(rule, server->name, earlier);
+		else if (earlier && !sample->lacks_rows)
+			mlc_unconfirmed_set(rule->id, server->name, earlier);
 	}
 	return outage ? NIL : met;
 }
