@@ -24,7 +24,6 @@
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "storage/proc.h"
-#include "utils/wait_event.h"
 
 static struct sigaction on_sigusr1;
 static volatile sig_atomic_t is_deferred = false;
@@ -89,17 +88,4 @@ mlc_conflict_resume(void)
 	if (is_deferred)
 		(void) raise(SIGUSR1);
 	is_deferred = false;
-}
-
-bool
-mlc_conflict_replay_waits(void)
-{
-	for (int i = MaxBackends; i < MaxBackends + NUM_AUXILIARY_PROCS; i++)
-	{
-		const volatile PGPROC *proc = &ProcGlobal->allProcs[i];
-
-		if (proc->pid != 0 && proc->wait_event_info == WAIT_EVENT_RECOVERY_CONFLICT_SNAPSHOT)
-			return true;
-	}
-	return false;
 }

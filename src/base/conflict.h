@@ -22,7 +22,4 @@ extern bool mlc_conflict_is_deferred(void);
 /* Lets the next CHECK_FOR_INTERRUPTS() see a deferred conflict.  Never throws. */
 extern void mlc_conflict_resume(void);
 
-/* Does replay wait for transactions with old snapshots?  PostgreSQL does not tell for which. */
-extern bool mlc_conflict_replay_waits(void);
-
 #endif							/* MLC_BASE_CONFLICT_H */

@@ -12,8 +12,8 @@
  * in hand it learns the primary's end of WAL, and loads once it has replayed that
  * far.  This covers every commit before the lease, and any later one ends the lease.
  *
- * Replay may in turn wait for our statement's snapshot, and then the whole standby falls
- * behind.  So a read gives up when replay waits for any snapshot.
+ * Without hot_standby_feedback, replay may in turn wait for our snapshot.  PostgreSQL does not
+ * tell for whose it waits, so the read waits until its deadline all the same.
  *
  * Locks: none.  Must not: throw for trouble with Redis.
  *
@@ -24,7 +24,6 @@
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
 #include "base/clock.h"
-#include "base/conflict.h"
 #include "base/fault.h"
 #include "base/process.h"
 #include "near/standby.h"
@@ -110,7 +109,7 @@ await_replay(MlcVersion position, int64 deadline)
 		replayed.lsn = GetXLogReplayRecPtr(&replayed.tli);
 		if (replayed.tli == position.tli && replayed.lsn >= position.lsn)
 			break;
-		if (mlc_clock_ms() >= deadline || !RecoveryInProgress() || mlc_conflict_replay_waits())
+		if (mlc_clock_ms() >= deadline || !RecoveryInProgress())
 			return false;
 		mlc_process_nap(1);
 	}
@@ -199,8 +198,6 @@ mlc_standby_ask(MlcRead *reads, int n, const char *token, const MlcBound *bound,
 			hopeful = fill(missing, token, rules_seen);
 		else if (wait_for_lag(missing, Min(start + MAX_LAG, deadline)))
 			patience = 2 * (mlc_clock_ms() - start);
-		else
-			hopeful = !mlc_conflict_replay_waits();
 		foreach(lc, missing)
 		{
 			MlcRead    *read = lfirst(lc);

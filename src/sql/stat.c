@@ -44,6 +44,7 @@
 #include "redis/command.h"
 #include "redis/script.h"
 #include "redis/server.h"
+#include "replication/walreceiver.h"
 #include "rule/rule.h"
 #include "rule/subscription.h"
 #include "session/refusal.h"
@@ -585,6 +586,22 @@ check_relay(ReturnSetInfo *rsinfo)
 		   "Look into the server log; mlcache.relay_enabled must be on, and max_worker_processes leave room.");
 }
 
+/* Only advice, since the standby may never be asked for a strong key. */
+static void
+check_feedback(ReturnSetInfo *rsinfo)
+{
+	bool		has_strong = false;
+
+	if (!RecoveryInProgress() || hot_standby_feedback)
+		return;
+	foreach_ptr(MlcRule, rule, mlc_rule_all())
+		has_strong |= rule->consistency == MLC_STRONG;
+	if (has_strong)
+		report(rsinfo, "hot_standby_feedback", true,
+			   "It is off, so a read of a strong key can hold up replay here, and fail. To prevent that, set hot_standby_feedback = on.",
+			   NULL);
+}
+
 /* An unwatched table costs only hits, so the setup is in order all the same. */
 static void
 check_subscribed(ReturnSetInfo *rsinfo)
@@ -636,6 +653,7 @@ mlc_check_setup(PG_FUNCTION_ARGS)
 	check_slots(rsinfo);
 	check_workers(rsinfo);
 	check_plugin(rsinfo);
+	check_feedback(rsinfo);
 
 	servers = mlc_server_all();
 	if (servers == NIL)

@@ -95,26 +95,33 @@ in_l1('a:1');
 is(n('a:1'), 3, 'but holds what the primary has loaded');
 $s->ask('RESET mlcache.standby_wait; SELECT pg_wal_replay_resume()');
 
-# Replay is going to remove a row that the snapshot of the reader still sees.
+# Replay is going to remove a row that the snapshot of a report still sees.
 {
-	my $reader = MlcSession->new($there);
+	my $report = MlcSession->new($there);
 	my $feedback = 'SELECT count(xmin) FROM pg_replication_slots WHERE slot_type = $$physical$$';
+	my $advice = "SELECT ok FROM mlcache.check_setup() WHERE item = 'hot_standby_feedback'";
 
+	is($there->sql($advice), '', 'check_setup() is silent about feedback that is on');
 	$s->ask('ALTER SYSTEM SET hot_standby_feedback = off; ALTER SYSTEM SET max_standby_streaming_delay = -1;'
 		  . 'SELECT pg_reload_conf()');
 	$t->wait_for('the feedback to end', sub { $t->sql($feedback) == 0 });
-	$reader->ask('BEGIN; DECLARE old CURSOR FOR SELECT');
+	is($there->sql($advice), 't', '...and names it as advice when it is off');
+	$report->ask('BEGIN; DECLARE old CURSOR FOR SELECT');
 	$t->sql('DELETE FROM fence');
 	$t->wait_for('replay to wait', sub {
 		$t->sql('VACUUM (TRUNCATE off) fence');
 		$there->sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'RecoveryConflictSnapshot'");
 	});
-	like($reader->ask("SET LOCAL statement_timeout = '1min'; SELECT mlcache.get('a:302')"),
-		qr/this is a standby.*hot_standby_feedback = on/s, 'a read does not wait for replay that waits for it');
-	$reader->quit;
+	$s->ask("SET mlcache.standby_wait = '300ms'");
+	like(n('a:302'), qr/this is a standby.*hot_standby_feedback = on/s, 'so does a read that fails');
+	$s->ask("RESET mlcache.standby_wait; SET statement_timeout = '1500ms'");
+	ok($t->wait_for('a read that waits', sub { n('a:302') =~ /statement timeout/ }),
+		'a read waits for replay that waits for somebody else');
+	$s->ask('RESET statement_timeout');
+	$report->quit;
 	$s->ask('ALTER SYSTEM RESET hot_standby_feedback; ALTER SYSTEM RESET max_standby_streaming_delay; SELECT pg_reload_conf()');
 	$t->wait_for('the feedback', sub { $t->sql($feedback) == 1 });
-	is(n_patiently('a:302'), 'none', '...which then goes on');
+	is(n_patiently('a:302'), 'none', '...and is answered after that');
 }
 
 # ---------- eventual keys ----------
