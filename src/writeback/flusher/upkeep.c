@@ -105,7 +105,8 @@ look_at_conflicts(void)
 	static int64 due = 0;
 	const char *sql =
 	"SELECT mode() WITHIN GROUP (ORDER BY concat_ws('.', relation, quote_ident(column_name)))"
-	" FROM (SELECT relation, column_name FROM mlcache.merge_conflict ORDER BY id DESC LIMIT %d) c HAVING count(*) = %d";
+	" FROM (SELECT relation, column_name FROM mlcache.merge_conflict"
+	"  WHERE relation IN (SELECT oid FROM pg_class) ORDER BY id DESC LIMIT %d) c HAVING count(*) = %d";
 	List	   *rows;
 
 	if (mlc_clock_ms() < due)
