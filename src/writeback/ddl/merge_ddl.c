@@ -126,19 +126,13 @@ combines_writes(const NotedColumn *noted)
 static void
 warn_no_rule(const NotedColumn *noted, const char *name)
 {
-	const char *loss = "";
-	const char *remedy = "";
+	const char *loss = " A copy of the column, even one kept by a trigger, may lack changes that sites made at the same time.";
 
-	if (combines_writes(noted) && mlc_site_exists())
-	{
-		loss = " A copy of the column, even one kept by a trigger, has lost changes that sites made at the same time.";
-		remedy = " While the old column exists, pause writes, let the sites catch up, and copy it once more at one site. ALTER COLUMN TYPE needs no copy.";
-	}
 	ereport(WARNING,
 			(errcode(ERRCODE_WARNING),
 			 errmsg("the name \"%s\" in table \"%s\" no longer has a merge rule", name, get_rel_name(noted->relid)),
-			 errdetail("A merge rule stays with its column, and does not pass to another that takes the name.%s", loss),
-			 errhint("If a column of that name is to merge, detach the table and attach it again in one transaction.%s", remedy)));
+			 errdetail("A merge rule stays with its column, and does not pass to another that takes the name.%s", mlc_site_exists() ? loss : ""),
+			 errhint("If a column of that name is to merge, detach the table and attach it again in one transaction.")));
 }
 
 /* The column was dropped or renamed. */

@@ -304,17 +304,17 @@ def test_a_column_that_replaces_a_counter_is_reported() -> None:
             site(f"SELECT mlcache.detach('{table}');" + attach(table, n="sum"))
             same(site(drifted, table), None)
         same(sum("no longer has a merge rule" in each for each in ams.connection.notices), 1)
-        same(sum("has lost changes" in each for each in ams.connection.notices), 1)
+        same(sum("may lack changes" in each for each in ams.connection.notices), 1)
 
 
-def test_a_column_that_replaces_one_under_last_loses_nothing() -> None:
+def test_a_column_that_replaces_one_under_last_has_not_drifted() -> None:
     share("titled", "n int, wide bigint", n="last", wide="last")
     del ams.connection.notices[:]
     for site in BOTH:
         site("ALTER TABLE titled DROP n; ALTER TABLE titled ADD n text")
         same(site("SELECT detail FROM mlcache.health() WHERE finding = 'rule drifted'"
                   " AND subject ~ 'titled'"), None)
-    same(sum("has lost changes" in each for each in ams.connection.notices), 0)
+    same(sum("may lack changes" in each for each in ams.connection.notices), 1)
 
 
 def test_the_audit_stops_where_a_migration_has_left_all_rows_different() -> None:
