@@ -3,6 +3,8 @@
  * refill/evictable.c
  *	  Measures the memory of the keys that a volatile-* policy can evict.
  *
+ * A sample would not do: one key among a million may hold half of the memory.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -13,7 +15,16 @@
 #include "redis/cursor.h"
 #include "refill/evictable.h"
 
-#define MOST_PAGES 50
+#define MOST_KEYS 1000000		/* changed rows wait to be loaded during a
+								 * scan */
+
+/* None of these counts as a use of the key. */
+typedef enum KeyQuestion
+{
+	ASK_TTL,
+	ASK_ROUGH_SIZE,				/* by a few of its elements */
+	ASK_SIZE
+} KeyQuestion;
 
 /* Returns false on a failure.  Otherwise advances the cursor, and lists the keys as StringInfos. */
 static bool
@@ -41,11 +52,11 @@ scan_page(MlcConn *conn, MlcCursor *cursor, List **keys)
 }
 
 /*
- * Sends a command of one or two words for each key, keeps the keys whose answer is a positive
+ * Sends a question for each key, keeps the keys whose answer is a positive
  * number, and returns the sum of those, or -1 if Redis does not tell.
  */
 static double
-ask_each(MlcConn *conn, const char *command, const char *subcommand, List **keys)
+ask_each(MlcConn *conn, KeyQuestion question, List **keys)
 {
 	MlcCommand	cmd;
 	ListCell   *lc;
@@ -59,10 +70,15 @@ ask_each(MlcConn *conn, const char *command, const char *subcommand, List **keys
 		StringInfo	key = lfirst(lc);
 
 		mlc_command_reset(&cmd);
-		mlc_command_add_cstr(&cmd, command);
-		if (subcommand)
-			mlc_command_add_cstr(&cmd, subcommand);
+		mlc_command_add_cstr(&cmd, question == ASK_TTL ? "PTTL" : "MEMORY");
+		if (question != ASK_TTL)
+			mlc_command_add_cstr(&cmd, "USAGE");
 		mlc_command_add(&cmd, key->data, key->len);
+		if (question == ASK_SIZE)
+		{
+			mlc_command_add_cstr(&cmd, "SAMPLES");
+			mlc_command_add_cstr(&cmd, "0");
+		}
 		mlc_command_append(&cmd, conn);
 	}
 	foreach(lc, *keys)
@@ -83,46 +99,71 @@ ask_each(MlcConn *conn, const char *command, const char *subcommand, List **keys
 	return is_refused ? -1 : sum;
 }
 
+int
+mlc_evictable_count(MlcConn *conn, List *keys)
+{
+	return ask_each(conn, ASK_TTL, &keys) < 0 ? -1 : list_length(keys);
+}
+
+/* The size of the keys with a ttl on the next page, or -1.  A size of enough or more is rough. */
+static double
+measure_page(MlcConn *conn, MlcCursor *cursor, double enough, int64 *budget)
+{
+	List	   *keys = NIL;
+	double		bytes;
+
+	if (!scan_page(conn, cursor, &keys))
+		return -1;
+	*budget -= list_length(keys);
+	if (ask_each(conn, ASK_TTL, &keys) < 0)
+		return -1;
+	*budget -= list_length(keys);
+
+	/* Redis would block while it goes through a large collection. */
+	bytes = ask_each(conn, ASK_ROUGH_SIZE, &keys);
+	if (bytes < 0 || bytes >= enough)
+		return bytes;
+	*budget -= list_length(keys);
+	return ask_each(conn, ASK_SIZE, &keys);
+}
+
+/* How many keys Redis has evicted so far, or -1. */
+static int64
+count_evictions(MlcConn *conn)
+{
+	MlcReply   *info = mlc_command_simple(conn, "INFO", "stats", NULL);
+	const char *line = NULL;
+
+	if (info != NULL && info->type == MLC_REPLY_STRING)
+		line = strstr(info->str, "\nevicted_keys:");
+	return line ? strtoi64(line + strlen("\nevicted_keys:"), NULL, 10) : -1;
+}
+
 bool
-mlc_evictable_measure(MlcConn *conn, double enough, double *bytes)
+mlc_evictable_is_short(MlcConn *conn, double enough, int64 *budget, double *bytes)
 {
 	MlcReply   *reply = mlc_call_ask(conn, mlc_call_may_measure());
-	MlcCursor	cursor = {0};
-	double		all_keys;
-	double		seen_keys = 0;
-	double		seen_bytes = 0;
+	MlcScan		scan = {0};
+	int64		evictions;
+	bool		is_short = true;
 
 	/* Redis would log each command that its ACL refuses. */
 	if (reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer == 0)
 		return false;
 	reply = mlc_command_simple(conn, "DBSIZE", NULL);
-	if (reply == NULL || reply->type != MLC_REPLY_INTEGER)
+	if (reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer > Min(*budget, MOST_KEYS))
 		return false;
-	all_keys = (double) reply->integer;
+	evictions = count_evictions(conn);
 
 	*bytes = 0;
-	for (int page = 0; page < MOST_PAGES && *bytes < enough; page++)
+	while (mlc_cursor_loop(&scan, is_short))
 	{
-		List	   *keys = NIL;
-		double		sum;
+		double		more = measure_page(conn, &scan.cursor, enough - *bytes, budget);
 
-		if (!scan_page(conn, &cursor, &keys))
-			return false;
-		seen_keys += list_length(keys);
-
-		/* Neither command counts as a use of the key. */
-		if (ask_each(conn, "PTTL", NULL, &keys) < 0)
-			return false;
-		sum = ask_each(conn, "MEMORY", "USAGE", &keys);
-		if (sum < 0)
-			return false;
-		seen_bytes += sum;
-		if (cursor.done)
-		{
-			*bytes = seen_bytes;
-			break;
-		}
-		*bytes = seen_bytes * all_keys / Max(seen_keys, 1);
+		*bytes += more;
+		is_short = more >= 0 && *bytes < enough;
 	}
-	return true;
+
+	/* A key that took the place of an evicted one may lie behind the cursor. */
+	return is_short && count_evictions(conn) == evictions;
 }

@@ -10,13 +10,17 @@
 
 #include "postgres.h"
 
+#include "nodes/pg_list.h"
 #include "redis/command.h"
 
+/* Counts those of the keys (StringInfos) that exist and have a ttl.  -1: Redis does not tell. */
+extern int	mlc_evictable_count(MlcConn *conn, List *keys);
+
 /*
- * Sets *bytes to the size of the keys with a ttl in the connection's database.  It looks
- * at as many keys as it takes to reach enough, up to a limit, and those stand for the
- * rest.  Returns false if Redis does not tell.  Allocates in the current context.
+ * Is it certain that the keys with a ttl in the connection's database take less than enough
+ * bytes?  If so, sets *bytes to their size.  That takes a look at every key, so it is false where
+ * *budget, a number of commands, is below the number of keys.  Deducts what it uses.
  */
-extern bool mlc_evictable_measure(MlcConn *conn, double enough, double *bytes);
+extern bool mlc_evictable_is_short(MlcConn *conn, double enough, int64 *budget, double *bytes);
 
 #endif							/* MLC_REFILL_EVICTABLE_H */

@@ -32,6 +32,8 @@
 #define FIRST_ROUND 64			/* rows */
 #define LARGEST_ROUND 1024
 #define MOST_PENDING 8192		/* keys, with those that wait for another try */
+#define FIRST_BUDGET 10000		/* commands for measuring what Redis can evict */
+#define BUDGET_PER_ROW 8		/* and so many more, about what a row costs */
 #define RELAY_WAIT 100			/* ms, before other jobs get their turn */
 #define LOCK_WAIT "20ms"		/* the same */
 
@@ -51,6 +53,7 @@ struct MlcRefill
 	List	   *fresh;			/* keys that have not been tried */
 	List	   *again;			/* and those that are to be tried again */
 	int			size;			/* of the next round */
+	int64		budget;			/* see MlcRefillRound */
 	char	   *failure;		/* why the last row that failed did */
 	MlcProgress *progress;
 };
@@ -121,6 +124,7 @@ begin_scan(MlcRefill *job, MlcRule *rule)
 	job->scan_context = context;
 	job->fresh = job->again = NIL;
 	job->size = FIRST_ROUND;
+	job->budget = FIRST_BUDGET;
 	job->failure = NULL;
 	mlc_progress_close(job->progress);
 	job->progress = mlc_progress_open("refill", rule->relid, job->scan.estimate);
@@ -244,6 +248,8 @@ run_round(MlcRefill *job, MlcRefillRound *round)
 	round->nrows = Min(list_length(*source), job->size);
 	for (int i = 0; i < round->nrows; i++)
 		round->rows[i].key = list_nth(*source, i);
+	job->budget += BUDGET_PER_ROW * round->nrows;
+	round->budget = &job->budget;
 	mlc_refill_load(round);
 	CommitTransactionCommand();
 	MemoryContextSwitchTo(context);

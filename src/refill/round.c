@@ -19,6 +19,7 @@
 #include "base/fault.h"
 #include "base/subxact.h"
 #include "common/pg_prng.h"
+#include "model/key.h"
 #include "read/fill.h"
 #include "read/load.h"
 #include "read/rewrite.h"
@@ -179,15 +180,22 @@ count_expiring_keys(MlcLink *node, double *here, double *elsewhere)
 	}
 }
 
+/* Counts the round's leases that Redis has not evicted, or returns -1. */
 static int
 count_leases(MlcRefillRound *round, MlcLink *node)
 {
-	int			leases = 0;
+	List	   *guards = NIL;
 
 	for (int i = 0; i < round->nrows; i++)
-		if (round->rows[i].node == node && round->rows[i].leased)
-			leases++;
-	return leases;
+	{
+		MlcRefillRow *row = &round->rows[i];
+
+		if (row->node != node || !row->leased)
+			continue;
+		guards = lappend(guards, makeStringInfo());
+		mlc_key_guard(row->key, strlen(row->key), llast(guards));
+	}
+	return mlc_evictable_count(node->conn, guards);
 }
 
 static double
@@ -223,6 +231,8 @@ room_of(MlcRefillRound *round, MlcLink *node)
 	if (round->rule->ttl > 0)
 		return ALL_THE_ROOM;
 
+	/* Redis leaves the buffers of replicas and of the AOF out of account. */
+	room += info_number(info->str, "\nmem_not_counted_for_evict:");
 	for (int i = 0; i < round->nrows; i++)
 		if (round->rows[i].node == node && round->rows[i].payload)
 			wanted += bytes_of(&round->rows[i]);
@@ -233,11 +243,13 @@ room_of(MlcRefillRound *round, MlcLink *node)
 	count_expiring_keys(node, &expiring, &expiring_elsewhere);
 	if (expiring_elsewhere > 0)
 		return ALL_THE_ROOM;
-	if (mlc_evictable_measure(node->conn, wanted - room, &evictable))
-		return room + evictable;
 
-	/* Fewer keys than leases prove nothing, since Redis evicts leases too. */
-	return expiring == count_leases(round, node) ? room : ALL_THE_ROOM;
+	/* Nothing but the leases can be evicted. */
+	if (expiring <= round->nrows && expiring == count_leases(round, node))
+		return room;
+	if (mlc_evictable_is_short(node->conn, wanted - room, round->budget, &evictable))
+		return room + evictable;
+	return ALL_THE_ROOM;
 }
 
 /* Queues the fills of one master, and takes the payload from the rows that get none. */

@@ -32,13 +32,15 @@ typedef struct MlcRefillRow
 	uint32		payloadlen;
 } MlcRefillRow;
 
-/* The caller zeroes it, and sets the first four fields and the keys. */
+/* The caller zeroes it, and sets the first five fields and the keys. */
 typedef struct MlcRefillRound
 {
 	MlcRule    *rule;
 	MlcLink    *link;
 	int			nrows;
 	MlcRefillRow *rows;
+	int64	   *budget;			/* commands left for measuring what Redis can
+								 * evict */
 
 	bool		too_long;		/* fewer rows would have been better */
 	bool		full;			/* Redis has no room for more */

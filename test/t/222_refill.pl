@@ -269,10 +269,25 @@ sub replicate_beside
 $redis->command('CONFIG', 'SET', 'maxmemory', 20_000_000);
 replicate_beside(100, 200_000, 3000, 1);
 $t->is_soon(sub { count('big:*') }, 3000, 'a few large keys make room for many short rows');
-replicate_beside(3000, 1, 1200, 20_000);
+replicate_beside(2000, 1, 1200, 20_000);
 $t->wait_for('a finding', sub { findings() ne '' });
-is(count('page:*'), 3000, 'many small keys are not evicted for wide rows that do not fit');
+is(count('page:*'), 2000, 'many small keys are not evicted for wide rows that do not fit');
 unlike($redis->command('INFO', 'errorstats'), qr/OOM/, '...and Redis refuses nothing');
+
+# More keys than the refiller may look at, of which one has all that can be evicted.
+$redis->command(qw(CONFIG SET maxmemory 0));
+replicate_beside(0, 1, 0, 1);
+$redis->command('EVAL', "for i = 1, 100000 do redis.call('set', 'page:count' .. i, 1) end", 0);
+$redis->command('EVAL', "redis.call('setrange', 'page:report', 8e6, 'x') redis.call('expire', 'page:report', 86400)", 0);
+$t->apply("SELECT mlcache.detach('big')");
+$t->sql("INSERT INTO big SELECT g, 'x' FROM generate_series(1, 300) g");
+$redis->command('CONFIG', 'SET', 'maxmemory', int($redis->info('memory', 'used_memory') * 1.02));
+$t->sql("SELECT mlcache.attach('big', key => 'big:{id}', action => 'replicate')");
+wait_complete('big:{id}');
+is(count('big:*'), 300, 'one large key among many small ones makes room');
+my ($asked) = $redis->command(qw(INFO commandstats)) =~ /cmdstat_pttl:calls=(\d+)/;
+cmp_ok($asked // 0, '<', 3000, '...and is not searched for');
+$redis->command(qw(CONFIG SET maxmemory 20000000));
 
 # This policy evicts the leases first.
 $redis->command(qw(CONFIG SET maxmemory-policy volatile-ttl));
