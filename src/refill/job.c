@@ -238,6 +238,7 @@ run_round(MlcRefill *job, MlcRefillRound *round)
 	MemoryContext context = CurrentMemoryContext;
 	bool		may_scan = job->scan.tables != NIL && list_length(job->again) < MOST_PENDING;
 	List	  **source;
+	int			over;
 
 	if (job->fresh == NIL && may_scan)
 		scan_on(job, round->rule);
@@ -255,9 +256,12 @@ run_round(MlcRefill *job, MlcRefillRound *round)
 	MemoryContextSwitchTo(context);
 	mlc_refill_store(round);
 	mlc_refill_give_back(round);
-	if (round->full)
+	over = settle(job, round, source);
+
+	/* A Redis that evicts may refuse some rows and take the next. */
+	if (round->full || (round->refused && over == 0))
 		return fail(job, "Redis is nearly full (maxmemory).");
-	return settle(job, round, source) > 0 || round->too_long ? MLC_REFILL_MORE : MLC_REFILL_WAIT;
+	return over > 0 || round->too_long ? MLC_REFILL_MORE : MLC_REFILL_WAIT;
 }
 
 /* Reads the rule and finds the server.  False: one of them is gone. */

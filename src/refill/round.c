@@ -82,7 +82,7 @@ is_refusal(MlcRefillRound *round, MlcRefillRow *row, MlcReply *reply)
 	if (reply->type != MLC_REPLY_ERROR)
 		return false;
 	if (reply->error == MLC_REDIS_OOM)
-		round->full = true;
+		round->refused = true;
 	else if (reply->error == MLC_REDIS_NOPERM || reply->error == MLC_REDIS_MLCARG)
 		fail_row(round, row, psprintf("Redis answered: %s", reply->str));
 	else

@@ -44,6 +44,7 @@ typedef struct MlcRefillRound
 
 	bool		too_long;		/* fewer rows would have been better */
 	bool		full;			/* Redis has no room for more */
+	bool		refused;		/* it has answered OOM */
 	const char *failure;		/* why a row has failed: sentences */
 
 	/* of round.c */
