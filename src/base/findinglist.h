@@ -168,7 +168,7 @@ MLC_FINDING(CLUSTER_RIGHTS, "cluster rights missing", REDIS, WARNING, NO_ALERT, 
 MLC_FINDING(ARMING_RAN_OUT, "arming ran out", REDIS, WARNING, ALERT, 10,
 			"A Redis master has stopped serving hits after its [`arming_timeout`](redis.md#options), because "
 			"the relay's second connection to it fails.")
-MLC_FINDING(STREAM_SHORT, "stream shorter than asked", REDIS, WARNING, NO_ALERT, 5,
+MLC_FINDING(STREAM_SHORT, "stream shorter than asked", REDIS, INFO, NO_ALERT, 5,
 			"The stream of events has reached [its share of `maxmemory`](events.md#memory), and keeps fewer "
 			"events than the option `stream` says.")
 MLC_FINDING(SLOW_WAY_BACK, "slow way back", DOCUMENTS, WARNING, ALERT, 300,

@@ -103,6 +103,7 @@ $t->apply("SELECT mlcache.set('huge', repeat('x', 3500000)), mlcache.set('small'
 is(join(', ', sort map { "$_->{op} $_->{key}" } events($position)), 'delete huge, set small',
 	'a value above the share is left out of its event');
 $t->apply("SELECT mlcache.delete('huge')");
+is($t->sql("SELECT severity FROM mlcache.health() WHERE finding = '$finding'"), 'info', 'the finding raises no alert');
 like($t->sql("SELECT advice FROM mlcache.health() WHERE finding = '$finding'"),
 	qr/^If consumers get gaps, raise Redis' maxmemory/, 'the advice is not a lower count, which would outlast the wide rows');
 
