@@ -28,6 +28,7 @@
 #include "rule/match.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
@@ -56,6 +57,20 @@ static bool
 has_column(const char *table, const char *column)
 {
 	return get_attnum(get_relname_relid(table, get_rel_namespace(mlc_rule_relid())), column) != InvalidAttrNumber;
+}
+
+static bool
+lock_if_free(const char *name)
+{
+	Oid			relid = get_relname_relid(name, get_rel_namespace(mlc_rule_relid()));
+
+	return !OidIsValid(relid) || ConditionalLockRelationOid(relid, AccessShareLock);
+}
+
+bool
+mlc_ended_try_lock(void)
+{
+	return lock_if_free("attached_table") && lock_if_free("dropped_query");
 }
 
 /* Only inserts, so it waits for no other migration.  rules is a condition on "r". */

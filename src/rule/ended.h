@@ -69,4 +69,7 @@ typedef struct MlcEndedRule
 
 extern List *mlc_ended_rules(void);
 
+/* Locks what mlc_ended_rules() and mlc_ended_queries() read.  False if that would have to wait. */
+extern bool mlc_ended_try_lock(void);
+
 #endif							/* MLC_RULE_ENDED_H */

@@ -106,6 +106,7 @@ $dump->ask('BEGIN; LOCK mlcache.attached_table IN ACCESS SHARE MODE');
 $admin->begin('BEGIN; ALTER EXTENSION mlcache UPDATE');
 wait_in_queue('attached_table', 'AccessExclusiveLock');
 is($t->sql('SELECT key FROM mlcache.rules'), 'c:{id}', 'the rules can be read while the update waits for a dump');
+is($t->sql("SET lock_timeout = '1min'; SELECT count(*) >= 0 FROM mlcache.health()"), 't', '...and health() answers');
 $monitor->begin('SELECT FROM mlcache.attached_table');
 wait_in_queue('attached_table', 'AccessShareLock');
 $dump->ask('COMMIT');

@@ -308,6 +308,13 @@ check_deletions(List **findings)
 		mlc_finding_add(findings, MLC_FINDING_UNCONFIRMED, row[0], held_detail(row[1], row[2]),
 						mlc_unconfirmed_advice(row[0]));
 	}
+
+	/*
+	 * ALTER EXTENSION UPDATE may queue for these tables as long as a dump
+	 * takes.
+	 */
+	if (!mlc_ended_try_lock())
+		return;
 	foreach_ptr(MlcEndedRule, ended, mlc_ended_rules())
 	{
 		MlcRule    *rule = mlc_rule_read(ended->id);
