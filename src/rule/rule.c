@@ -655,6 +655,13 @@ giving_keys(List *rules)
 	return giving;
 }
 
+static int
+compare_ids(const ListCell *a, const ListCell *b)
+{
+	return ((MlcRule *) lfirst(a))->id - ((MlcRule *) lfirst(b))->id;
+}
+
+/* Sorted by id, since commands that lock their views in different orders can deadlock. */
 static List *
 only_documents(List *rules)
 {
@@ -665,6 +672,7 @@ only_documents(List *rules)
 		if (rule->document == rule->id)
 			documents = lappend(documents, rule);
 	}
+	list_sort(documents, compare_ids);
 	return documents;
 }
 

@@ -118,6 +118,19 @@ $_->query_safe('') for $migration, $application;
 is($t->sql('SELECT DISTINCT one + two FROM shop, visit'), '2', 'two tables of a document are migrated at once');
 is_cached('2', 'and the document is cached');
 
+# All migrations lock documents in the order of their ids, wherever the rows of the rules lie.
+$t->sql("SELECT mlcache.attach_query('name:{id}', 'SELECT name FROM shop WHERE id = {id}')");
+$t->sql('CREATE INDEX backwards ON mlcache.rule (id DESC); CLUSTER mlcache.rule USING backwards; DROP INDEX mlcache.backwards');
+$application->query_safe('BEGIN; COMMENT ON VIEW "name:{id}_document" IS NULL');
+$migration->query_until(qr/sent/, "\\echo sent\nCREATE SCHEMA old; ALTER SCHEMA old RENAME TO new;\n");
+$t->wait_for('the migration to wait', sub { $t->sql($waiting) == 1 });
+is($t->sql("SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE relation = '$view'::regclass"
+	  . " AND mode = 'ShareUpdateExclusiveLock' AND backend_type = 'client backend'"),
+	1, 'a migration that waits for the newer document has locked the older one');
+$application->query_safe('COMMIT');
+$migration->query_safe('');
+$t->sql("SELECT mlcache.detach_query('name:{id}')");
+
 # DDL on other tables, and the keys that a restore adds, do not try a broken document.
 $t->sql('ALTER TABLE visit DROP guests');
 $migration->query_safe('BEGIN; LOCK visit');
