@@ -418,6 +418,17 @@ mlc_access_parses_clock(const MlcRule *rule)
 	return clock && strcmp(clock, MLC_CLOCK_LITERAL) == 0;
 }
 
+bool
+mlc_access_changes_by_itself(const MlcRule *rule)
+{
+	const MlcUses *uses;
+
+	if (rule->document == 0 || rule->ttl == 0)
+		return false;
+	uses = look_up(rule)->uses;
+	return uses->clock != NULL || uses->is_volatile;
+}
+
 /* ---- the role that runs it ---- */
 
 static MlcObstacle

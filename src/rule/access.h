@@ -54,6 +54,9 @@ extern void mlc_access_apply_settings(const MlcRule *rule);
 /* May a plan of it have frozen a literal such as 'now' in the body of a function? */
 extern bool mlc_access_parses_clock(const MlcRule *rule);
 
+/* Is it a document with a ttl whose result can change although no row does? */
+extern bool mlc_access_changes_by_itself(const MlcRule *rule);
+
 /* What is wrong with a document, and the line that mends it. */
 typedef struct MlcObstacle
 {

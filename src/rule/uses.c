@@ -216,6 +216,7 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 			break;
 		default:
 			scope->uses->acts |= kind == MLC_OPAQUE_ACTS;
+			scope->uses->is_volatile |= kind == MLC_OPAQUE_VOLATILE;
 			note_obstacle(scope, mlc_uses_obstacle(kind), name);
 	}
 }

@@ -52,6 +52,8 @@ typedef struct MlcUses
 	bool		fetches;		/* a body has FETCH or MOVE */
 	bool		zone;			/* it computes in the session's time zone */
 	const char *clock;			/* how it reads the clock, or NULL */
+	bool		is_volatile;	/* it calls a volatile function that has no
+								 * body, such as random() */
 	bool		parses_time;	/* it may make a date or time of an unknown
 								 * text, which may be "now" */
 	const MlcReason *obstacle;	/* what it does that no recording can follow,

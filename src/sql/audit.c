@@ -54,6 +54,7 @@ typedef struct Report
 	Oid			relid;
 	char	   *table;
 	StringInfoData found;		/* the first of them, for an error's context */
+	int64		doubtful;		/* copies that differ but may be right */
 } Report;
 
 /* The owner of the table and mlcache_admin may audit; the latter may repair. */
@@ -224,6 +225,13 @@ put_finding(void *arg, const MlcFinding *finding)
 					 MLC_OP_INVALIDATE, finding->key, finding->keylen,
 					 NULL, 0);
 
+	/* It is repaired like the others, but is not listed as wrong. */
+	if (finding->verdict == MLC_VERDICT_UNKNOWN)
+	{
+		report->doubtful++;
+		return;
+	}
+
 	if (report->found.len < TOLD_MAX)
 		appendStringInfo(&report->found, "\n%.*s is %s on server %s",
 						 (int) finding->keylen, finding->key,
@@ -293,6 +301,11 @@ say_counts(Report *report)
 	ereport(NOTICE,
 			(errmsg("audit of \"%s\": %s", report->table,
 					describe_counts(audit))));
+	if (report->doubtful > 0)
+		ereport(NOTICE,
+				(errmsg(INT64_FORMAT " cached values differ from documents that can change although no row does", report->doubtful),
+				 errdetail("Their queries read the clock or call a volatile function, so they may differ until their ttl ends."),
+				 report->repair ? 0 : errhint("An audit with repair => true removes them.")));
 	if (audit->unsettled > 0)
 		ereport(WARNING,
 				(errcode(ERRCODE_WARNING),

@@ -76,6 +76,28 @@ $t->wait_for('the other table compared', sub { $consistency->('checked', '1 h') 
 is($t->sql("SELECT count(*) FROM pg_locks WHERE NOT granted"), 0, 'the auditor waits for no lock');
 $session->quit;
 
+# Documents that change although no row does may differ until their ttl ends.
+$t->sql(<<'SQL');
+CREATE TABLE ticket AS SELECT generate_series(1, 30) AS id;
+ALTER TABLE ticket ADD PRIMARY KEY (id);
+CREATE TABLE coin (LIKE ticket INCLUDING ALL);
+INSERT INTO coin TABLE ticket;
+SELECT mlcache.attach_query('seen:{id}', 'SELECT now() FROM ticket WHERE id = {id}', shape => 'value', ttl => '1 h');
+SELECT mlcache.attach_query('coin:{id}', 'SELECT id FROM coin WHERE id = {id} AND random() < 0.5', shape => 'value', ttl => '1 h');
+SQL
+$t->quiesce;
+$position = $t->log_position;
+$t->sql("SELECT mlcache.get('seen:1'); SELECT count(mlcache.get('coin:' || id)) FROM coin");
+$t->wait_for('the difference logged', sub { $t->count_log(qr/"seen:1" on server "\w+" is (possibly )?stale/, $position) });
+is($t->count_log(qr/"(seen|coin):\d+" on server "\w+" is (stale|orphan)/, $position), 0, 'a document that reads the clock is only possibly stale');
+is($t->sql("SELECT key FROM mlcache.audit('ticket') UNION ALL SELECT key FROM mlcache.audit('coin')"), '', '...and no finding, nor is a random one');
+like(($t->node->psql('postgres', "SET client_min_messages = notice; SET mlcache.audit_timeout = '3 min';"
+	  . " SELECT mlcache.audit('ticket', repair => true)"))[2],
+	qr/NOTICE:  \d cached values differ from documents that can change/, '...but it is counted');
+$t->quiesce;
+is($t->redis->command('EXISTS', 'seen:1'), 0, '...and a repair removes it');
+$t->sql("SELECT mlcache.detach_query('seen:{id}'), mlcache.detach_query('coin:{id}')");
+
 # Redis away and back
 my $pid = $t->sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'mlcache auditor'");
 $t->redis->kill9;

@@ -47,6 +47,7 @@
 #include "common/hashfn.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "rule/access.h"
 #include "shm/delivery.h"
 #include "shm/segment.h"
 #include "storage/condition_variable.h"
@@ -256,9 +257,20 @@ describe(MlcSuspects *suspects, const MlcCopy *copy, MlcFinding *finding)
 				default:
 					return "Its guard says that nothing is cached.";
 			}
+		case MLC_VERDICT_UNKNOWN:
+			return "The query gives something else, but its result can change although no row does.";
 		default:
 			return "";
 	}
+}
+
+/* Could the clock or a volatile function have caused this difference, as the document's ttl allows? */
+static bool
+is_allowed_by_ttl(const MlcRule *rule, const MlcCopy *copy, MlcVerdict verdict)
+{
+	bool		row_is_gone = verdict == MLC_VERDICT_ORPHAN && copy->row.state == MLC_ROW_NONE;
+
+	return (verdict == MLC_VERDICT_STALE || row_is_gone) && mlc_access_changes_by_itself(rule);
 }
 
 static void
@@ -291,7 +303,7 @@ report(MlcSuspects *suspects, const MlcCopy *copy, MlcVerdict verdict,
 	finding.link = suspects->remote->link;
 	finding.key = copy->key;
 	finding.keylen = copy->keylen;
-	finding.verdict = verdict;
+	finding.verdict = is_allowed_by_ttl(suspects->rule, copy, verdict) ? MLC_VERDICT_UNKNOWN : verdict;
 	finding.has_cached = copy->kind == MLC_GUARD_ENTRY ||
 		copy->kind == MLC_GUARD_ABSENT;
 	finding.lo = copy->lo;
@@ -307,7 +319,10 @@ report(MlcSuspects *suspects, const MlcCopy *copy, MlcVerdict verdict,
 			finding.committed = 0;
 	}
 	finding.detail = describe(suspects, copy, &finding);
-	suspects->audit->counts[verdict]++;
+	if (finding.verdict == MLC_VERDICT_UNKNOWN)
+		suspects->audit->incomparable++;
+	else
+		suspects->audit->counts[verdict]++;
 	suspects->audit->report(suspects->audit->arg, &finding);
 }
 

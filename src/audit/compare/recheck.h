@@ -17,7 +17,7 @@
 #include "datatype/timestamp.h"
 #include "rule/rule.h"
 
-/* A copy that is proven not to be what it should. */
+/* A copy that is proven not to be what it should.  With MLC_VERDICT_UNKNOWN, it differs but may be right. */
 typedef struct MlcFinding
 {
 	MlcRule    *rule;			/* NULL: an entry of mlcache.query() */
@@ -40,6 +40,8 @@ typedef struct MlcFinding
 static inline bool
 mlc_finding_is_violation(const MlcFinding *finding)
 {
+	if (finding->verdict == MLC_VERDICT_UNKNOWN)
+		return false;
 	return finding->verdict != MLC_VERDICT_MISSING && !(finding->rule && finding->rule->template->verbatim);
 }
 
