@@ -116,6 +116,20 @@ CREATE FUNCTION twice(n bigint) RETURNS bigint IMMUTABLE RETURN n + n;
 SELECT shown('tasks:done');
 TABLE findings;
 
+-- A view comes back in a form that cannot be followed.
+CREATE VIEW due AS SELECT id FROM post;
+SELECT count(*) FROM mlcache.attach_query('due', 'SELECT count(*) FROM due', shape => 'value');
+CREATE FUNCTION posts() RETURNS bigint STABLE RETURN (SELECT count(*) FROM post);
+SELECT count(*) FROM mlcache.attach_query('posts', 'SELECT posts()', shape => 'value', action => 'delete');
+BEGIN;
+DROP VIEW due;
+CREATE VIEW due AS SELECT id FROM post WHERE now() > '2020-01-01';
+DROP FUNCTION posts;
+CREATE FUNCTION posts() RETURNS bigint STABLE LANGUAGE plpgsql AS $$ BEGIN EXECUTE 'TABLE task'; RETURN 0; END $$;
+COMMIT;
+SELECT subject, detail FROM findings WHERE finding = 'document not cached';
+SELECT mlcache.detach_query('due'), mlcache.detach_query('posts');
+
 -- A type that only the text names comes back.
 CREATE DOMAIN label AS text;
 SELECT count(*) FROM mlcache.attach_query('label', 'SELECT min(state::text)::label FROM task', shape => 'value');

@@ -105,6 +105,7 @@ typedef struct Renewal
 	bool		direct;			/* the query uses what the command touched */
 	bool		changed;		/* its entries have to go */
 	bool		was_unfollowed;
+	bool		was_broken;		/* its text did not fit the schema */
 	MlcTree    *tree;			/* NULL until it has been read */
 	void		(*step) (struct Renewal *); /* see run_step() */
 	List	   *borrowed;		/* locks that the step releases */
@@ -502,12 +503,15 @@ follow_view(Renewal *renewal)
 		ReThrowError(error);
 	if (error && !renewal->was_unfollowed && is_refused(renewal, error))
 		mlc_detach_hint_rethrow(error, list_make1(renewal->rule));
-	if (error && (!renewal->was_unfollowed || mlc_written_is_put_off(renewal->rule->id)))
+
+	/* Of a document that was broken, nobody has been told this reason yet. */
+	if (error && (!renewal->was_unfollowed || renewal->was_broken || mlc_written_is_put_off(renewal->rule->id)))
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
 				 renewal->rule->template->verbatim ?
 				 errmsg("query '%s' follows only its former tables until it can be analyzed again: %s", renewal->rule->key, error->message) :
-				 errmsg("document '%s' is not cached until it can be analyzed again: %s", renewal->rule->key, error->message)));
+				 errmsg("document '%s' is not cached until it can be analyzed again: %s", renewal->rule->key, error->message),
+				 errdetail(MLC_ENDED_OWN_LOADS)));
 	renewal->followed = error == NULL;
 }
 
@@ -585,6 +589,7 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 	if (!mlc_rule_exists(rule->id))
 		return;
 	renewal.was_unfollowed = unfollowed = mlc_spi_is_unfollowed(rule->id);
+	renewal.was_broken = written->last_query != NULL && !by_hand;
 	if (aside)
 		(void) mlc_rebind(rule, aside);
 	else if (!by_hand)

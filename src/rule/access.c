@@ -503,7 +503,8 @@ mlc_access_obstacle(const MlcRule *rule)
 
 	if (obstacle.detail == NULL && rule->document == rule->id && mlc_spi_is_unfollowed(rule->id))
 	{
-		obstacle.detail = pstrdup("After a change of the schema its query could not be analyzed, so reads in SQL do not cache it.");
+		obstacle.detail = psprintf("After a change of the schema its query could not be analyzed, so %s.",
+								   rule->template->verbatim ? "it follows only its former tables" : "reads in SQL do not cache it");
 		obstacle.advice = psprintf("Mend what the query uses and SELECT mlcache.repair_rules(); or %s",
 								   mlc_hint_detach_if_unused(rule));
 	}

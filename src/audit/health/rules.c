@@ -221,6 +221,8 @@ check_rule(List **findings, MlcRule *rule)
 								 table_name(uncovered)), repair_advice());
 	if (obstacle.detail && mlc_written_is_put_off(rule->id))
 		obstacle = put_off_obstacle(rule);
+	else if (obstacle.detail && mlc_access_missing_right(rule).detail == NULL)
+		obstacle.detail = psprintf("%s " MLC_ENDED_OWN_LOADS, obstacle.detail);
 	if (!check_drift(findings, rule) && obstacle.detail)
 		mlc_finding_add(findings, MLC_FINDING_DOCUMENT, rule->key, obstacle.detail, obstacle.advice);
 	if (OidIsValid(silent))
