@@ -49,18 +49,30 @@ sub lose_state
 	return $t->sql("INSERT INTO session VALUES ($id)");
 }
 
+sub warns_of_stale_keys
+{
+	return $t->sql("SELECT detail ~ 'may be stale.*invalidate_pattern' FROM mlcache.health() WHERE finding = 'rule not confirmed'");
+}
+
+is(warns_of_stale_keys(), 'f', 'first purges are not reported');
+my $before_loss = $t->log_position;
+
 $t->sql("SELECT mlcache.pause('redis')");
 $t->wait_for('the pause', sub { $t->sql('SELECT state FROM mlcache.stat_servers') eq 'paused' });
 lose_state(2);
 $t->sql("SELECT mlcache.resume('redis')");
 is(logins() . $t->present('session:2'), $all, 'a lost state costs only the keys of changed rows');
+ok($t->count_log(qr/server "redis" may have stale keys/, $before_loss), '...but the log says that the others may be stale');
+is(warns_of_stale_keys(), 't', '...and so does the finding of the rule');
 $t->put('session:2');
 lose_state(20);
 is(logins() . $t->present('session:2'), $all, '...among them those that were delivered within the redelivery window');
 $t->without_relay(sub { lose_state(3) });
 is(logins() . $t->present('session:3'), $all, '...also under a new relay');
+$before_loss = $t->log_position;
 $t->without_relay(sub { lose_state(4); $t->sql('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots') });
 is(logins() . $t->present('session:4'), '', '...but all if the slot is lost too');
+is($t->count_log(qr/may have stale keys/, $before_loss), 0, '...which leaves nothing to report');
 
 # Changes are lost while Redis has no state and refuses the relay.  Only the next relay reaches it.
 sub lose_changes

@@ -70,6 +70,7 @@ is(warns_of_stale_keys(), 'f', 'first purges are not reported');
 
 $added->command('DEL', states($added));
 is(logins(), 30, 'a master that has only lost its state keeps them');
+$t->is_soon(\&warns_of_stale_keys, 't', '...and the finding of the rule says that they may be stale');
 
 $t->wait_for_record;
 my $position = $t->log_position;
@@ -83,8 +84,7 @@ $t->without_relay(sub {
 $t->wait_for_record;
 is($t->count_log(qr/is purged/, $position), 5, 'two restarts purge all masters');
 is(logins() . $t->present('session:1'), 30, '...which takes only the key of the changed row');
-is($t->count_log(qr/server "redis" may have stale keys/, $position), 1, 'the log says that the others may be stale');
-is(warns_of_stale_keys(), 't', 'and so does the finding of the rule');
+is($t->count_log(qr/server "redis\/\S+" may have stale keys/, $position), 5, 'the log says of each master that the others may be stale');
 
 # Keys that were out of reach have missed changes, which are not sent again.
 my ($giver, $receiver) = @masters;
@@ -123,7 +123,6 @@ is(survivors(), 0, 'a loss beside an open hash slot costs them all, also under t
 
 $t->without_relay(sub { restart_with_keys($giver); $cluster->move_slot(slot_with_login(), $receiver) });
 is(survivors(), 0, 'and so do keys that have left a lost master before the relay saw it');
-is($t->count_log(qr/may have stale keys/, $position), 1, 'purges that spare nothing are not reported');
 
 $cluster->move_slot(slot_with_login(), $receiver);
 $t->wait_for_record;

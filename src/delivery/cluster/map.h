@@ -56,7 +56,6 @@ typedef struct MlcRecord
 	MlcVersion	floor;			/* older entries may be strays; zero: none */
 	List	   *nodes;			/* of MlcNodeStatus */
 	bool		withholds;		/* no master may be armed */
-	bool		has_spared;		/* a purge in doubt, since the last record */
 	int64		due;			/* the next survey, by mlc_clock_ms() */
 } MlcRecord;
 

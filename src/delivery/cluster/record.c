@@ -20,7 +20,7 @@
  *
  * Keys that stray, or that leave a lost master before it is caught up, miss changes which are not sent
  * again.  So after a loss beside a move, or when strays return, the purge of all spares no unconfirmed rule.
- * Surveys can miss such a move, so a purge of all that spares a rule is reported.
+ * Surveys can miss such a move, so a purge that spares a rule is reported (deliver/arming.c).
  *
  * Release 1.7 kept no record, so any master may have been lost.  Its entries stay if no master has
  * counted a move.  test/model/cluster.py checks these rules.
@@ -243,7 +243,6 @@ mlc_record_join(MlcMaster *master, MlcPurgeKind purged)
 		master->first = master->status;
 		master->is_purged = purged == MLC_PURGED_AGAIN || !mlc_record_has_lost_changes(group);
 		master->purge_reason = NULL;
-		record->has_spared |= purged == MLC_PURGED_IN_DOUBT;
 	}
 	if (record->number <= 0 || master->standing != MLC_MASTER_KNOWN)
 	{
@@ -450,18 +449,6 @@ report_unrest(MlcGroup *group)
 					  errhint("%s", advice)));
 }
 
-/* health() adds this to the finding of each unconfirmed rule (audit/health/rules.c). */
-static void
-report_spared(const MlcGroup *group)
-{
-	const char *server = group->destination.server->name;
-	const char *detail = "A purge of all masters has spared unconfirmed rules. Their keys from before it may be stale if hash slots moved while a master restarted or failed over.";
-	const char *advice = "If so, confirm the rule, or delete those keys that are its own with mlcache.invalidate_pattern().";
-
-	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_UNCONFIRMED, server, detail, advice);
-	ereport(LOG, (errmsg("mlcache: server \"%s\" may have stale keys", server), errdetail("%s", detail), errhint("%s", advice)));
-}
-
 /* Does each master's purge count?  The others connect anew for one, unless this is just a pause between moves. */
 static bool
 purge_all(MlcGroup *group)
@@ -503,9 +490,6 @@ accept_survey(MlcGroup *group)
 	MlcRecord  *record = &group->record;
 	int64		now = GetCurrentTimestamp();
 
-	if (record->number == ERASED && record->has_spared)
-		report_spared(group);
-	record->has_spared = false;
 	if (!group->survey.may_miss_strays)
 		memset(&record->floor, 0, sizeof(MlcVersion));
 	if (record->withholds || strcmp(print_targets(record->nodes), print_targets(group->survey.nodes)) != 0)

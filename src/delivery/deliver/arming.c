@@ -46,6 +46,7 @@
 #include "redis/claim.h"
 #include "rule/spi.h"
 #include "shm/commits.h"
+#include "shm/trouble.h"
 #include "storage/procarray.h"
 
 #define SLICE 100				/* ms that a purge keeps other servers waiting */
@@ -94,7 +95,18 @@ begin(MlcTarget *target, const char *nonce, MlcVersion applied)
 												  applied)) != NULL;
 }
 
-/* The same after removing all that is ours from a disarmed one.  False also when a slice ends. */
+/* health() adds this to the finding of each unconfirmed rule (audit/health/rules.c). */
+static void
+report_spared(const MlcTarget *target)
+{
+	const char *detail = "A purge has spared unconfirmed rules. Their keys from before it may be stale if old keys were put back, as by SWAPDB, a copy or an AOF, or if hash slots moved while a master restarted or failed over.";
+	const char *advice = "If so, confirm the rule, or delete those keys that are its own with mlcache.invalidate_pattern().";
+
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_UNCONFIRMED, target->server->name, detail, advice);
+	ereport(LOG, (errmsg("mlcache: server \"%s\" may have stale keys", target->label), errdetail("%s", detail), errhint("%s", advice)));
+}
+
+/* Calls begin() after removing all that is ours from a disarmed Redis.  False also when a slice ends. */
 static bool
 empty_and_begin(MlcTarget *target, MlcVersion applied)
 {
@@ -105,6 +117,8 @@ empty_and_begin(MlcTarget *target, MlcVersion applied)
 	if (!MLC_FAULT_SKIP("relay-purge") &&
 		(!mlc_purge_all(target, spares_held) || awaits_others))
 		return false;
+	if (target->arming->purge_kind == MLC_PURGED_IN_DOUBT)
+		report_spared(target);
 	memset(&target->emptying, 0, sizeof(MlcEmptying));
 	if (!begin(target, mlc_frontier_new_nonce(), applied))
 		return false;
