@@ -542,6 +542,7 @@ mlc_locks_run_queued(List *locks, void (*work) (void *), void *arg)
 {
 	LockedWork	locked = {.work = work,.arg = arg,.locks = list_copy(locks),.began = mlc_clock_ms()};
 	ErrorData  *error;
+	int			clashes = 0;
 
 	/*
 	 * The first attempt finds a busy lock, to wait for while we hold no
@@ -551,8 +552,14 @@ mlc_locks_run_queued(List *locks, void (*work) (void *), void *arg)
 	{
 		if (locked.unlimited || locked.busy == NULL)
 		{
-			/* Go on only if the rollback has ended a deadlock. */
-			if (!is_deadlock(error) || anybody_waits_for_us())
+			if (!is_deadlock(error))
+				ReThrowError(error);
+
+			/*
+			 * Whoever still waits for us may be part of the deadlock, which
+			 * the rollback has then not ended.
+			 */
+			if (anybody_waits_for_us() && ++clashes == MAX_CLASHES)
 				ReThrowError(error);
 
 			/* Those whom we have held up take their other locks first. */

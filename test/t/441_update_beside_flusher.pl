@@ -80,7 +80,8 @@ for my $release ('1.7', '1.8')
 
 $t->sql(q{CREATE EXTENSION mlcache VERSION '1.8'; CREATE TABLE counter (id int PRIMARY KEY, n int);
 	SELECT mlcache.attach('counter', 'c:{id}', merge => '{"n": "sum"}')});
-my ($admin, $monitor, $dump) = map { MlcSession->new($t) } 1 .. 3;
+my ($admin, $monitor, $dump, $tool) = map { MlcSession->new($t) } 1 .. 4;
+my $advisory_waits = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
 
 sub wait_in_queue
 {
@@ -101,7 +102,11 @@ $monitor->begin('COMMIT AND CHAIN; SELECT FROM mlcache.rules');
 is($admin->ask('ROLLBACK'), '', 'the update comes before the next transaction of that reader');
 
 # The monitor queues behind the update for the table, and holds the view that the update needs next.
+# A second migration tool waits for the lock of the first, and is no part of that circle.
 $monitor->ask('SELECT');
+$admin->ask('SELECT pg_advisory_lock(1)');
+$tool->begin('BEGIN; SELECT pg_advisory_xact_lock(1)');
+$t->wait_for('the second tool to wait', sub { $t->sql($advisory_waits) });
 $dump->ask('BEGIN; LOCK mlcache.attached_table IN ACCESS SHARE MODE');
 $admin->begin('BEGIN; ALTER EXTENSION mlcache UPDATE');
 wait_in_queue('attached_table', 'AccessExclusiveLock');
@@ -111,7 +116,16 @@ $monitor->begin('SELECT FROM mlcache.attached_table');
 wait_in_queue('attached_table', 'AccessShareLock');
 $dump->ask('COMMIT');
 unlike($monitor->ask('COMMIT'), qr/ERROR/, 'the update gives way to a second reader');
-is($admin->ask('COMMIT'), '', '...and then gets through');
-$_->quit for $admin, $monitor, $dump;
+is($admin->ask('ROLLBACK'), '', '...and then gets through');
+
+# This reader is part of a circle that no rollback of the update ends.
+$monitor->ask('BEGIN; SELECT FROM mlcache.rules');
+$monitor->begin('SELECT pg_advisory_xact_lock_shared(1); COMMIT');
+$t->wait_for('the reader to wait', sub { $t->sql($advisory_waits) == 2 });
+like($admin->ask('ALTER EXTENSION mlcache UPDATE'), qr/deadlock detected/, 'it gives up if a reader waits for its session');
+$admin->ask('SELECT pg_advisory_unlock(1)');
+$tool->ask('COMMIT');
+unlike($monitor->ask('SELECT') . $admin->ask('ALTER EXTENSION mlcache UPDATE'), qr/ERROR/, '...and both work after that');
+$_->quit for $admin, $monitor, $dump, $tool;
 $t->stop;
 done_testing();
