@@ -44,7 +44,6 @@
 #include "redis/command.h"
 #include "redis/script.h"
 #include "redis/server.h"
-#include "replication/walreceiver.h"
 #include "rule/rule.h"
 #include "rule/subscription.h"
 #include "session/refusal.h"
@@ -592,7 +591,7 @@ check_feedback(ReturnSetInfo *rsinfo)
 {
 	bool		has_strong = false;
 
-	if (!RecoveryInProgress() || hot_standby_feedback)
+	if (!RecoveryInProgress() || strcmp(GetConfigOption("hot_standby_feedback", false, false), "on") == 0)
 		return;
 	foreach_ptr(MlcRule, rule, mlc_rule_all())
 		has_strong |= rule->consistency == MLC_STRONG;
