@@ -46,6 +46,6 @@ CREATE FUNCTION mlcache.invalidate_pattern(glob text) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_invalidate_pattern'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.invalidate_pattern(text)
-IS 'invalidates all keys that match a Redis glob when the transaction commits. This scans every key in Redis';
+IS 'invalidates all keys that match a Redis glob when the transaction commits. This scans all of Redis, where the keys of fetch() begin with a digest';
 REVOKE ALL ON FUNCTION mlcache.invalidate_pattern(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.invalidate_pattern(text) TO mlcache_writer, mlcache_admin;

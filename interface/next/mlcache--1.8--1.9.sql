@@ -32,6 +32,9 @@ IS 'marks this database and its future clones as test databases, which leave the
 REVOKE ALL ON FUNCTION mlcache.for_tests() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.for_tests() TO pg_database_owner, mlcache_admin;
 
+COMMENT ON FUNCTION mlcache.invalidate_pattern(text)
+IS 'invalidates all keys that match a Redis glob when the transaction commits. This scans all of Redis, where the keys of fetch() begin with a digest';
+
 -- It is replaced in place, so the views and functions that use it stay.
 CREATE OR REPLACE FUNCTION mlcache.wait_applied(version text DEFAULT mlcache.last_commit_version(),
 	timeout interval DEFAULT '10 s')
