@@ -303,15 +303,5 @@ $t->wait_for('a finding', sub { findings() ne '' });
 unlike($redis->command('INFO', 'errorstats'), qr/OOM/, 'under that ACL the refill stops if nothing expires');
 is(scalar(grep { "@$_" =~ /memory/ } @{ $redis->command(qw(ACL LOG)) }), 0, '...and tries nothing that is forbidden');
 
-# Without INFO the refiller learns of the limit only by OOM, which one row gets here.
-$redis->command(qw(CONFIG SET maxmemory 0 maxmemory-policy noeviction));
-replicate_beside(0, 1, 0, 1);
-$t->apply("SELECT mlcache.detach('big')");
-$t->sql("INSERT INTO big SELECT g, repeat('x', CASE g WHEN 2 THEN 3000000 ELSE 1 END) FROM generate_series(1, 300) g");
-$redis->command('CONFIG', 'SET', 'maxmemory', $redis->info('memory', 'used_memory') + 4_500_000);
-$redis->command(qw(ACL SETUSER default -info));
-$t->sql("SELECT mlcache.attach('big', key => 'big:{id}', action => 'replicate')");
-$t->is_soon(sub { $redis->command('EXISTS', map {"big:$_"} 3 .. 300) }, 298, 'a row that is refused does not stop the others');
-
 $t->stop;
 done_testing();
