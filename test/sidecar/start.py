@@ -165,7 +165,10 @@ class Start(unittest.TestCase):
             MLCACHE_PRIMARY_URL=pooler.url,
             MLCACHE_REDIS_URL=os.environ["MLC_REDIS_URL"] + "?username=named&password=hush",
         )
-        self.assert_is_told(sidecar, "past any pooler")
+        if pooler.passes_replication:
+            sidecar.healthy()
+        else:
+            self.assert_is_told(sidecar, "past any pooler")
         until(lambda: is_connected("named"), "the login")
         preview = "SELECT without_row FROM mlcache.preview('product', 'other:{id}')"
         fill("other:1", "other:2")

@@ -232,10 +232,15 @@ class Pooler(Server):
         self.dir, self.port = WORK / f"pooler{next(numbers)}", primary.port
         self.url = f"postgres://cache@/shop?host={self.dir}&port={self.port}"
         self.dir.mkdir()
+        version = subprocess.check_output(["pgbouncer", "--version"], text=True).split()[1]
+
+        # A connection for replication then takes a session for itself.
+        self.passes_replication = tuple(map(int, version.split(".")[:2])) >= (1, 23)
+        sessions = 2 if self.passes_replication else 1
         (self.dir / "ini").write_text(
             f"[databases]\nshop = host={primary.dir} port={primary.port} user=cache\n"
             f"[pgbouncer]\nlisten_port = {self.port}\nunix_socket_dir = {self.dir}\n"
-            "auth_type = any\npool_mode = transaction\ndefault_pool_size = 1\n"
+            f"auth_type = any\npool_mode = transaction\ndefault_pool_size = {sessions}\n"
             "ignore_startup_parameters = replication\n"
         )
         with self.dir.with_suffix(".log").open("w") as log:
