@@ -12,7 +12,13 @@ SET track_activities = off;
 CREATE EXTENSION mlcache;
 CREATE SCHEMA sidecar;
 CREATE EXTENSION postgres_fdw SCHEMA sidecar;
-CREATE EXTENSION dblink SCHEMA sidecar;
+
+CREATE FUNCTION sidecar.ask_primary(server text, query text) RETURNS text STRICT
+LANGUAGE C AS 'mlcache', 'mlc_sql_ask_primary';
+
+-- The rows of a query on the primary, as an array of objects.
+CREATE FUNCTION sidecar.primary_rows(query text) RETURNS json
+RETURN sidecar.ask_primary('main', format('SELECT coalesce(json_agg(found), ''[]'') FROM (%s) found', query))::json;
 
 -- Where the escapes give no text, the % was meant as it stands.
 CREATE FUNCTION sidecar.unescape(part text) RETURNS text STRICT

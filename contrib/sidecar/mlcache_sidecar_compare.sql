@@ -26,11 +26,11 @@ RETURN (
         WHEN built_in.type IS NOT NULL THEN built_in.type
         WHEN category IN ('E', 'S') OR strpos(line.template, '{' || name || '}') > 0 THEN 'text'
         ELSE 'bytea' END), ', ' ORDER BY place)
-    FROM sidecar.dblink('main', format(
-        'SET LOCAL statement_timeout = ''30 s''; SET LOCAL search_path = pg_catalog;
-         SELECT attnum, attname, coalesce(e.typoutput, t.typoutput)::oid, t.typcategory, greatest(atttypmod, t.typtypmod)
+    FROM json_to_recordset(sidecar.primary_rows(format(
+        'SELECT attnum AS place, attname AS name, coalesce(e.typoutput, t.typoutput)::oid AS output,
+                t.typcategory AS category, greatest(atttypmod, t.typtypmod) AS modifier
          FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_type e ON e.oid = t.typelem AND t.typcategory = ''A''
-         WHERE attrelid = to_regclass(%L) AND attnum > 0', line.relation))
+         WHERE attrelid = to_regclass(%L) AND attnum > 0', line.relation)))
         remote(place int, name text, output oid, category text, modifier int)
     LEFT JOIN LATERAL (SELECT format_type(oid, modifier) AS type FROM pg_type
                        WHERE typoutput = output AND typtype = 'b' AND typcategory <> 'A' LIMIT 1) built_in ON true);
@@ -128,7 +128,7 @@ BEGIN
             EXIT;
         EXCEPTION WHEN OTHERS OR query_canceled THEN
             GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
-            report := 'not compared: ' || sidecar.explain(SQLERRM, regexp_replace(detail, '\s+', ' ', 'g'), CASE WHEN hint !~ 'check_setup' THEN hint END);
+            report := 'not compared: ' || sidecar.explain(SQLERRM, detail, CASE WHEN hint !~ 'check_setup' THEN hint END);
 
             -- After a lost connection, a conflict with recovery or a moved hash slot the line begins again.
             EXIT WHEN SQLSTATE NOT IN ('08006', '40001') AND detail !~ '^(MOVED|ASK) ';

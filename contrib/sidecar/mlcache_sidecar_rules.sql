@@ -18,11 +18,10 @@ CREATE FUNCTION sidecar.primary_columns(relations text[]) RETURNS jsonb
 RETURN (
     SELECT coalesce(jsonb_object_agg(relation, columns), '{}') FROM (
         SELECT relation, jsonb_object_agg(attname, coalesce(local.type, 'sidecar.label')) AS columns
-        FROM sidecar.dblink('main', format(
-            'SET LOCAL statement_timeout = ''30 s'';
-             SELECT relation, attname, typoutput::oid FROM unnest(%L::text[]) relation, parse_ident(relation) name
+        FROM json_to_recordset(sidecar.primary_rows(format(
+            'SELECT relation, attname, typoutput::oid AS output FROM unnest(%L::text[]) relation, parse_ident(relation) name
              JOIN pg_namespace n ON nspname = name[1] JOIN pg_class c ON relnamespace = n.oid AND relname = name[2]
-             JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 JOIN pg_type t ON t.oid = atttypid', relations))
+             JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 JOIN pg_type t ON t.oid = atttypid', relations)))
             remote(relation text, attname text, output oid)
         LEFT JOIN (SELECT typoutput, format_type(CASE WHEN typname IN ('int2', 'int4') THEN 'int8'::regtype ELSE oid END, -1) AS type
                    FROM pg_type WHERE typtype = 'b' AND typcategory IN ('B', 'D', 'I', 'N', 'S', 'T') OR typname = 'uuid') local
@@ -80,9 +79,13 @@ BEGIN
     END IF;
 END $$;
 
+-- libpq's messages have several lines.
+CREATE FUNCTION sidecar.one_line(message text) RETURNS text
+RETURN regexp_replace(message, '\s*\n\s*', ' ', 'g');
+
 -- A message of mlcache, with its fix in the sidecar's terms.
 CREATE FUNCTION sidecar.explain(message text, detail text, hint text) RETURNS text
-RETURN concat_ws(' ', rtrim(message, '.') || '.', nullif(rtrim(detail, '. '), '') || '.', CASE
+RETURN concat_ws(' ', rtrim(sidecar.one_line(message), '.') || '.', nullif(rtrim(sidecar.one_line(detail), '. '), '') || '.', CASE
     WHEN hint ~ 'confirm_template|mlcache\.confirm\(' THEN
         'Row security may hide rows. If all keys that match may be deleted, end the rule''s line with "confirmed".'
     WHEN hint ~ 'made anew.*take_over' THEN
@@ -145,7 +148,6 @@ DECLARE
         AND (rule IS NULL OR sidecar.is_held(rule) OR strpos(findings, format('(rule %s)', rule)) > 0));
     tables jsonb;
     outage text;
-    detail text;
     each record;
 BEGIN
     IF relations = '{}' THEN
@@ -154,9 +156,8 @@ BEGIN
     BEGIN
         tables := sidecar.primary_columns(relations);
     EXCEPTION WHEN OTHERS OR query_canceled THEN
-        GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
-        outage := sidecar.explain('the primary does not tell its columns: ' || SQLERRM, regexp_replace(detail, '\s+', ' ', 'g'),
-                                  CASE WHEN detail ~ 'password' THEN 'Check the password. In MLCACHE_PRIMARY_URL, a % is written %25.'
+        outage := sidecar.explain('the primary does not tell its columns: ' || SQLERRM, NULL,
+                                  CASE WHEN SQLERRM ~ 'password' THEN 'Check the password. In MLCACHE_PRIMARY_URL, a % is written %25.'
                                        ELSE 'Check MLCACHE_PRIMARY_URL, and that the primary admits this host.' END);
     END;
     LOOP

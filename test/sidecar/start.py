@@ -4,6 +4,7 @@ import os
 import pathlib
 import re
 import shutil
+import socket
 import subprocess
 import unittest
 import urllib.parse
@@ -151,6 +152,18 @@ class Start(unittest.TestCase):
         until(lambda: is_connected("raw"), "the login")
         options = sidecar.sql("SELECT srvoptions FROM pg_foreign_server WHERE srvname = 'main'")
         self.assertIn("connect_timeout=4", options)
+
+    def test_first_host_says_nothing(self):
+        fill("quiet:1")
+        with socket.create_server((primary.host, 0)) as silent:
+            hosts = f"{primary.host}:{silent.getsockname()[1]},{primary.host}:{primary.port}"
+            self.start(
+                primary,
+                "product quiet:{id}",
+                MLCACHE_PRIMARY_URL=f"postgres://cache@{hosts}/shop",
+                MLCACHE_PRIMARY_PASSWORD=PASSWORD,
+            ).healthy()
+            self.assertFalse(cache.exists("quiet:1"))
 
     @unittest.skipUnless(shutil.which("pgbouncer"), "there is no pgbouncer")
     def test_pooler_keeps_its_session(self):
