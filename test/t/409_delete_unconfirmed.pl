@@ -67,6 +67,25 @@ is(warns_of_stale_keys(), 't', '...and so does the finding of the rule');
 $t->put('session:2');
 lose_state(20);
 is(logins() . $t->present('session:2'), $all, '...among them those that were delivered within the redelivery window');
+
+# These commits are in the redelivery window too, but their values must not come again.
+$t->sql('CREATE TABLE price (id int PRIMARY KEY, n int)');
+$t->apply("SELECT mlcache.attach('price', 'price:{id}', action => 'replicate')");
+$t->apply("INSERT INTO price VALUES (1, 1); SELECT mlcache.set('code', 'once')");
+is($redis->command('GETDEL', 'code'), 'once', 'the application consumes a free key');
+my $refill = $t->hold('refill-loaded');
+
+$t->set_fault('refill-loaded=wait');
+$redis->command('FLUSHALL');
+$t->apply('INSERT INTO price VALUES (2, 1)');
+$t->wait_armed('redis');
+is($t->present('code'), '', '...which the replay after FLUSHALL does not bring back');
+is($t->present('price:1'), '', '...nor a row as it was then');
+$refill->quit;
+$t->clear_fault;
+$t->is_soon(sub { $t->present('price:1', 'price:2') }, 'price:1,price:2', '...but the refill brings all rows');
+$t->apply('DROP TABLE price');
+$t->put(@logins);
 $t->without_relay(sub { lose_state(3) });
 is(logins() . $t->present('session:3'), $all, '...also under a new relay');
 $before_loss = $t->log_position;

@@ -72,6 +72,14 @@ $added->command('DEL', states($added));
 is(logins(), 30, 'a master that has only lost its state keeps them');
 $t->is_soon(\&warns_of_stale_keys, 't', '...and the finding of the rule says that they may be stale');
 
+my @codes = map { "code:$_" } 1 .. 30;
+
+$t->apply(join '; ', map { "SELECT mlcache.set('$_', 'once')" } @codes);
+is(scalar(grep { $cluster->command('GETDEL', $_) } @codes), 30, 'the application consumes free keys');
+$t->wait_for_record;
+$_->command('DEL', states($_)) for $cluster->masters;
+is(logins() . $t->present(@codes), 30, '...which a replay for the logins does not bring back');
+
 $t->wait_for_record;
 my $position = $t->log_position;
 

@@ -67,6 +67,7 @@ struct MlcArming
 	bool		copies_overdue;
 	MlcWithholding withholding;
 	MlcPurgeKind purge_kind;	/* of the purge that was begun and is not over */
+	XLogRecPtr	purge_began_at; /* where decoding stood then */
 	bool		was_slow;		/* it was dropped for that, and has not been
 								 * live since */
 };
@@ -122,6 +123,7 @@ empty_and_begin(MlcTarget *target, MlcVersion applied)
 	memset(&target->emptying, 0, sizeof(MlcEmptying));
 	if (!begin(target, mlc_frontier_new_nonce(), applied))
 		return false;
+	target->frontier->purged_to = target->arming->purge_began_at;
 	mlc_joining_end(target);
 	target->arming->purge_kind = MLC_NOT_PURGED;
 	target->stat->purges++;
@@ -137,6 +139,7 @@ start_over(MlcTarget *target, MlcVersion applied, const char *reason, MlcPurgeKi
 			(errmsg("mlcache: server \"%s\" is purged", target->label),
 			 errdetail("%s", reason)));
 	target->arming->purge_kind = kind;
+	target->arming->purge_began_at = mlc_intake_position().lsn;
 	if (kind == MLC_PURGED_FIRST)
 		mlc_joining_begin(target);
 	mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);

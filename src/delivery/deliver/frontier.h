@@ -34,6 +34,8 @@ typedef struct MlcFrontier
 								 * repeat.c has seen that */
 	XLogRecPtr	passed_pending; /* its "pending", if the slot had passed that;
 								 * likewise */
+	XLogRecPtr	purged_to;		/* a purge has stood in for the values up to
+								 * here, whose commits come again; or invalid */
 	bool		has_lost_keys;	/* that were to be deleted again (repeat.c) */
 	bool		may_lack_held;	/* deletions, after a purge in doubt */
 	bool		was_outdated;	/* it came with entries too old to catch up */
