@@ -140,7 +140,6 @@ is_capture_trigger(CreateTrigStmt *stmt)
 /*
  * The update scripts lock our tables in another order than the flusher does.  Each of its
  * transactions locks the extension first, so the same lock keeps the two from a deadlock.
- * It stops write-back, so it comes after the waits for readers.
  */
 static void
 lock_extension(void *extension)
@@ -163,6 +162,14 @@ before_update(void)
 		return;
 	foreach_ptr(void, row, mlc_spi_run(ALTERED_RELATIONS))
 		locks = mlc_locks_add(locks, atooid(((char **) row)[0]), AccessExclusiveLock);
+
+	/* Readers go on while we wait for a batch. */
+	lock_extension(&extension);
+	if (mlc_locks_acquire(locks, false))
+		return;
+
+	/* And write-back goes on while we wait for readers. */
+	UnlockDatabaseObject(ExtensionRelationId, extension, 0, AccessExclusiveLock);
 	mlc_locks_run_queued(locks, lock_extension, &extension);
 }
 

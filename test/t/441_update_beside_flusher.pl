@@ -35,6 +35,9 @@ sub deadlocks
 	$t->wait_held('flusher-before-prune');
 	$admin->begin("SET mlcache.fault_points = '$faults'; BEGIN; ALTER EXTENSION mlcache UPDATE TO '1.2'");
 	$faults ? $admin->ask('SELECT') : $t->wait_for('the update to wait', sub { waits('client backend') });
+	is(scalar $t->node->psql('postgres', 'BEGIN; LOCK mlcache.rules IN ACCESS SHARE MODE NOWAIT'),
+		0, 'the rules are free while it waits for a batch')
+	  unless $faults;
 	$holder->quit;
 	$admin->ask('SELECT');
 	$t->wait_for('the flusher to wait', sub { waits('mlcache flusher') });
