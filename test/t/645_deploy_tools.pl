@@ -129,13 +129,11 @@ for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f de
 		run_tool(\@command, $altered);
 		is($t->sql('SELECT max(ttl) FROM mlcache.rules'), '00:06:00', '...but is not stopped by an old one');
 
-		# The newer release has no migration, and has turned a rule into a query.
+		# Without a migration, nothing tells whether the query is an older release's or a newer one's.
 		my $turned = run_tool(\@command, '[{"key": "fare:{id}", "query": "SELECT price FROM fare WHERE id = {id}"}]');
-		like(run_tool(\@command, $rules =~ s/\]$/, {"relation": "fare", "key": "last:{id}"}]/r),
-			qr/^\Q$turned\E last:\{id\} \d+$/, "...starts beside a newer release's rule, and leaves it");
-		like($output, qr/not in the file.*$advice/s, '...with a warning');
-		like(run_tool(\@command, $rules =~ s/\]$/, {"relation": "fare", "key": "gone:{nope}"}]/r), qr/column "nope"/,
-			'...but still fails on a bad new entry');
+		like(run_tool(\@command, $rules), qr/not in the file.*prune => true/s, '...fails if its key would show other rows');
+		$t->sql($newer);
+		is(run_tool(\@command, $rules), $turned, "...but starts beside a newer migration, and leaves that release's rule");
 	}
 	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); DROP TABLE IF EXISTS fare, schema_migrations");
 }
