@@ -71,6 +71,8 @@ is(logins() . $t->present('session:2'), $all, '...among them those that were del
 # These commits are in the redelivery window too, but their values must not come again.
 $t->sql('CREATE TABLE price (id int PRIMARY KEY, n int)');
 $t->apply("SELECT mlcache.attach('price', 'price:{id}', action => 'replicate')");
+my $before_price = $redis->command('HGET', 'mlc:state:' . $t->ns, 'applied');
+
 $t->apply("INSERT INTO price VALUES (1, 1); SELECT mlcache.set('code', 'once')");
 is($redis->command('GETDEL', 'code'), 'once', 'the application consumes a free key');
 my $refill = $t->hold('refill-loaded');
@@ -84,6 +86,16 @@ is($t->present('price:1'), '', '...nor a row as it was then');
 $refill->quit;
 $t->clear_fault;
 $t->is_soon(sub { $t->present('price:1', 'price:2') }, 'price:1,price:2', '...but the refill brings all rows');
+
+# As in a replica that takes over after it has got only the beginning of the replay.
+$t->quiesce;
+$redis->command('MULTI');
+$redis->command('HSET', 'mlc:state:' . $t->ns, applied => $before_price, applying => $before_price);
+$redis->command('DEL', "price:$_", "mlc:{price:$_}") for 1, 2;
+$redis->command(qw(CLIENT KILL TYPE normal));
+$redis->command('EXEC');
+$t->apply('INSERT INTO price VALUES (3, 1)');
+$t->is_soon(sub { $t->present('price:1', 'price:2') }, 'price:1,price:2', '...and a later redelivery sends their values');
 $t->apply('DROP TABLE price');
 $t->put(@logins);
 $t->without_relay(sub { lose_state(3) });
