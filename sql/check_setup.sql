@@ -10,6 +10,12 @@ SELECT ok, fix FROM mlcache.check_setup() WHERE item = 'output_plugin_libraries'
 -- a Redis that evicts anything may evict mlcache's own state
 SELECT redis('CONFIG SET maxmemory-policy allkeys-lru');
 SELECT ok, detail, fix FROM mlcache.check_setup() WHERE item LIKE 'maxmemory%';
+-- that is wrong only if the database has more to lose
+BEGIN;
+CREATE TABLE s (id int PRIMARY KEY);
+SELECT key FROM mlcache.attach('s', key => 's:{id}', consistency => 'strong');
+SELECT ok, detail, fix FROM mlcache.check_setup() WHERE item LIKE 'maxmemory%';
+ROLLBACK;
 SELECT redis('CONFIG SET maxmemory-policy noeviction');
 
 -- a relay that runs says so

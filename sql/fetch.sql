@@ -59,6 +59,15 @@ SELECT mlcache.fetch('topmost', 'SELECT 1 AS one'), came();
 SELECT mlcache.invalidate_pattern('#*:topmost');
 SELECT quiesce();
 SELECT mlcache.fetch('topmost', 'SELECT 1 AS one'), came();
+-- a pattern is matched against the key that the caller gave, from its beginning
+SELECT mlcache.fetch('on:top', 'SELECT 1 AS one');
+SELECT mlcache.invalidate_pattern('top*');
+SELECT quiesce();
+SELECT key, mlcache.fetch(key, 'SELECT 1 AS one'), came() FROM unnest('{topmost,on:top}'::text[]) key;
+-- also one that is too long to put a digest before it
+SELECT mlcache.invalidate_pattern(rpad('topmost', 65535, '*'));
+SELECT quiesce();
+SELECT mlcache.fetch('topmost', 'SELECT 1 AS one'), came();
 -- also where a rule has the very key, and its row changes
 SELECT mlcache.attach('product', key => 'product:{id}');
 SELECT armed();

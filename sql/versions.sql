@@ -128,5 +128,5 @@ SELECT source, target FROM pg_extension_update_paths('mlcache')
 SELECT format('CREATE EXTENSION mlcache VERSION %L', version), 'ALTER EXTENSION mlcache UPDATE',
 	'TABLE mlctest.differences', 'DROP EXTENSION mlcache'
 FROM pg_available_extension_versions JOIN pg_available_extensions USING (name)
-WHERE name = 'mlcache' AND version <> default_version ORDER BY version \gexec
+WHERE name = 'mlcache' AND version <> default_version ORDER BY string_to_array(version, '.')::int[] \gexec
 DROP SCHEMA mlctest CASCADE;

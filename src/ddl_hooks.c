@@ -6,13 +6,15 @@
  * The utility hook reports a statement to HTTP listings, merge rules, cache rules and
  * watched tables before it runs, and again afterwards.  The object access hook reports
  * what is touched in between.  Event triggers serve documents and sites, and stand in
- * for the hooks where the library is not preloaded.
+ * for the hooks where the library is not preloaded.  If the event trigger of a site does
+ * not fire, the utility hook does its work.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/list.h"
 #include "catalog/dependency.h"
 #include "catalog/pg_class.h"
@@ -105,6 +107,27 @@ describe(Node *node)
 	return statement;
 }
 
+static void
+follow_at_site(Node *node)
+{
+	/*
+	 * Our update script is not through, and a GRANT in it would not be
+	 * dumped.
+	 */
+	if (creating_extension && CurrentExtensionObject == get_extension_oid("mlcache", true))
+		return;
+	if (mlc_site_exists())
+		mlc_site_after_ddl(node);
+}
+
+/* Is the site's event trigger kept from firing for this statement?  A restore has none until its end. */
+static bool
+misses_site_trigger(Node *node)
+{
+	return !IsBinaryUpgrade && command_tag_event_trigger_ok(CreateCommandTag(node)) &&
+		OidIsValid(get_event_trigger_oid("mlcache_site", true)) && !mlc_catalog_event_trigger_fires("mlcache_site");
+}
+
 /* The caller restores current after an error. */
 static void
 follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstmt, const char *query, bool read_only_tree,
@@ -146,6 +169,11 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 
 	mlc_partial_utility(next, pstmt, query, read_only_tree, context, params, env, dest, qc);
 
+	if (context != PROCESS_UTILITY_SUBCOMMAND && misses_site_trigger(statement->node))
+	{
+		CommandCounterIncrement();
+		follow_at_site(statement->node);
+	}
 	mlc_rule_servers_after_ddl(statement->node, first_server);
 	mlc_servers_after_ddl(statement->node, lock_server);
 	if (IsA(statement->node, CreateSubscriptionStmt) || IsA(statement->node, AlterSubscriptionStmt))
@@ -153,6 +181,8 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 	if (current.for_rules == statement)
 	{
 		mlc_rule_ddl_after(statement, context == PROCESS_UTILITY_TOPLEVEL, outer.for_rules == NULL);
+		if (context != PROCESS_UTILITY_SUBCOMMAND)
+			mlc_document_after_ddl(statement->node);
 		mlc_watch_ddl_after(statement->node);
 	}
 	current.for_rules = outer.for_rules;
@@ -265,14 +295,7 @@ mlc_sql_documents_on_ddl(PG_FUNCTION_ARGS)
 Datum
 mlc_sql_site_on_ddl(PG_FUNCTION_ARGS)
 {
-	/*
-	 * Our update script is not through, and a GRANT in it would not be
-	 * dumped.
-	 */
-	if (creating_extension && CurrentExtensionObject == get_extension_oid("mlcache", true))
-		PG_RETURN_VOID();
-	if (mlc_site_exists())
-		mlc_site_after_ddl(CALLED_AS_EVENT_TRIGGER(fcinfo) ? ((EventTriggerData *) fcinfo->context)->parsetree : NULL);
+	follow_at_site(CALLED_AS_EVENT_TRIGGER(fcinfo) ? ((EventTriggerData *) fcinfo->context)->parsetree : NULL);
 	PG_RETURN_VOID();
 }
 

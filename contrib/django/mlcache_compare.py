@@ -111,7 +111,9 @@ class Command(BaseCommand):
 
         The JSON would not do, since an encrypted field is another each time.
         """
-        stored = self.stored(keys)
+        stored: dict[str, bytes] = {}
+        for key in keys:  # One large reply would make a full Redis evict keys.
+            stored.update(self.stored([key]))
         copies = {key: self.read(value) for key, value in stored.items()}
         with self.database.cursor() as cursor:
             self.notices.clear()

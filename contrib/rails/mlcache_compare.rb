@@ -36,7 +36,7 @@ class MlcacheCompare
   # @return [Hash] the bytes of those keys that are there
   def stored_under(keys)
     keys = keys.select { |key| key.valid_encoding? && !key.include?("\0") }
-    keys.empty? ? {} : keys.zip(Rails.cache.redis.with { |redis| redis.mget(*keys) }).to_h.compact
+    keys.empty? ? {} : keys.zip(Rails.cache.redis.with { |redis| redis.call('MGET', *keys) }).to_h.compact
   end
 
   # @return [Hash] the JSON of those entries that Rails would serve
@@ -48,20 +48,31 @@ class MlcacheCompare
   def run
     connect
     total = 0
-    Rails.cache.redis.with do |redis|
-      redis.scan_each(match: @template.gsub(/\{.*\}|[\\\[]/, '*'), count: 1000).each_slice(BATCH) do |keys|
-        found = look(keys)
-        if found.any?
-          sleep 1 # A deletion may be on its way.
-          puts look(keys).slice(*found.keys).values.sort
-        end
-        warn "#{@notices.join}#{total += keys.size} keys read"
+    each_key.each_slice(BATCH) do |keys|
+      found = look(keys)
+      if found.any?
+        sleep 1 # A deletion may be on its way.
+        puts look(keys).slice(*found.keys).values.sort
       end
+      warn "#{@notices.join}#{total += keys.size} keys read"
     end
     warn 'No key matches. The template needs the prefix that keys have in Redis.' if total.zero?
   end
 
   private
+
+  # From Rails 8.2 the client is a RedisClient, which has no method for each command.  Both clients have `call`.
+  def each_key(&block)
+    return to_enum(:each_key) unless block
+
+    pattern = @template.gsub(/\{.*\}|[\\\[]/, '*')
+    cursor = '0'
+    loop do
+      cursor, keys = Rails.cache.redis.with { |redis| redis.call('SCAN', cursor, 'MATCH', pattern, 'COUNT', 1000) }
+      keys.each(&block)
+      break if cursor == '0'
+    end
+  end
 
   def keep_idle_times
     Rails.cache.redis.with { |redis| redis.call('CLIENT', 'NO-TOUCH', 'ON') }
@@ -170,7 +181,8 @@ class MlcacheCompare
   # The JSON would not tell whether a value is the same as before, since an encrypted field is another each time.
   # @return [Hash] a line for each finding, by its key, field and stored bytes
   def look(keys)
-    stored = stored_under(keys)
+    # One large reply would make a full Redis evict keys.
+    stored = keys.flat_map { |key| stored_under([key]).to_a }.to_h
     copies = copies_of(stored)
     @notices = []
     @notices << "#{@superseded} entries were left out, since their rows have another version\n" if @superseded.positive?

@@ -211,7 +211,7 @@ bool
 mlc_copy_needs_row(const MlcCopy *copy)
 {
 	if (copy->entry)
-		return is_vouched_for(copy);
+		return is_vouched_for(copy) || copy->kind == MLC_GUARD_NONE;
 	return copy->kind == MLC_GUARD_ABSENT || may_be_missing(copy);
 }
 
@@ -224,8 +224,9 @@ validate_json(void *arg)
 	text->cursor = mlc_json_is_valid(text->data, text->len);
 }
 
-bool
-mlc_copy_is_json(const char *text, size_t len)
+/* Is it JSON in the database's encoding?  Parsing it as jsonb may still raise an error. */
+static bool
+is_json(const char *text, size_t len)
 {
 	StringInfoData json = {.data = unconstify(char *, text),.len = (int) len};
 	ErrorData  *error;
@@ -274,9 +275,9 @@ compare(const MlcCopy *copy)
 	if (copy->entrylen == row->len &&
 		memcmp(copy->entry, row->payload, row->len) == 0)
 		return MLC_VERDICT_FRESH;
-	if (!mlc_copy_is_json(row->payload, row->len))
+	if (!is_json(row->payload, row->len))
 		return MLC_VERDICT_STALE;
-	if (!mlc_copy_is_json(copy->entry, copy->entrylen))
+	if (!is_json(copy->entry, copy->entrylen))
 		return MLC_VERDICT_CORRUPT;
 	if (mlc_subxact_try(compare_json, &json) == NULL && json.same)
 		return MLC_VERDICT_FRESH;
@@ -326,11 +327,13 @@ mlc_copy_digest(const MlcCopy *copy)
 	return digest;
 }
 
-/* A foreign table has no xmin, so the contents count too. */
+/* A later look may read more of the same row, so the contents count only where there is no xmin. */
 uint64
 mlc_row_digest(const MlcRow *row)
 {
-	return row->state == MLC_ROW_FOUND ? hash_bytes_extended((const unsigned char *) row->payload, (int) row->len, row->xmin) : 0;
+	if (row->state != MLC_ROW_FOUND)
+		return 0;
+	return TransactionIdIsNormal(row->xmin) ? row->xmin : hash_bytes_extended((const unsigned char *) row->payload, (int) row->len, 0);
 }
 
 const char *

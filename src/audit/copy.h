@@ -58,6 +58,9 @@ typedef struct MlcRow
 								 * another key */
 	const char *payload;		/* FOUND; owned by the rows */
 	uint32		len;
+	Jsonb	   *parsed;			/* if set, payload is not text but this */
+	bool		is_abridged;	/* a long column was left out: see
+								 * mlc_rows_want() */
 	Oid			tableoid;		/* of a rule without a loader: which tuple */
 	ItemPointerData tid;
 	TransactionId xmin;
@@ -76,6 +79,8 @@ typedef struct MlcCopy
 	uint64		hash;			/* see mlc_seen_hash() */
 	const char *guard_name;
 	uint32		guard_namelen;
+
+	size_t		expected_len;	/* of the entry before it is read; 0: unknown */
 
 	/* as Redis has it */
 	const char *entry;			/* NULL: none, or no string */
@@ -113,7 +118,7 @@ extern void mlc_copy_parse_guards(MlcCopy *copies, int n);
 /* Pushes a new snapshot without this transaction's own writes, which no cache can have. */
 extern void mlc_copy_push_snapshot(void);
 
-/* Does the verdict depend on the row? */
+/* Does the verdict depend on the row?  For an entry without a guard, the row tells whether it is harmless. */
 extern bool mlc_copy_needs_row(const MlcCopy *copy);
 
 /*
@@ -122,8 +127,7 @@ extern bool mlc_copy_needs_row(const MlcCopy *copy);
  */
 extern MlcVerdict mlc_copy_judge(const MlcCopy *copy, bool comparable);
 
-/* Is it JSON in the database's encoding?  Parsing that may still raise an error. */
-extern bool mlc_copy_is_json(const char *text, size_t len);
+/* The text must be in the database's encoding.  Raises an error if jsonb refuses it. */
 extern Jsonb *mlc_copy_parse_json(const char *text, size_t len);
 
 /* Tells two readings of the same key apart. */

@@ -127,7 +127,7 @@ static void
 open_lookup(MlcRows *rows)
 {
 	if (rows->primary && rows->plan)
-		rows->lookup = mlc_remote_lookup_open(rows->primary, rows->rule, mlc_rows_texts_expression(rows), rows->exact);
+		rows->lookup = mlc_remote_lookup_open(rows->primary, rows->rule, mlc_rows_payload_on_primary(rows), rows->exact);
 }
 
 MlcRows *
@@ -167,14 +167,14 @@ mlc_rows_open_by_id(MlcRows *parent, List *names)
 	return can_look_up ? rows : NULL;
 }
 
-void
+bool
 mlc_rows_want(MlcRows *rows, const Bitmapset *attnums)
 {
 	MemoryContext old;
 	MlcDisguise disguise;
 
-	if (rows->plan && bms_is_subset(attnums, rows->wanted))
-		return;
+	if (!rows->as_texts || (rows->plan && bms_is_subset(attnums, rows->wanted)))
+		return false;
 	old = MemoryContextSwitchTo(rows->context);
 	rows->wanted = bms_add_members(rows->wanted, attnums);
 	if (rows->plan)
@@ -185,6 +185,7 @@ mlc_rows_want(MlcRows *rows, const Bitmapset *attnums)
 	MemoryContextSwitchTo(rows->context);
 	open_lookup(rows);
 	MemoryContextSwitchTo(old);
+	return true;
 }
 
 MlcRemoteTable *

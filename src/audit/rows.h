@@ -45,8 +45,11 @@ extern void mlc_rows_close(MlcRows *rows);
  */
 extern MlcRows *mlc_rows_open_by_id(MlcRows *parent, List *names);
 
-/* Before a load by id: has these columns read in full from now on.  Long values of others come as "(large)". */
-extern void mlc_rows_want(MlcRows *rows, const Bitmapset *attnums);
+/*
+ * Has these columns read in full from now on.  Call it before a load by id.  Returns false if they
+ * were read in full already.
+ */
+extern bool mlc_rows_want(MlcRows *rows, const Bitmapset *attnums);
 
 /*
  * Sets only the row of each copy, with the active snapshot.  ids[i] has the texts of its primary

@@ -170,6 +170,11 @@ take_row(MlcRows *rows, HeapTuple tuple, MlcCopy **copies)
 		mlc_rows_read_tuple(tuple, desc, &copy->row);
 	else
 		copy->row.state = MLC_ROW_MANY;
+	if (copy->row.state == MLC_ROW_FOUND && rows->as_texts)
+	{
+		copy->row.parsed = DatumGetJsonbP(SPI_getbinval(tuple, desc, ATT_PAYLOAD, &isnull));
+		copy->row.is_abridged = DatumGetBool(SPI_getbinval(tuple, desc, desc->natts, &isnull));
+	}
 }
 
 static void
@@ -194,6 +199,7 @@ join(MlcRows *rows, MlcCopy **copies, int n, Datum **values)
 				 errmsg("the audit of cache rule %d failed: %s", rows->rule->id,
 						SPI_result_code_string(rc))));
 	rows->table = SPI_tuptable;
+	MemoryContextSwitchTo(rows->batch);
 	for (uint64 i = 0; i < SPI_processed; i++)
 		take_row(rows, rows->table->vals[i], copies);
 }
@@ -222,6 +228,7 @@ read_from_primary(MlcRows *rows, const KeyBatch *keys)
 			row->xmin = found[i].xmin;
 			row->payload = found[i].payload;
 			row->len = strlen(found[i].payload);
+			row->is_abridged = strstr(row->payload, "\"" MLC_ROWS_LARGE "\"") != NULL;
 		}
 		else if (found[i].count != 0)
 			row->state = found[i].count > 0 ? MLC_ROW_MANY : MLC_ROW_UNKNOWN;
@@ -268,7 +275,7 @@ static void
 report_failure(const MlcRule *rule, const MlcCopy *copy, const ErrorData *error)
 {
 	bool		is_new = mlc_trouble_report(MyDatabaseId, MLC_FINDING_KEYS_NOT_AUDITED, rule->key,
-											"Its loader fails for keys that are cached, so they were not compared.",
+											"The rule's loader raises an error for some cached keys, so they were not compared.",
 											psprintf("SELECT * FROM mlcache.audit(%s); -- warns of the error", mlc_hint_regclass(rule->relid)));
 	bool		is_auditor = MyBackendType == B_BG_WORKER;
 

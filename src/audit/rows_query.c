@@ -9,6 +9,7 @@
 
 #include "audit/rows.h"
 #include "audit/rows_state.h"
+#include "base/guc.h"
 #include "catalog/pg_type.h"
 #include "delivery/remote/tables.h"
 #include "miscadmin.h"
@@ -25,14 +26,17 @@
 								 * read */
 #define LARGEST_UNWANTED 100	/* likewise */
 
+/* So many bytes of columns fit into a jsonb, together with their names. */
+#define LARGEST_TEXTS (JENTRY_OFFLENMASK - 1024 * 1024)
+
 /*
- * Planning takes the square of the partitions, so their join is planned once.  That plan knows
- * no keys, so it must be one that suits any: a lookup in the unique index for each.
+ * A plan for each page would scan all of a small table, and takes the square of the partitions.
+ * A single plan knows no keys, so it must suit any: a lookup in the unique index for each.
  */
 static bool
 plans_once(MlcRows *rows)
 {
-	if (rows->relation->rd_rel->relkind != RELKIND_PARTITIONED_TABLE || !rows->unique || rows->probes)
+	if (rows->relation->rd_rel->relkind == RELKIND_FOREIGN_TABLE || !rows->unique || rows->probes)
 		return false;
 
 	/* A policy may keep the join from using the index. */
@@ -55,13 +59,11 @@ mlc_rows_switch_role(MlcDisguise *disguise, MlcRows *rows)
 	 * The planner counts all partitions for each key, and would have each
 	 * page compiled.
 	 */
-	(void) set_config_option("jit", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	mlc_guc_pin("jit", "off");
 	if (rows->probes || (rows->as_caller && !plans_once(rows)))
 		return;					/* there may be no index */
-	(void) set_config_option("enable_hashjoin", "off", PGC_USERSET,
-							 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
-	(void) set_config_option("enable_mergejoin", "off", PGC_USERSET,
-							 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	mlc_guc_pin("enable_hashjoin", "off");
+	mlc_guc_pin("enable_mergejoin", "off");
 }
 
 bool
@@ -78,48 +80,59 @@ mlc_rows_may_read(const MlcRows *rows, AttrNumber attnum)
  * are read.  Of a column that is not wanted, it only matters whether it is null or empty.
  */
 static void
-append_text(const MlcRows *rows, Form_pg_attribute attribute, StringInfo query)
+append_text(const MlcRows *rows, Form_pg_attribute attribute, bool on_primary, StringInfo query)
 {
 	const char *local = NameStr(attribute->attname);
-	const char *name = quote_identifier(rows->primary ? mlc_followed_column(rows->rule->relid, local) : local);
+	const char *name = quote_identifier(on_primary ? mlc_followed_column(rows->rule->relid, local) : local);
 	Oid			type = getBaseType(attribute->atttypid);
 	int			largest = 0;
 
-	if (rows->by_id && attribute->attlen < 0 && !bms_is_member(attribute->attnum, rows->wanted))
+	if (attribute->attlen < 0 && !bms_is_member(attribute->attnum, rows->wanted))
 		largest = LARGEST_UNWANTED;
 	else if (TypeCategory(type) == TYPCATEGORY_USER && type != JSONOID && type != JSONBOID)
 		largest = LARGEST_OPAQUE;
 	appendStringInfoString(query, "CASE ");
 	if (largest > 0)
-		appendStringInfo(query, "WHEN pg_catalog.pg_column_size(r.%s) OPERATOR(pg_catalog.>) %d THEN '(large)' ", name, largest);
+		appendStringInfo(query, "WHEN pg_catalog.pg_column_size(r.%s) OPERATOR(pg_catalog.>) %d THEN '" MLC_ROWS_LARGE "' ", name, largest);
 
 	/* IS NOT NULL would look at the fields of a composite value. */
-	appendStringInfo(query, "WHEN r.%s IS DISTINCT FROM NULL THEN pg_catalog.concat(r.%s) END AS %s", name, name, quote_identifier(local));
+	appendStringInfo(query, "WHEN r.%s IS DISTINCT FROM NULL THEN pg_catalog.concat(r.%s) END", name, name);
 }
 
-/* Columns come as text, so that no cast to json is run. */
-char *
-mlc_rows_texts_expression(const MlcRows *rows)
+/* Returns an array of the readable columns as texts, so that no cast to json is run.  *names gets an array of their names. */
+static char *
+texts_array(const MlcRows *rows, bool on_primary, char **names)
 {
-	StringInfo	query = makeStringInfo();
+	StringInfo	literals = makeStringInfo();
+	StringInfo	texts = makeStringInfo();
 
-	appendStringInfoString(query, "(SELECT pg_catalog.row_to_json(t.*)::pg_catalog.text FROM (SELECT ");
-	for (int i = 0, n = 0; i < RelationGetNumberOfAttributes(rows->relation); i++)
+	for (int i = 0; i < RelationGetNumberOfAttributes(rows->relation); i++)
 	{
 		Form_pg_attribute attribute = TupleDescAttr(RelationGetDescr(rows->relation), i);
 
 		if (attribute->attisdropped || !mlc_rows_may_read(rows, attribute->attnum))
 			continue;
-		appendStringInfoString(query, n++ > 0 ? ", " : "");
-		append_text(rows, attribute, query);
+		appendStringInfo(literals, "%s%s", texts->len > 0 ? ", " : "", quote_literal_cstr(NameStr(attribute->attname)));
+		appendStringInfoString(texts, texts->len > 0 ? ", " : "");
+		append_text(rows, attribute, on_primary, texts);
 	}
-	appendStringInfoString(query, ") t)");
-	return query->data;
+	*names = psprintf("ARRAY[%s]::pg_catalog.text[]", literals->data);
+	return psprintf("ARRAY[%s]::pg_catalog.text[] COLLATE pg_catalog.\"C\"", texts->data);
+}
+
+char *
+mlc_rows_payload_on_primary(const MlcRows *rows)
+{
+	char	   *names;
+	char	   *texts = texts_array(rows, true, &names);
+
+	return psprintf("pg_catalog.json_object(%s, %s)", names, texts);
 }
 
 /*
  * The select list for a join that gives texts, which groups by key since no index need be unique.
- * A key with several rows gets a null.
+ * The payload is a jsonb, which nobody has to print or parse.  A key with several rows, or with one
+ * that is too large, gets a null.  The last column says whether the row is abridged.
  */
 static void
 append_text_targets(MlcRows *rows, StringInfo query)
@@ -127,13 +140,16 @@ append_text_targets(MlcRows *rows, StringInfo query)
 	MlcRule    *rule = rows->rule;
 	bool		has_xmin = rows->relation->rd_rel->relkind != RELKIND_FOREIGN_TABLE &&
 	pg_class_aclcheck(rule->relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK;
+	char	   *names;
+	char	   *texts = psprintf("pg_catalog.min(%s)", texts_array(rows, false, &names));
 
 	appendStringInfo(query, "SELECT %s::pg_catalog.xid, '(0,1)'::pg_catalog.tid, 0::pg_catalog.oid,"
 					 " CASE WHEN pg_catalog.count(*) OPERATOR(pg_catalog.=) 1"
-					 " THEN pg_catalog.min(%s) END, k.n",
-					 has_xmin ? "pg_catalog.min(r.xmin::pg_catalog.text)" : "'0'", mlc_rows_texts_expression(rows));
+					 " AND pg_catalog.pg_column_size(%s) OPERATOR(pg_catalog.<) %d THEN pg_catalog.jsonb_object(%s, %s) END, k.n",
+					 has_xmin ? "pg_catalog.min(r.xmin::pg_catalog.text)" : "'0'", texts, LARGEST_TEXTS, names, texts);
 	for (int i = 0; i < rows->ncolumns && !rows->exact; i++)
 		appendStringInfo(query, ", pg_catalog.min(pg_catalog.concat(r.%s))", quote_identifier(rule->template->columns[i]));
+	appendStringInfo(query, ", ('" MLC_ROWS_LARGE "' OPERATOR(pg_catalog.=) ANY (%s)) IS TRUE", texts);
 }
 
 static char *

@@ -50,7 +50,7 @@ struct MlcRows
 	bool		as_texts;		/* payloads have the columns' texts */
 	bool		by_id;			/* its template is the primary key, and gives
 								 * no keys */
-	Bitmapset  *wanted;			/* by id: the columns that are read in full */
+	Bitmapset  *wanted;			/* as texts: the columns that are read in full */
 	bool		hidden;			/* row security applies even to the owner */
 	SPIPlanPtr	plan;			/* of the join; NULL: key by key */
 	MlcRemoteProbe *remote;		/* takes the place of the join */
@@ -67,14 +67,17 @@ struct MlcRows
 #define ATT_PAYLOAD 4
 #define JOIN_NUMBER 5
 
+/* In a payload of texts, this stands for a long value of a column that is not wanted. */
+#define MLC_ROWS_LARGE "(large)"
+
 /* Takes on the role and the settings for a query, until mlc_disguise_take_off(). */
 extern void mlc_rows_switch_role(MlcDisguise *disguise, struct MlcRows *rows);
 
 /* May the current role read the column? */
 extern bool mlc_rows_may_read(const struct MlcRows *rows, AttrNumber attnum);
 
-/* An expression that gives the row r as JSON. */
-extern char *mlc_rows_texts_expression(const struct MlcRows *rows);
+/* An expression that gives the row r on the primary of a foreign table, as JSON with the local names of its columns. */
+extern char *mlc_rows_payload_on_primary(const struct MlcRows *rows);
 
 /* Returns the plan, and raises an error if there is none. */
 extern SPIPlanPtr mlc_rows_check_plan(struct MlcRows *rows, SPIPlanPtr plan);

@@ -70,6 +70,16 @@ map_anew(void *old, const MlcArea *area)
 }
 
 static void
+attach_plain(const MlcArea *area, void *memory, bool found, LWLockPadded *locks)
+{
+	*area->memory = memory;
+	if (area->lock)
+		*area->lock = &locks->lock;
+	if (!found && area->on_demand == 0)
+		memset(memory, 0, area->size());
+}
+
+static void
 startup(void)
 {
 	if (prev_shmem_startup_hook)
@@ -79,6 +89,7 @@ startup(void)
 	{
 		const MlcArea *area = areas[i];
 		void	   *memory;
+		LWLockPadded *locks;
 		bool		found = false;
 
 		if (area->on_demand > 0)
@@ -87,8 +98,11 @@ startup(void)
 			memory = ShmemInitStruct(area->name, area->size(), &found);
 		else
 			continue;
-		area->attach(memory, found,
-					 area->tranche ? GetNamedLWLockTranche(area->tranche) : NULL);
+		locks = area->tranche ? GetNamedLWLockTranche(area->tranche) : NULL;
+		if (area->attach)
+			area->attach(memory, found, locks);
+		else
+			attach_plain(area, memory, found, locks);
 	}
 	LWLockRelease(AddinShmemInitLock);
 }

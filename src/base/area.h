@@ -23,6 +23,10 @@ typedef struct MlcArea
 	const char *tranche;		/* of its locks, or NULL */
 	int			(*count_locks) (void);	/* NULL: one, where there is a tranche */
 
+	/* These two variables of the module are set, where it has no attach(). */
+	void	  **memory;			/* to the area, which starts as zeros */
+	LWLock	  **lock;			/* to its lock; NULL without a tranche */
+
 	/*
 	 * Called at every start of the server, under AddinShmemInitLock.  Not
 	 * found: sets up what is in there, which may be anything.  An area on

@@ -12,7 +12,12 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "base/catalog.h"
+#include "base/compat.h"
 #include "catalog/pg_aggregate.h"
+#include "catalog/pg_event_trigger.h"
+#include "commands/event_trigger.h"
+#include "commands/trigger.h"
+#include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/syscache.h"
@@ -92,6 +97,23 @@ mlc_catalog_text(SysScanDesc scan, HeapTuple row, AttrNumber attnum)
 	return isnull ? NULL : TextDatumGetCString(value);
 }
 
+char *
+mlc_catalog_cached_text(int cache, HeapTuple row, AttrNumber attnum)
+{
+	bool		isnull;
+	Datum		value = SysCacheGetAttr(cache, row, attnum, &isnull);
+
+	return isnull ? NULL : TextDatumGetCString(value);
+}
+
+Node *
+mlc_catalog_cached_tree(int cache, HeapTuple row, AttrNumber attnum)
+{
+	char	   *tree = mlc_catalog_cached_text(cache, row, attnum);
+
+	return tree ? stringToNode(tree) : NULL;
+}
+
 bool
 mlc_catalog_column(Oid relid, int attnum, Form_pg_attribute column)
 {
@@ -104,6 +126,23 @@ mlc_catalog_column(Oid relid, int attnum, Form_pg_attribute column)
 	return true;
 }
 
+void *
+mlc_catalog_cached_form(int cache, Oid oid)
+{
+	HeapTuple	row = SearchSysCacheCopy1(cache, ObjectIdGetDatum(oid));
+
+	return row ? GETSTRUCT(row) : NULL;
+}
+
+void
+mlc_catalog_require_relation(Oid relid)
+{
+	if (!SearchSysCacheExists1(RELOID, ObjectIdGetDatum(relid)))
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_TABLE),
+				 errmsg("relation with OID %u does not exist", relid)));
+}
+
 Oid
 mlc_catalog_owner(Oid relid)
 {
@@ -113,13 +152,11 @@ mlc_catalog_owner(Oid relid)
 List *
 mlc_catalog_aggregate(Oid function)
 {
-	HeapTuple	row = SearchSysCacheCopy1(AGGFNOID, ObjectIdGetDatum(function));
-	Form_pg_aggregate form;
+	Form_pg_aggregate form = mlc_catalog_cached_form(AGGFNOID, function);
 	List	   *parts;
 
-	if (row == NULL)
+	if (form == NULL)
 		return NIL;
-	form = (Form_pg_aggregate) GETSTRUCT(row);
 	parts = list_make5_oid(form->aggtransfn, form->aggfinalfn, form->aggcombinefn, form->aggmtransfn, form->aggminvtransfn);
 	return list_difference_oid(lappend_oid(parts, form->aggmfinalfn), list_make1_oid(InvalidOid));
 }
@@ -144,4 +181,17 @@ mlc_catalog_depend(Oid classid, Oid objectid, Oid refclassid, Oid refobjid, Depe
 	deleteDependencyRecordsForClass(classid, objectid, refclassid, (char) type);
 	recordDependencyOn(&self, &other, type);
 	CommandCounterIncrement();
+}
+
+bool
+mlc_catalog_event_trigger_fires(const char *name)
+{
+	HeapTuple	trigger = SearchSysCacheCopy1(EVENTTRIGGERNAME, CStringGetDatum(name));
+	char		state = trigger ? ((Form_pg_event_trigger) GETSTRUCT(trigger))->evtenabled : TRIGGER_DISABLED;
+	bool		is_replica = SessionReplicationRole == SESSION_REPLICATION_ROLE_REPLICA;
+
+	/* Single-user mode has no event triggers. */
+	if (!MLC_EVENT_TRIGGERS_ON || !IsUnderPostmaster)
+		return false;
+	return state == TRIGGER_FIRES_ALWAYS || state == (is_replica ? TRIGGER_FIRES_ON_REPLICA : TRIGGER_FIRES_ON_ORIGIN);
 }

@@ -43,14 +43,27 @@ extern void *mlc_catalog_form(Oid catalog, Snapshot snapshot, Oid oid);
 /* A copy of a column of type text or pg_node_tree in the scan's current row, or NULL. */
 extern char *mlc_catalog_text(SysScanDesc scan, HeapTuple row, AttrNumber attnum);
 
+/* The same for a row of this system cache, and the tree that such a column holds, or NULL. */
+extern char *mlc_catalog_cached_text(int cache, HeapTuple row, AttrNumber attnum);
+extern Node *mlc_catalog_cached_tree(int cache, HeapTuple row, AttrNumber attnum);
+
 /* Reads a column, dropped or not, without a lock on its relation.  False if there is none. */
 extern bool mlc_catalog_column(Oid relid, int attnum, Form_pg_attribute column);
+
+/* A copy of the fixed part of an object's row in this system cache, or NULL. */
+extern void *mlc_catalog_cached_form(int cache, Oid oid);
+
+/* Raises 42P01 unless the relation exists. */
+extern void mlc_catalog_require_relation(Oid relid);
 
 /* The owner of a relation; InvalidOid if it is gone. */
 extern Oid	mlc_catalog_owner(Oid relid);
 
 /* The Oids of the functions that an aggregate is made of, or NIL. */
 extern List *mlc_catalog_aggregate(Oid function);
+
+/* Is there an event trigger of this name, and would it fire in this session? */
+extern bool mlc_catalog_event_trigger_fires(const char *name);
 
 /* Drops an object that we have made, unless its Oid is invalid, and starts a new command. */
 extern void mlc_catalog_drop(Oid classid, Oid objectid);

@@ -165,6 +165,18 @@ mlc_json_is_valid(const char *text, size_t len)
 #define MLC_TRANSACTIONS_ENDED (ShmemVariableCache->xactCompletionCount)
 #endif
 
+/* From PostgreSQL 18 on, a generated column can be virtual.  It is then NULL in WAL and in triggers. */
+#if PG_VERSION_NUM < 180000
+#define ATTRIBUTE_GENERATED_VIRTUAL 'v'
+#endif
+
+/* PostgreSQL 17 has a setting that turns all event triggers off.  Needs commands/event_trigger.h. */
+#if PG_VERSION_NUM >= 170000
+#define MLC_EVENT_TRIGGERS_ON event_triggers
+#else
+#define MLC_EVENT_TRIGGERS_ON true
+#endif
+
 /* PostgreSQL 16 calls a relation's file by other names. */
 #if PG_VERSION_NUM >= 160000
 #include "utils/relfilenumbermap.h"

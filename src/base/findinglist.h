@@ -22,107 +22,124 @@ MLC_FINDING(RELAY, "relay down", RELAY, CRITICAL, ALERT, 0,
 			"No changes reach Redis. Check that you have enough [workers and "
 			"slots](operations.md#worker-processes-and-slots).")
 MLC_FINDING(SERVER_DOWN, "server down", REDIS, CRITICAL, QUOTING, 0,
-			"The relay cannot use a Redis. See [the states](views.md#states-of-a-redis-server).")
+			"The relay cannot use a Redis, so reads in SQL go to the tables. The column `detail` has the error. "
+			"See [the states](views.md#states-of-a-redis-server).")
 MLC_FINDING(UPSTREAM, "primary not followed", MANAGED, CRITICAL, QUOTING, 0,
 			"Changes behind a foreign table [may not delete their keys](sidecar.md#when-something-changes).")
 MLC_FINDING(GIVEN_UP, "server given up", REDIS, CRITICAL, ALERT, 0,
-			"The relay cannot use a Redis. See [the states](views.md#states-of-a-redis-server).")
+			"The WAL for an unreachable Redis has exceeded `mlcache.slot_max_retained`, and is no longer kept. "
+			"That Redis is purged when it returns. See [the states](views.md#states-of-a-redis-server).")
 MLC_FINDING(SLOT, "slot near its limit", RELAY, CRITICAL, ALERT, 0,
-			"The slot holds 80 % of [the WAL that it may keep](limits.md#wal-for-a-server-that-is-away), or "
-			"has already lost WAL.")
+			"The replication slot holds 80 % of [the WAL that it may "
+			"keep](limits.md#wal-for-a-server-that-is-away), or has been invalidated. Losing WAL costs a purge. "
+			"Bring back the server that is behind, or raise the limit.")
 MLC_FINDING(POLICY, "unsafe eviction policy", REDIS, CRITICAL, ALERT, 0,
-			"Redis has an [`allkeys-*` policy](../run/redis.md#eviction), so strong commits fail or degrade.")
+			"Redis has an `allkeys-*` policy, and this database uses [something that does not work under "
+			"it](redis.md#unsafe-eviction-policies), such as a strong rule or a lock. The column `detail` says what.")
 MLC_FINDING(SEEDS_GONE, "url leads nowhere", REDIS, CRITICAL, ALERT, 0,
-			"No node in the url leads to the Redis Cluster any more, so the relay would not find it after a "
-			"restart.")
+			"None of the nodes in the url belongs to the Redis Cluster any more, so the relay would not find the "
+			"cluster after a restart. Update the url.")
 MLC_FINDING(VIOLATIONS, "violations", AUDITS, CRITICAL, ALERT, 0,
-			"An [audit](../audit.md) has found wrong cached values within the last hour, and their table has "
-			"not been repaired since. The alert looks only at the last minute, repaired or not.")
+			"An [audit](../audit.md) has found wrong cached values within the last hour. An audit of their table "
+			"with `repair => true` ends the finding. The alert covers only the last minute, and a repair does not "
+			"end it.")
 MLC_FINDING(NOT_UNIQUE, "rule not unique", RULES, CRITICAL, NO_ALERT, 0,
-			"A rule has lost the unique index that it needs.")
+			"The unique index on the columns of a rule's template is gone, so two rows can have one key. Create "
+			"the index again.")
 MLC_FINDING(NO_SLOT, "waiting for the slot", RELAY, WARNING, ALERT, 0,
 			"The relay cannot create its slot until some long-running transactions end.")
 MLC_FINDING(LAG, "lag", RELAY, WARNING, ALERT, 0,
 			"Changes have waited for longer than `mlcache.alert_lag`.")
 MLC_FINDING(OVERDUE, "deletion overdue", RULES, WARNING, ALERT, 0,
-			"A [repeated deletion](your-cache.md#the-late-set) is more than 2 s late. A lower "
-			"`mlcache.alert_lag` counts instead, and 0 turns this off.")
+			"A [repeated deletion](your-cache.md#the-late-set) is more than 2 s late, so a key may hold an old "
+			"row. If `mlcache.alert_lag` is below 2 s, it is the limit instead. Setting it to 0 turns the finding off.")
 MLC_FINDING(RETAINED, "retained WAL", RELAY, WARNING, ALERT, 0,
 			"The slot holds more WAL than `mlcache.alert_retained`.")
 MLC_FINDING(MEMORY, "Redis memory", REDIS, WARNING, ALERT, 0,
-			"Redis uses more of its `maxmemory` than `mlcache.alert_memory`.")
+			"Redis uses a larger share of its `maxmemory` than `mlcache.alert_memory`. If all rules have the action "
+			"`delete`, or there are only watched tables, a Redis that evicts keys is expected to be full. It is "
+			"then reported only if it has refused a command for lack of memory in the last ten minutes.")
 MLC_FINDING(SLOT_OPEN, "hash slot open", REDIS, WARNING, ALERT, 10,
 			"A Redis Cluster gives no hits [until its resharding ends or is fixed](redis.md#resharding-and-outages-in-a-cluster).")
 MLC_FINDING(SEEDS_FEW, "url out of date", REDIS, WARNING, ALERT, 0,
 			"Only one node in the url still leads to the Redis Cluster. Update the url.")
 MLC_FINDING(CLOCK, "clock jumped", REDIS, WARNING, ALERT, 0,
-			"The clock of a Redis has jumped by more than `mlcache.alert_clock`.")
+			"The clock of a Redis has jumped by more than `mlcache.alert_clock`, so entries and locks have "
+			"expired early or late.")
 MLC_FINDING(HIT_RATIO, "hit ratio", RULES, WARNING, ALERT, 0,
-			"In a database without a server, the hit ratio is below `mlcache.alert_hit_ratio`. `health()` "
-			"also reports that for single rules, which raise no alert. With a server, SQL may see only the "
-			"misses of clients, so there is no such finding.")
+			"The hit ratio is below `mlcache.alert_hit_ratio`, for the database or for one rule. Only the "
+			"database's ratio raises an alert. A database with a Redis server never has this finding, because "
+			"clients get their hits from Redis, where PostgreSQL cannot count them.")
 MLC_FINDING(LOCKS, "locks lost", REDIS, WARNING, ALERT, 0,
 			"Redis has [lost locks](locks.md#lost-locks) that sessions still hold.")
 MLC_FINDING(PREPARED, "prepared transaction stops hits", RESULT_CACHE, WARNING, ALERT, 0,
-			"A prepared transaction blocks all hits in the result cache, or has blocked some for a minute. "
-			"Commit it or roll it back.")
+			"The result cache cannot serve results that a prepared transaction may change. This is reported at "
+			"once if it affects all results, and otherwise after a minute. Commit the transaction or roll it "
+			"back.")
 MLC_FINDING(LOSS, "result cache does not pay", RESULT_CACHE, WARNING, ALERT, 0,
 			"Within one minute, the result cache has cost 600 ms more than it saved.")
 MLC_FINDING(UNUSED, "result cache cannot work", RESULT_CACHE, WARNING, NO_ALERT, 0,
-			"A setting prevents it. The column `subject` names the setting.")
+			"A setting keeps the result cache from serving hits. The column `subject` names the setting.")
 MLC_FINDING(TRIGGER_OFF, "capture trigger off", RULES, WARNING, NO_ALERT, 0,
 			"The rule's trigger does not fire, so every change purges the rule's entries. Run "
 			"`mlcache.repair_rules()`.")
+MLC_FINDING(EVENT_TRIGGER_OFF, "event trigger off", RULES, WARNING, NO_ALERT, 0,
+			"An event trigger of mlcache is disabled, so [each migration purges all attached "
+			"queries](migrations.md#migration-tools). Enable it with `ALTER EVENT TRIGGER ... ENABLE ALWAYS`.")
 MLC_FINDING(IDENTITY, "key not in WAL", RULES, WARNING, NO_ALERT, 0,
-			"The replica identity lacks a column of the key, so changes purge the rule's entries. Run "
-			"`mlcache.repair_rules()`.")
+			"WAL lacks a column of the key, so changes purge the rule's entries. If the replica identity lacks "
+			"the column, run `mlcache.repair_rules()`. If it is a virtual generated column, replace it by a "
+			"`STORED` one.")
 MLC_FINDING(NO_RULE, "trigger without rule", RULES, WARNING, NO_ALERT, 0,
 			"A table has the capture trigger but no rule, as after a restore of that table alone. Attach it "
 			"again, or drop the trigger.")
 MLC_FINDING(NO_TABLE, "rule without table", RULES, WARNING, NO_ALERT, 0,
 			"The rule's table no longer exists. Run `mlcache.repair_rules()`.")
 MLC_FINDING(NOT_BOUND, "rule not bound", RULES, WARNING, NO_ALERT, 0,
-			"The loader or filter cannot run. First recreate any object that it needs. Run "
+			"The rule's loader or filter does not fit the schema. Recreate any object that it needs, and then run "
 			"`mlcache.repair_rules()`.")
 MLC_FINDING(RULE_DRIFT, "rule drifted", RULES, WARNING, NO_ALERT, 0,
 			"[A migration](migrations.md#rules-after-a-migration) has renamed something that the rule uses, and "
-			"its text now means something else. Deploy the rule again.")
+			"a name in the rule's definition now refers to another object than the rule uses. Deploy the rule again.")
 MLC_FINDING(DOCUMENT, "document not cached", DOCUMENTS, WARNING, NO_ALERT, 0,
-			"mlcache can no longer analyze a document's query, as when a function's body has become invalid, "
+			"mlcache cannot analyze an attached query, because a function's body has become invalid, say, "
 			"or a migration has [left it to the monitor](migrations.md#what-is-left-to-the-monitor). Each "
 			"read runs the query.")
 MLC_FINDING(DRIFT, "document drifted", DOCUMENTS, WARNING, NO_ALERT, 0,
 			"An object in a [document's query](migrations.md#documents-after-a-migration) was renamed. Reads "
 			"use the renamed object, and stay up to date.")
 MLC_FINDING(BROKEN, "document broken", DOCUMENTS, WARNING, NO_ALERT, 0,
-			"An object in a document's query was dropped, or a new type does not fit. Reads fail with "
+			"An object in a document's query was dropped, or a column's new type does not fit the query. Reads fail with "
 			"SQLSTATE `55000`.")
 MLC_FINDING(DROPPED, "query dropped", RULES, WARNING, NO_ALERT, 0,
-			"[A migration](migrations.md#what-ddl-does) has dropped the view of a query with the action "
-			"`delete`.")
+			"[A migration](migrations.md#what-ddl-does) has dropped the view of an attached query with the action "
+			"`delete`, so nothing deletes its keys. Attach the query again.")
 MLC_FINDING(LEFT_BEHIND, "rule lost in a migration", RULES, WARNING, NO_ALERT, 0,
-			"DDL has dropped a rule that is still needed, or another table has its table's name now. "
-			"[Attach it again](your-cache.md#rules-that-delete-nothing).")
+			"A migration has dropped a rule with its table, or has given the table's name to another table. "
+			"Changes of the new table delete no keys. [Attach the rule "
+			"again](your-cache.md#rules-that-delete-nothing).")
 MLC_FINDING(UNMATCHED, "rule matches nothing", RULES, WARNING, NO_ALERT, 0,
-			"No key matches a rule with the action `delete`, and its keys seem to have [another spelling or "
-			"Redis database](your-cache.md#rules-that-delete-nothing).")
+			"No key matches a rule with the action `delete`. The application's keys seem to be [spelled "
+			"differently, or in another Redis database](your-cache.md#rules-that-delete-nothing).")
 MLC_FINDING(OTHER_PREFIX, "rule matches nothing", RULES, INFO, NO_ALERT, 0,
-			"Keys would match with another prefix. They may be something else, such as counters.")
+			"No key matches a rule with the action `delete`, but some would if the template had another prefix. "
+			"Check whether those are the keys that you meant, or something else, such as counters.")
 MLC_FINDING(UNCONFIRMED, "rule not confirmed", RULES, WARNING, NO_ALERT, 0,
-			"The keys that a rule matches [may not be its own](your-cache.md#unconfirmed-rules).")
+			"The keys that a rule matches [may not be its own](your-cache.md#unconfirmed-rules), so some purges spare "
+			"them, and they may be stale.")
 MLC_FINDING(BARRED, "server not trusted", REDIS, WARNING, NO_ALERT, 0,
-			"mlcache does not use a server, because [its owner](roles.md#servers) may not read all that would "
+			"mlcache does not use a server, because [its owner](roles.md#servers) lacks the privilege to read some of the data that would "
 			"be cached there.")
 MLC_FINDING(NO_SERVER, "rule without its server", RULES, CRITICAL, NO_ALERT, 0,
-			"A server that a rule names was dropped, so its successor gets none of the rule's changes. [Give "
-			"the rule other servers](redis.md#the-servers-of-a-rule). Or a rule has the action `delete`, and "
-			"there is no server at all.")
+			"A rule names a server that was dropped, so a server that has replaced it gets none of the rule's "
+			"changes. [Give the rule other servers](redis.md#the-servers-of-a-rule). This is also reported for a "
+			"rule with the action `delete` in a database without any Redis server.")
 MLC_FINDING(NOT_STRONG, "strong rule under a subscription", MANAGED, WARNING, NO_ALERT, 0,
 			"A rule on a subscribed table [cannot be strong](managed.md#what-cannot-be-had).")
 MLC_FINDING(PAUSED, "server paused", REDIS, WARNING, NO_ALERT, 0,
-			"Somebody has called `pause()` or `disable()`.")
+			"`pause()` has stopped delivery to a server, and WAL is kept for it. Call `resume()`.")
 MLC_FINDING(DISABLED, "caching disabled", RELAY, WARNING, NO_ALERT, 0,
-			"Somebody has called `pause()` or `disable()`.")
+			"`disable()` has turned caching off, for the database or for one rule. Call `enable()`.")
 MLC_FINDING(FRAGMENTATION, "Redis fragmentation", REDIS, WARNING, NO_ALERT, 0,
 			"The Redis process takes 1.5 times the memory of its data, and the excess is over 64 MB.")
 MLC_FINDING(L1, "L1 too small", OTHER_CACHES, WARNING, NO_ALERT, 0,
@@ -130,8 +147,12 @@ MLC_FINDING(L1, "L1 too small", OTHER_CACHES, WARNING, NO_ALERT, 0,
 MLC_FINDING(CATCH_UP, "server catching up", REDIS, INFO, NO_ALERT, 0,
 			"The relay is sending a Redis the changes that it has missed. You need not act.")
 MLC_FINDING(EVICTS_ALL, "any key may be evicted", REDIS, INFO, NO_ALERT, 0,
-			"Redis has an `allkeys` policy, and all rules have the action `delete`. That costs at most a "
-			"purge, unless you use locks.")
+			"Redis has an `allkeys-*` policy, but this database uses no feature that needs another policy. At worst, Redis "
+			"evicts mlcache's state, which costs a purge. mlcache knows that you use locks, `set()` or `fetch()` only after their first "
+			"use after PostgreSQL has started.")
+MLC_FINDING(FOR_TESTS, "test database", RULES, INFO, NO_ALERT, 0,
+			"[`for_tests()`](../run/deploy.md#ci-and-laptops) has marked this database, or one that it was "
+			"copied from. A test database does not delete keys for which another database has rules too, so never mark a production database.")
 
 /* What any process reports through shm/trouble.h. */
 MLC_FINDING(COPY_OF_SITE, "copy of a site", SITES, WARNING, ALERT, 4,
@@ -145,29 +166,32 @@ MLC_FINDING(SITES_DIFFER, "sites differ", SITES, CRITICAL, ALERT, 4,
 			"A site has rejected a row that others have applied, a change could not be sent, or an audit has "
 			"found rows that [differ](sites.md#when-sites-differ).")
 MLC_FINDING(SITE_BEHIND, "site is behind", SITES, WARNING, ALERT, 4,
-			"Another site has left a batch unconfirmed for 10 s.")
+			"Another site has not acknowledged a batch of changes for 10 s.")
 MLC_FINDING(SITE_BATCHES_MISSING, "batches of a site are missing", SITES, CRITICAL, ALERT, 4,
-			"There is a gap in the batches that have arrived.")
+			"Some batches of changes from another site never arrived here, so rows may differ between the sites.")
 MLC_FINDING(SITE_COLUMN_MISSING, "column is missing at this site", SITES, WARNING, ALERT, 4,
 			"Another site sends a column that this one lacks.")
 MLC_FINDING(KEYS_NOT_AUDITED, "keys not audited", AUDITS, WARNING, ALERT, 60,
-			"In the last minute an [audit](audit.md#what-is-compared) could not compare some entries, since "
-			"their loader fails.")
+			"In the last minute, an [audit](audit.md#what-is-compared) could not compare some entries, because "
+			"their rule's loader raises an error.")
 MLC_FINDING(NAMESPACE_SHARED, "namespace used by two servers", REDIS, CRITICAL, ALERT, 60,
 			"Two foreign servers point to the same Redis. Give each [its own "
 			"namespace](redis.md#two-servers-in-one-redis).")
 MLC_FINDING(REDIS_TAKEN, "Redis used by another database", REDIS, CRITICAL, ALERT, 60,
-			"Another database owns that cache. Usually this one is [a copy](../run/redis.md#sharing-a-redis) "
-			"of it.")
+			"Another database already uses these keys or this namespace, so this one leaves the Redis alone. "
+			"Usually this database is [a copy](../run/redis.md#sharing-a-redis) of the other.")
 MLC_FINDING(OLD_REDIS_NOT_CLEARED, "old Redis not cleared", REDIS, WARNING, QUOTING, 60,
 			"A Redis that is no longer used still has entries, which may be stale.")
 MLC_FINDING(OTHER_CLUSTER, "node of another cluster", REDIS, WARNING, ALERT, 30,
 			"An address in the url, or of a master, [leads to another Redis Cluster](redis.md#which-cluster-is-yours).")
 MLC_FINDING(CLUSTER_RIGHTS, "cluster rights missing", REDIS, WARNING, NO_ALERT, 10,
-			"A master refuses commands that [spare the cluster purges](redis.md#resharding-and-outages-in-a-cluster).")
+			"A master's ACL refuses commands that mlcache needs [to avoid "
+			"purges](redis.md#resharding-and-outages-in-a-cluster) after a failover or resharding. The column "
+			"`advice` has the command that grants them.")
 MLC_FINDING(ARMING_RAN_OUT, "arming ran out", REDIS, WARNING, ALERT, 10,
-			"A Redis master has stopped serving hits after its [`arming_timeout`](redis.md#options), because "
-			"the relay's second connection to it fails.")
+			"A Redis master has stopped serving hits, because the relay could not confirm within "
+			"[`arming_timeout`](redis.md#options) that it still delivers changes. The relay does that over a "
+			"second connection, which fails.")
 MLC_FINDING(STREAM_SHORT, "stream shorter than asked", REDIS, INFO, NO_ALERT, 5,
 			"The stream of events has reached [its share of `maxmemory`](events.md#memory), and keeps fewer "
 			"events than the option `stream` says.")
@@ -182,12 +206,12 @@ MLC_FINDING(TABLE_NOT_FOLLOWED, "table not followed", MANAGED, CRITICAL, ALERT, 
 MLC_FINDING(TOO_MANY_PRIMARIES, "too many primaries", MANAGED, CRITICAL, ALERT, 0,
 			"Changes behind a foreign table [may not delete their keys](sidecar.md#when-something-changes).")
 MLC_FINDING(HTTP_CACHE_DOWN, "HTTP cache down", OTHER_CACHES, CRITICAL, QUOTING, 0,
-			"Two purge requests in a row have failed.")
+			"Two purge requests in a row have failed, so the HTTP cache may serve old pages.")
 MLC_FINDING(HTTP_CACHE_LAGS, "HTTP cache lags", OTHER_CACHES, WARNING, ALERT, 0,
 			"Changes have waited for longer than `mlcache.alert_lag`.")
 MLC_FINDING(HTTP_CACHE_TAKEN, "HTTP cache of another database", OTHER_CACHES, CRITICAL, ALERT, 0,
-			"Another database owns that cache. Usually this one is [a copy](../run/redis.md#sharing-a-redis) "
-			"of it.")
+			"Another database already purges this HTTP cache. Usually this database is [a "
+			"copy](../run/redis.md#sharing-a-redis) of the other.")
 MLC_FINDING(REDIS_WITHOUT_RELAY, "Redis serves without a relay", REDIS, CRITICAL, QUOTING, 10,
 			"A Redis gets no invalidations, and mlcache could not stop it from serving hits. They may be "
 			"stale.")
@@ -202,10 +226,13 @@ MLC_FINDING(NO_WORKER_FOR_FLUSHER, "no worker for the flusher", WRITE_BACK, CRIT
 MLC_FINDING(NO_WORKER_FOR_READER, "no worker for the reader", MANAGED, CRITICAL, ALERT, 3,
 			"Changes behind a foreign table [may not delete their keys](sidecar.md#when-something-changes).")
 MLC_FINDING(NO_WORKER_FOR_REFILLER, "no worker for the refiller", RELAY, WARNING, ALERT, 5,
-			"Raise `max_worker_processes`.")
+			"No process is free for the worker that loads rows under the actions `replicate` and `refresh`. Raise "
+			"`max_worker_processes`.")
 MLC_FINDING(NO_WORKER_FOR_TRACKER, "no worker for the tracker", RELAY, WARNING, ALERT, 5,
-			"Raise `max_worker_processes`.")
+			"No process is free for the worker that checks whether a subscriber has missed changes. Raise "
+			"`max_worker_processes`.")
 MLC_FINDING(TOO_FEW_WORKERS, "too few workers", RELAY, WARNING, ALERT, 0,
+			"No process is free for one of mlcache's background workers, such as the monitor or the auditor. "
 			"Raise `max_worker_processes`.")
 MLC_FINDING(SUBSCRIPTION_STOPPED, "subscription stopped", MANAGED, CRITICAL, ALERT, 30,
 			"This [logical subscriber](../managed.md) is missing changes from its primary.")
@@ -216,20 +243,21 @@ MLC_FINDING(PUBLISHER_NOT_REACHED, "publisher not reached", MANAGED, WARNING, AL
 MLC_FINDING(TABLE_NOT_REPLICATED, "table not replicated", MANAGED, CRITICAL, ALERT, 30,
 			"This [logical subscriber](../managed.md) is missing changes from its primary.")
 MLC_FINDING(TABLE_NOT_PUBLISHED, "table not published", MANAGED, WARNING, ALERT, 30,
-			"A cached table of this subscriber has the name of one on the primary, but no subscription writes "
-			"it. Tables that exist only on the subscriber are not reported. Nor are unlogged tables and "
-			"`django_migrations`, unless they have a rule. Publish it and refresh the subscription, or stop "
-			"caching it. For the result cache, drop it or pass it in `except_tables`.")
+			"The primary has a table with the same name as a cached table of this subscriber, but no subscription "
+			"copies its changes. Publish the table and refresh the subscription, or stop caching it. For the "
+			"result cache, drop the table or pass it in `except_tables`. Unlogged tables and `django_migrations` "
+			"are reported only if they have a rule.")
 MLC_FINDING(TABLE_PUBLISHED_IN_PART, "table published in part", MANAGED, WARNING, ALERT, 30,
-			"Only the result cache has this table of a subscriber, and its publication leaves out some kind "
-			"of change, as for an archive. This takes the place of `table not replicated`. Publish all four "
-			"kinds and copy the table again, or pass it in `except_tables`.")
+			"A table's publication leaves out inserts, updates, deletes or truncates, as for an archive. This finding is for "
+			"a table that only the result cache uses; other tables get `table not replicated`. Publish all four "
+			"kinds of change and copy the table again, or pass it in `except_tables`.")
 MLC_FINDING(COPIED_UNDER_RLS, "table copied under row security", MANAGED, WARNING, ALERT, 30,
-			"The primary's policies could hide rows from the subscription's role during the copy, or when the "
-			"tracker first saw the copied table. Give the role `BYPASSRLS`, and copy the table again.")
+			"The subscriber's copy of a table may lack rows, because row security on the primary applied to the "
+			"subscription's role when the table was copied, or when mlcache first checked it. Give the role "
+			"`BYPASSRLS`, and copy the table again.")
 MLC_FINDING(NO_HOLDS, "no holds for near caches", OTHER_CACHES, WARNING, ALERT, 10,
-			"Near caches cannot keep strong keys. The worker that permits it lacks a Redis privilege, a "
-			"connection or a process.")
+			"Near caches cannot keep the keys of strong rules. The background worker that gives them permission "
+			"lacks a privilege in Redis, a connection or a free process.")
 MLC_FINDING(NEAR_CACHE_DEAF, "near cache is deaf", OTHER_CACHES, WARNING, ALERT, 60,
 			"A [near cache](near-caches.md) did not acknowledge an invalidation, so a strong commit had to "
 			"wait until its copies expired.")
@@ -242,9 +270,9 @@ MLC_FINDING(CONNECTIONS_FAIL, "connections fail", REDIS, CRITICAL, QUOTING, 30,
 			"Redis refuses new connections, as after a password change or at `maxclients`.")
 MLC_FINDING(QUARANTINE_FAILED, "quarantine failed", RULES, CRITICAL, CONFIDENTIAL, 30,
 			"Commits under [strong rules](rules.md#strong-rules) could not invalidate their keys, so they "
-			"failed or degraded.")
+			"failed. Under `on_unreachable => 'degrade'` they succeeded with a warning.")
 MLC_FINDING(VALUE_NOT_CACHED, "value not cached", RULES, WARNING, CONFIDENTIAL, 3600,
-			"A value was left out, usually because it is [too large](limits.md#values).")
+			"A value could not be cached, usually because it is [too large](limits.md#values).")
 MLC_FINDING(BUFFER_FULL, "buffer full", WRITE_BACK, WARNING, ALERT, 15,
 			"A Redis' buffer for [write-back](write-back.md#through-redis) was at least 80 % full in the last "
 			"15 seconds.")
@@ -263,39 +291,45 @@ MLC_FINDING(FLUSHER_STALLED, "flusher stalled", WRITE_BACK, CRITICAL, ALERT, 0,
 MLC_FINDING(BATCH_FAILS, "batch fails", WRITE_BACK, CRITICAL, CONFIDENTIAL, 60,
 			"Write-back changes stay queued, and do not reach their tables.")
 MLC_FINDING(MERGE_QUEUE_FULL, "merge queue is full", WRITE_BACK, WARNING, ALERT, 10,
-			"Too many changes are waiting.")
+			"The queue of write-back changes has reached `mlcache.merge_queue_limit`, so `merge()` updates rows "
+			"directly until there is room.")
 MLC_FINDING(CHANGES_WAIT, "changes wait", WRITE_BACK, WARNING, ALERT, 0,
 			"Changes have waited for longer than `mlcache.alert_lag`.")
 MLC_FINDING(CHANGES_REJECTED, "changes rejected", WRITE_BACK, WARNING, ALERT, 0,
-			"A table has refused some changes.")
+			"A table has refused some write-back changes. They are kept in `mlcache.rejected` until you retry or "
+			"delete them.")
 MLC_FINDING(MANY_CONFLICTS, "many conflicts", WRITE_BACK, WARNING, NO_ALERT, 0,
-			"`mlcache.conflicts` has 10,000 rows or more.")
+			"`mlcache.conflicts` has 10,000 rows or more. They stay until you delete them.")
 MLC_FINDING(SITES_NOT_COMPARED, "sites not compared", SITES, WARNING, ALERT, 4,
 			"A table was shared or altered, and [its audit](sites.md#the-audit-after-a-migration) could not "
 			"compare it with another site.")
 MLC_FINDING(NO_WORKER_FOR_SITE_AUDIT, "no worker for the audit of sites", RELAY, WARNING, ALERT, 60,
-			"Raise `max_worker_processes`.")
+			"No process is free for the worker that compares shared tables with other sites. Raise "
+			"`max_worker_processes`.")
 MLC_FINDING(SITE_LOCK_WAIT, "changes of sites wait for a lock", SITES, WARNING, ALERT, 0,
 			"For 10 s, a local transaction has held a lock that an incoming batch needs.")
 MLC_FINDING(SITE_BATCH_UNFIT, "batch of a site does not fit", SITES, CRITICAL, ALERT, 5,
 			"A [migration](sites.md#migrations) has not run at every site, or a table has a different key "
 			"here.")
 MLC_FINDING(SHARED_ROWS_REWRITTEN, "migration rewrites shared rows", SITES, WARNING, ALERT, 3600,
-			"In the last hour, a transaction has altered a shared table and rewritten old values of this one. "
-			"[Run such an `UPDATE` at one site only](sites.md#change-the-data-once).")
+			"In the last hour, one transaction has altered a shared table and updated existing rows of the "
+			"reported table, as a data migration does. [Run such an `UPDATE` at one site "
+			"only](sites.md#change-the-data-once).")
 MLC_FINDING(CHANGE_NOT_SENT, "change was not sent", SITES, CRITICAL, ALERT, 3600,
-			"A change did not go to the other sites. DDL has made the key of its row invalid, or its table "
-			"was detached first.")
+			"A change did not go to the other sites. Before it was queued, DDL altered its table's key, or the table "
+			"was detached.")
 MLC_FINDING(LINK_TO_SITE_DOWN, "link to a site is down", SITES, WARNING, ALERT, 4,
 			"For 5 s, the subscription to another site has been disabled, disconnected, or in its initial "
 			"copy.")
 MLC_FINDING(TABLE_NO_LONGER_SHARED, "table no longer shared", SITES, WARNING, ALERT, 600,
 			"Another site sends changes of a table that this one does not share any more.")
 MLC_FINDING(STANDBY_IGNORED, "standby not waited for", RULES, WARNING, ALERT, 60,
-			"Within the last minute, a standby has fallen [too far behind](guarantees.md#the-action-delete) "
-			"for the action `delete`.")
+			"Within the last minute, a standby has fallen [so far behind](guarantees.md#the-action-delete) that "
+			"deletions no longer wait for it. An application that reads from that standby can cache old rows "
+			"again.")
 MLC_FINDING(DELETED_EARLY, "deleted early", RULES, WARNING, ALERT, 60,
-			"Deletions [could not wait](guarantees.md#the-action-delete) for a standby or an older "
-			"transaction.")
+			"Deletions that [wait for a standby or an older transaction](guarantees.md#the-action-delete) have "
+			"filled `mlcache.relay_work_mem`, and were sent early. The finding also appears if such deletions may have been lost, "
+			"in the upgrade from 1.9 or with the last writes of a Redis that has crashed or failed over.")
 
 #undef MLC_FINDING

@@ -114,22 +114,28 @@ define_alerts(void)
 							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 }
 
-static const struct config_generic *
-find_setting(const char *name)
+const struct config_generic *
+mlc_guc_find(const char *name)
 {
 	int			count;
 	struct config_generic **all = MLC_ALL_SETTINGS(&count);
 
 	for (int i = 0; i < count; i++)
-		if (strcmp(all[i]->name, name) == 0)
+		if (pg_strcasecmp(all[i]->name, name) == 0)
 			return all[i];
 	return NULL;
+}
+
+void
+mlc_guc_pin(const char *name, const char *value)
+{
+	(void) set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 }
 
 bool
 mlc_guc_is_default(const char *name)
 {
-	const struct config_generic *setting = find_setting(name);
+	const struct config_generic *setting = mlc_guc_find(name);
 
 	return setting && setting->source == PGC_S_DEFAULT;
 }
@@ -140,7 +146,7 @@ mlc_guc_synchronous_is_set(void)
 	static const struct config_generic *setting = NULL;
 
 	if (setting == NULL)
-		setting = find_setting("mlcache.synchronous_apply");
+		setting = mlc_guc_find("mlcache.synchronous_apply");
 	return setting && setting->source == PGC_S_SESSION;
 }
 

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/compat.h"
+#include "base/guc.h"
 #include "base/patroni.h"
 #include "commands/dbcommands.h"
 #include "miscadmin.h"
@@ -30,16 +31,7 @@
 bool
 mlc_patroni_runs(void)
 {
-	struct config_generic **all;
-	int			count;
-
-	if (access(CONFIGURATION, F_OK) != 0)
-		return false;
-	all = MLC_ALL_SETTINGS(&count);
-	for (int i = 0; i < count; i++)
-		if (strcmp(all[i]->name, "wal_level") == 0)
-			return all[i]->source == PGC_S_ARGV;
-	return false;
+	return access(CONFIGURATION, F_OK) == 0 && mlc_guc_find("wal_level")->source == PGC_S_ARGV;
 }
 
 /* As one word of the shell. */

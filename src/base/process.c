@@ -21,6 +21,7 @@
 #include "tcop/tcopprot.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
+#include "utils/resowner.h"
 #include "utils/timeout.h"
 #include "utils/syscache.h"
 
@@ -156,11 +157,16 @@ bool
 mlc_process_database_exists(Oid dbid)
 {
 	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	bool		outside = !IsTransactionState();
 	bool		exists;
 
-	StartTransactionCommand();
+	if (outside)
+		StartTransactionCommand();
 	exists = SearchSysCacheExists1(DATABASEOID, ObjectIdGetDatum(dbid));
-	CommitTransactionCommand();
+	if (outside)
+		CommitTransactionCommand();
+	CurrentResourceOwner = owner;
 	MemoryContextSwitchTo(context);
 	return exists;
 }

@@ -67,7 +67,7 @@ extern bool mlc_process_reload(void);
 /* The same, after a switch to a memory context that each call empties. */
 extern bool mlc_process_next_turn(void);
 
-/* Outside a transaction. */
+/* Inside or outside a transaction. */
 extern bool mlc_process_database_exists(Oid dbid);
 
 /*

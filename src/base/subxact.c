@@ -77,6 +77,16 @@ mlc_subxact_try_ddl(void (*work) (void *), void *arg)
 }
 
 ErrorData *
+mlc_subxact_try_lasting(void (*work) (void *), void *arg)
+{
+	ErrorData  *error = mlc_subxact_try_ddl(work, arg);
+
+	if (error && mlc_subxact_is_transient(error))
+		ReThrowError(error);
+	return error;
+}
+
+ErrorData *
 mlc_subxact_try_outside(void (*work) (void *), void *arg)
 {
 	return catch_error(work, arg, AbortOutOfAnyTransaction);

@@ -19,6 +19,9 @@ extern ErrorData *mlc_subxact_try(void (*work) (void *), void *arg);
 /* The same after changes of the catalogs, which a subtransaction must find complete. */
 extern ErrorData *mlc_subxact_try_ddl(void (*work) (void *), void *arg);
 
+/* The same, but it raises a transient error again, and so returns only one that would last. */
+extern ErrorData *mlc_subxact_try_lasting(void (*work) (void *), void *arg);
+
 /* Like mlc_subxact_try(), but a cancellation is returned too: for workers that set timeouts. */
 extern ErrorData *mlc_subxact_catch(void (*work) (void *), void *arg);
 

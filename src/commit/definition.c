@@ -15,10 +15,12 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "base/catalog.h"
+#include "base/compat.h"
 #include "base/extras.h"
 #include "base/fault.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
+#include "catalog/pg_attrdef.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_constraint.h"
 #include "catalog/pg_index.h"
@@ -34,6 +36,7 @@
 #include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
 
 /* Some of the catalog rows that define a relation. */
 typedef struct Aspect
@@ -97,6 +100,18 @@ has_expression(HeapTuple row)
 	return ((Form_pg_index) GETSTRUCT(row))->indisvalid && !heap_attisnull(row, Anum_pg_index_indexprs, NULL);
 }
 
+/* A virtual column is computed when it is read, so a new expression rewrites no row. */
+static bool
+is_virtual_expression(HeapTuple row)
+{
+	Form_pg_attrdef expression = (Form_pg_attrdef) GETSTRUCT(row);
+	HeapTuple	column = SearchSysCacheCopyAttNum(expression->adrelid, expression->adnum);
+
+	if (column == NULL || MLC_FAULT_SKIP("virtual-expression"))
+		return false;
+	return ((Form_pg_attribute) GETSTRUCT(column))->attgenerated == ATTRIBUTE_GENERATED_VIRTUAL;
+}
+
 static const Aspect aspects[] = {
 	{MLC_CHANGED_OTHER, RelationRelationId, ClassOidIndexId, Anum_pg_class_oid, NULL, false,
 		{Anum_pg_class_relname, Anum_pg_class_relnamespace, Anum_pg_class_relowner, Anum_pg_class_relacl,
@@ -106,6 +121,7 @@ static const Aspect aspects[] = {
 	{MLC_CHANGED_OTHER, RelationRelationId, ClassOidIndexId, Anum_pg_class_oid, is_materialized_view, false, {0}},
 	{MLC_CHANGED_COLUMNS, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, NULL, false,
 	{Anum_pg_attribute_attname, Anum_pg_attribute_atttypid, Anum_pg_attribute_atttypmod, Anum_pg_attribute_attcollation}},
+	{MLC_CHANGED_COLUMNS, AttrDefaultRelationId, AttrDefaultIndexId, Anum_pg_attrdef_adrelid, is_virtual_expression, false, {0}},
 	{MLC_CHANGED_OTHER, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, NULL, false,
 	{Anum_pg_attribute_attnotnull, Anum_pg_attribute_attacl}},
 	{MLC_CHANGED_OTHER, RewriteRelationId, RewriteRelRulenameIndexId, Anum_pg_rewrite_ev_class, NULL, false, {0}},

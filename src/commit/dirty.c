@@ -394,9 +394,9 @@ mlc_dirty_add_free(MlcDirtySet *set, const MlcRule *rule, MlcOp op,
 	if (set->bytes + keylen + bodylen > (Size) mlc_capture_work_mem * 1024)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("the transaction sets more than mlcache.capture_work_mem holds"),
-				 errdetail("It is %d kB.", mlc_capture_work_mem),
-				 errhint("Set less in one transaction, or SET mlcache.capture_work_mem to more.")));
+				 errmsg("the keys and values of this transaction exceed mlcache.capture_work_mem"),
+				 errdetail("The limit is %d kB.", mlc_capture_work_mem),
+				 errhint("Store fewer values in one transaction, or raise mlcache.capture_work_mem.")));
 	if (op == MLC_OP_TOUCH)
 		add_touch(set, mlc_dirty_touch(set, rule), key, keylen, body, bodylen);
 	else

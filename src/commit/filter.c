@@ -6,13 +6,15 @@
  * A row that fails the filter is never cached, so its changes concern nobody.  That holds only
  * if the writer gets the answer that every reader got, and if no loader reads the row anyway.
  * So a filter that depends on more than the row excludes nothing, and neither does one that a
- * loader ignores, or one that raises an error.  Catching that takes a subtransaction for each
- * row, which a filter is spared if it consists only of what is known not to raise.
+ * loader ignores, one that reads a virtual column, or one that raises an error.  Catching an error
+ * takes a subtransaction for each row, which a filter is spared if it consists only of what is
+ * known not to raise.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/sysattr.h"
 #include "access/transam.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -282,6 +284,26 @@ map_columns(Node *condition, Oid root_id, Relation relation)
 	return condition;
 }
 
+/* A trigger's row has NULL for a virtual column, also where the filter takes the row as a whole. */
+static bool
+reads_virtual_column(Node *condition, Relation relation)
+{
+	TupleDesc	desc = RelationGetDescr(relation);
+	Bitmapset  *read = NULL;
+	bool		reads_whole_row;
+
+	pull_varattnos(condition, 1, &read);
+	reads_whole_row = bms_is_member(-FirstLowInvalidHeapAttributeNumber, read);
+	for (int attnum = 1; attnum <= desc->natts; attnum++)
+	{
+		if (TupleDescAttr(desc, attnum - 1)->attgenerated != ATTRIBUTE_GENERATED_VIRTUAL)
+			continue;
+		if (reads_whole_row || bms_is_member(attnum - FirstLowInvalidHeapAttributeNumber, read))
+			return true;
+	}
+	return false;
+}
+
 static void
 plan_condition(FilterSetup *setup)
 {
@@ -302,6 +324,8 @@ plan_condition(FilterSetup *setup)
 	if (loader_ignores_filter(setup))
 		return;
 	condition = map_columns(setup->condition, rule->relid, setup->relation);
+	if (reads_virtual_column(condition, setup->relation) && !MLC_FAULT_SKIP("virtual-filter"))
+		return;
 	filter->needs_owner = uses->all != NIL || prints;
 	filter->may_raise = may_raise(condition, NULL);
 	old = MemoryContextSwitchTo(filter->context);

@@ -23,8 +23,10 @@
 
 #include "access/htup_details.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/hash.h"
 #include "catalog/pg_index.h"
 #include "commit/handover.h"
 #include "commit/xact.h"
@@ -43,32 +45,21 @@ typedef struct Arrival
 	uint32		row;
 } Arrival;
 
-static bool
-has_values(const MlcRule *rule)
-{
-	return rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE;
-}
-
 /* May two rows have the same key for a while? */
 static bool
 is_deferrable(MlcBinding *binding, Relation relation)
 {
 	ListCell   *lc;
 
-	if (likely(binding->knows_deferrable))
+	if (!mlc_event_has_value(binding->rule->action) || likely(binding->knows_deferrable))
 		return binding->deferrable;
-	foreach(lc, has_values(binding->rule) ? RelationGetIndexList(relation) : NIL)
+	foreach(lc, RelationGetIndexList(relation))
 	{
-		HeapTuple	tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(lfirst_oid(lc)));
-		Form_pg_index index;
+		Form_pg_index index = mlc_catalog_cached_form(INDEXRELID, lfirst_oid(lc));
 
-		if (!HeapTupleIsValid(tuple))
-			continue;
-		index = (Form_pg_index) GETSTRUCT(tuple);
-		for (int i = 0; i < binding->rule->template->ncolumns; i++)
+		for (int i = 0; index && i < binding->rule->template->ncolumns; i++)
 			binding->deferrable |= index->indisunique && !index->indimmediate &&
 				index->indkey.values[0] == binding->attnums[i];
-		ReleaseSysCache(tuple);
 	}
 	binding->knows_deferrable = true;
 	return binding->deferrable;
@@ -116,16 +107,7 @@ mlc_handover_arrive(MlcArrivals *arrivals, MlcBinding *binding,
 	if (likely(!is_deferrable(binding, relation)))
 		return;
 	if (arrivals->table == NULL)
-	{
-		HASHCTL		ctl = {
-			.keysize = sizeof(uint64),
-			.entrysize = sizeof(Arrival),
-			.hcxt = arrivals->context
-		};
-
-		arrivals->table = hash_create("mlcache arrivals", 16, &ctl,
-									  HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	}
+		arrivals->table = mlc_hash_create(arrivals->context, "mlcache arrivals", 16, sizeof(uint64), sizeof(Arrival));
 	arrivals->incomplete = hash_get_num_entries(arrivals->table) >=
 		(int64) mlc_relay_work_mem * 1024 / ARRIVAL_BYTES;
 	hash = hash_key(binding, key);
@@ -178,7 +160,7 @@ mlc_handover_trigger(MlcBinding *binding, Relation relation, HeapTuple tuple,
 	MlcRule    *rule = binding->rule;
 	MlcOp		last = MLC_OP_INVALIDATE;
 
-	if (!has_values(rule))
+	if (!mlc_event_has_value(rule->action))
 		return true;
 	if (!is_new)
 	{

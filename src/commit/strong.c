@@ -248,7 +248,7 @@ report(MlcStrongServer *server, const char *wrong)
 				(errcode(sqlstate),
 				 errmsg("could not put changed keys under quarantine"),
 				 errdetail("%s", wrong),
-				 errhint("The rule is strong: a commit needs its Redis. To go on without the cache: %s",
+				 errhint("Under a strong rule, a commit must first invalidate its keys in Redis. To go on without the cache: %s",
 						 mlc_disabled_advice())));
 }
 

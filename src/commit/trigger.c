@@ -14,6 +14,7 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "commands/trigger.h"
 #include "commit/filter.h"
@@ -28,7 +29,6 @@
 #include "rule/rule.h"
 #include "utils/builtins.h"
 #include "utils/datum.h"
-#include "utils/memutils.h"
 #include "utils/rel.h"
 
 PG_FUNCTION_INFO_V1(mlc_capture);
@@ -59,6 +59,9 @@ is_untouched(MlcBinding *binding, TupleDesc desc, HeapTuple a, HeapTuple b)
 		Datum		avalue = heap_getattr(a, attnum, desc, &anull);
 		Datum		bvalue = heap_getattr(b, attnum, desc, &bnull);
 
+		/* A virtual column is NULL in both rows, whatever has changed. */
+		if (att->attgenerated == ATTRIBUTE_GENERATED_VIRTUAL && !MLC_FAULT_SKIP("virtual-untouched"))
+			return false;
 		if (anull != bnull ||
 			(!anull && !datum_image_eq(avalue, bvalue, att->attbyval,
 									   att->attlen)))
@@ -139,7 +142,7 @@ capture(MlcBinding *binding, TriggerData *trigdata, StringInfo key)
 	if (binding->broken)
 	{
 		/* Decoding takes a tag that names no column as it stands. */
-		if (rule->tag == NULL)
+		if (rule->tag == NULL || binding->virtual_key)
 			mlc_xact_add_all(rule);
 		return;
 	}

@@ -15,6 +15,7 @@
 #include "base/extras.h"
 #include "commit/write.h"
 #include "commit/xact.h"
+#include "http/listing.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "model/glob.h"
@@ -53,9 +54,9 @@ check_no_rule(const char *function, const char *key, uint32 keylen)
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_WRONG_OBJECT_TYPE),
-			 errmsg("%s cannot change key \"%s\", which is a row's", function,
+			 errmsg("%s cannot change key \"%s\", which belongs to a cache rule", function,
 					pnstrdup(key, pg_mbcliplen(key, keylen, 100))),
-			 errdetail("Cache rule '%s' of table \"%s\" gives it; what is cached there is what the table holds.",
+			 errdetail("The key matches rule '%s' of table \"%s\", so its value must come from that table.",
 					   rule->key, get_rel_name(rule->relid)),
 			 errhint("Change the row, or SELECT mlcache.invalidate(%s);",
 					 quote_literal_cstr(pnstrdup(key, keylen)))));
@@ -84,6 +85,7 @@ mlc_write_set(const char *key, uint32 keylen, const char *value,
 				 errdetail("It has %u bytes; at most %d are possible.",
 						   valuelen, MLC_WRITE_MAX)));
 	mlc_detached_release(key, keylen);
+	mlc_segment_note_free_keys();
 	initStringInfo(&body);
 	mlc_event_body_make(&body, ttl, ntags, tags, lens, value, valuelen);
 	mlc_xact_add_free(MLC_OP_SET, key, keylen, body.data, body.len);
@@ -132,6 +134,19 @@ mlc_write_invalidate_tag(const char *tag, uint32 len)
 	mlc_xact_add_free(MLC_OP_TAG, tag, len, NULL, 0);
 }
 
+/*
+ * A pattern is matched against the key that the caller gave, and Redis has a digest
+ * before the key of a result of fetch().  HTTP caches hold no such keys.
+ */
+static void
+invalidate_fetched(const char *glob, uint32 len)
+{
+	bool		fits = strlen(MLC_FETCH_GLOB) + len <= MLC_KEY_MAX_LEN;
+	char	   *fetched = psprintf(MLC_FETCH_GLOB "%s", fits ? pnstrdup(glob, len) : "*");
+
+	mlc_xact_add_free(MLC_OP_PATTERN, fetched, strlen(fetched), NULL, 0);
+}
+
 void
 mlc_write_invalidate_pattern(const char *glob, uint32 len)
 {
@@ -144,4 +159,12 @@ mlc_write_invalidate_pattern(const char *glob, uint32 len)
 				 errdetail("A pattern is a glob of Redis: * and ? stand for any bytes, [a-z] for one of a class, and \\ takes away their meaning."),
 				 errhint("SELECT mlcache.invalidate_pattern('product:*');")));
 	mlc_xact_add_free(MLC_OP_PATTERN, glob, len, NULL, 0);
+	mlc_listing_pattern(glob, len);
+
+	/*
+	 * A leading star matches the digest too, and no caller's key begins as
+	 * that does.
+	 */
+	if (glob[0] != '*' && glob[0] != MLC_FETCH_PREFIX)
+		invalidate_fetched(glob, len);
 }

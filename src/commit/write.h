@@ -19,6 +19,9 @@
 /* Bytes of a value that may be set. */
 #define MLC_WRITE_MAX (64 * 1024 * 1024)
 
+/* Matches what precedes the caller's key in the key of a result of fetch(), and no key of a read set. */
+#define MLC_FETCH_GLOB "#[0-9a-f]???????????????????????????????:"
+
 /* The entry gets a value.	ttl: ms, 0: none.  42809 for a key of a rule. */
 extern void mlc_write_set(const char *key, uint32 keylen, const char *value,
 						  uint32 valuelen, int64 ttl, int ntags,
@@ -40,9 +43,9 @@ extern void mlc_write_invalidate(const char *key, uint32 keylen);
 extern void mlc_write_invalidate_tag(const char *tag, uint32 len);
 
 /*
- * What matches the glob goes, whatever it is; the glob is one of Redis.  Looks
- * at every key of every server.  22025 for an escape or class that does not
- * end.
+ * What matches the glob goes, whatever it is; the glob is one of Redis.  So does
+ * what mlcache.fetch() cached under a matching key.  Looks at every key of every
+ * server.  22025 for an escape or class that does not end.
  */
 extern void mlc_write_invalidate_pattern(const char *glob, uint32 len);
 

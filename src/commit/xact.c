@@ -25,7 +25,6 @@
 #include "commit/dirty.h"
 #include "commit/strong.h"
 #include "commit/xact.h"
-#include "http/listing.h"
 #include "lock/barrier.h"
 #include "lock/held.h"
 #include "miscadmin.h"
@@ -151,8 +150,6 @@ mlc_xact_add_free(MlcOp op, const char *key, uint32 keylen,
 		mlc_barrier_note_tag(key, keylen);
 	else if (op != MLC_OP_TOUCH)
 		mlc_barrier_note_key(op == MLC_OP_PATTERN ? NULL : key, keylen);
-	if (op == MLC_OP_PATTERN)
-		mlc_listing_pattern(key, keylen);
 }
 
 /* The place of free keys in the set; -1: they have none. */

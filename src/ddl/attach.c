@@ -232,9 +232,9 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("cache rule is too large"),
-				 errdetail("Its texts and names take %u bytes; at most %d are possible.",
+				 errdetail("Its definition takes %u bytes, and the limit is %d.",
 						   tuple->t_len, RULE_SIZE_MAX),
-				 errhint("Make the loader a function, or name fewer columns.")));
+				 errhint("Move the loader's SQL into a function, or list fewer columns.")));
 	mlc_consumers_announce(catalog);
 	if (former)
 		CatalogTupleUpdate(catalog, &former->t_self, tuple);
@@ -354,10 +354,7 @@ mlc_attach_restored(bool inserted)
 static void
 require_owner(Oid relid)
 {
-	if (get_rel_name(relid) == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_TABLE),
-				 errmsg("relation with OID %u does not exist", relid)));
+	mlc_catalog_require_relation(relid);
 	if (!mlc_is_table_owner(relid, GetUserId()))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
 }
@@ -412,11 +409,11 @@ mlc_attach_await_slot(const MlcAttach *attach)
 		strcmp(attach->action, "replicate") != 0)
 		return;
 	ereport(NOTICE,
-			(errmsg("rows are replicated from the moment the replication slot exists"),
+			(errmsg("rows will not be replicated until the replication slot exists"),
 			 writes ?
-			 errdetail("It is made after this transaction, since that has written already.") :
-			 errdetail("It waits for transactions that have begun before."),
-			 errhint("SELECT mlcache.wait_applied(mlcache.last_commit_version()) waits for it.")));
+			 errdetail("PostgreSQL can create the slot only after this transaction has ended, because it has already written.") :
+			 errdetail("PostgreSQL can create the slot only after older transactions have ended."),
+			 errhint("To wait for the slot, commit and then run: SELECT mlcache.wait_applied();")));
 }
 
 typedef struct AttachCall
@@ -445,7 +442,7 @@ attach_rule(void *arg)
 	if (attach->former && attach->loader && mlc_extras_rule_merges(attach->former->id))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a rule with merge rules cannot have a loader")));
+				 errmsg("cannot specify both \"merge\" and a loader")));
 
 	rule = store(attach, capture, call->view, &call->row);
 	CommandCounterIncrement();
@@ -563,7 +560,7 @@ mlc_attach_find_rule(Oid relid, const char *key, const char *tag, bool locks)
 				(errcode(named == NIL ? ERRCODE_UNDEFINED_OBJECT : ERRCODE_AMBIGUOUS_PARAMETER),
 				 named == NIL ? errmsg("table \"%s\" has no such cache rule", get_rel_name(relid)) :
 				 errmsg("table \"%s\" has several cache rules", get_rel_name(relid)),
-				 errhint("Name one by its key or tag, as mlcache.rules shows them.")));
+				 errhint("Pass the key or tag of one of the table's rules. The view mlcache.rules lists them.")));
 	return linitial(named);
 }
 

@@ -303,10 +303,8 @@ mlc_carrier_restore(void)
 	foreach(lc, mlc_spi_run("SELECT id, relation, split_part(prosrc, '$rule$', 2) " UNRESTORED " ORDER BY id"))
 	{
 		char	  **row = lfirst(lc);
-		ErrorData  *error = mlc_subxact_try_ddl(restore_rule, row);
+		ErrorData  *error = mlc_subxact_try_lasting(restore_rule, row);
 
-		if (error && mlc_subxact_is_transient(error))
-			ReThrowError(error);
 		if (error)
 			ereport(WARNING,
 					(errcode(error->sqlerrcode),

@@ -28,7 +28,6 @@
 #include "model/key.h"
 #include "model/keytype.h"
 #include "model/tag.h"
-#include "read/free.h"
 #include "redis/claim.h"
 #include "rule/bound.h"
 #include "rule/hint.h"
@@ -93,7 +92,7 @@ check_words(const MlcAttach *attach)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("unknown capture \"%s\"", attach->capture),
-				 errhint("Captures are wal and trigger; leave it out and attach picks one.")));
+				 errhint("Use wal or trigger, or leave capture out to let attach() choose.")));
 	if (strcmp(attach->on_unreachable, "error") != 0 &&
 		strcmp(attach->on_unreachable, "degrade") != 0)
 		ereport(ERROR,
@@ -115,16 +114,16 @@ mlc_check_sizes(const MlcAttach *attach)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("loader of a cache rule is too long"),
-				 errdetail("It has %zu bytes; at most %d are possible.",
+				 errdetail("It has %zu bytes, and the limit is %d.",
 						   strlen(attach->loader), LOADER_MAX),
-				 errhint("Make it a function, and call that.")));
+				 errhint("Move its SQL into a function, and call that function instead.")));
 	if (attach->filter && strlen(attach->filter) > FILTER_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("filter of a cache rule is too long"),
-				 errdetail("It has %zu bytes; at most %d are possible.",
+				 errdetail("It has %zu bytes, and the limit is %d.",
 						   strlen(attach->filter), FILTER_MAX),
-				 errhint("Make it a function, and call that.")));
+				 errhint("Move its SQL into a function, and call that function instead.")));
 }
 
 /* The first option that says what mlcache is to store, or NULL. */
@@ -166,14 +165,14 @@ mlc_check_delete(const MlcAttach *attach)
 	if (unfit)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("action \"delete\" takes no %s", unfit),
+				 errmsg("action \"delete\" cannot have the option \"%s\"", unfit),
 				 errdetail("The application fills these keys, and mlcache only deletes them.")));
 	if (strcmp(attach->consistency, "strong") == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("action \"delete\" cannot be strong"),
-				 errdetail("Nothing can keep the application from setting a key during a commit."),
-				 errhint("Leave consistency out.")));
+				 errdetail("The application stores these keys itself, so mlcache cannot stop it from storing an old value during a commit."),
+				 errhint("Omit the argument \"consistency\".")));
 	if (!catalog_takes_delete())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -227,7 +226,7 @@ check_storage(Oid relid)
 			break;
 		case RELKIND_VIEW:
 		case RELKIND_MATVIEW:
-			refuse_table(relid, "Views have no changes of their own; attach the tables they read.");
+			refuse_table(relid, "It is a view, and only changes of tables can be followed. Attach the tables that the view reads.");
 			break;
 		default:
 			refuse_table(relid, "It is not a table.");
@@ -255,7 +254,7 @@ mlc_check_table(Oid relid, bool stores_rows)
 		check_storage(lfirst_oid(lc));
 	if (class->relkind == RELKIND_RELATION &&
 		find_inheritance_children(relid, NoLock) != NIL)
-		refuse_table(relid, "Other tables inherit from it, and their rows would be missed; partitioned tables are fine.");
+		refuse_table(relid, "Other tables inherit from it, and changes of their rows would be missed. Partitioning is supported, but inheritance is not.");
 	if (class->relrowsecurity && stores_rows)
 	{
 		const char *hint = hint_detach(relid, true);
@@ -264,7 +263,7 @@ mlc_check_table(Oid relid, bool stores_rows)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("\"%s\" cannot have cache rules",
 						get_rel_name(relid)),
-				 errdetail("The table has row security, which a shared copy in a cache cannot keep."),
+				 errdetail("The table has row security, but a cached row would be shown to all readers whatever the policies say."),
 				 hint ? errhint("%s", hint) : 0));
 	}
 }
@@ -312,13 +311,13 @@ check_template(const MlcAttach *attach, Relation relation)
 		ereport(ERROR,
 				(errcode(ERRCODE_SYNTAX_ERROR),
 				 errmsg("invalid key template '%s'", attach->key),
-				 errdetail("Keys that begin with \"%c\" are kept for mlcache.fetch().",
+				 errdetail("Keys that begin with \"%c\" are reserved for mlcache.fetch().",
 						   MLC_FETCH_PREFIX)));
 	if (template->parts[0].is_column && !template->verbatim)
 		ereport(ERROR,
 				(errcode(ERRCODE_SYNTAX_ERROR),
 				 errmsg("invalid key template '%s'", attach->key),
-				 errdetail("It must begin with literal text, by which its keys are told from others in Redis."),
+				 errdetail("A template must begin with literal text, so that its keys can be told apart from other keys in Redis."),
 				 errhint("Write a prefix: %s.", quote_literal_cstr(prefixed(attach->key, relation)))));
 
 	mlc_template_set_types(template, RelationGetRelid(relation));
@@ -356,7 +355,7 @@ check_template(const MlcAttach *attach, Relation relation)
 			if (strcmp(attach->columns[j], attach->columns[i]) == 0)
 				ereport(ERROR,
 						(errcode(ERRCODE_DUPLICATE_COLUMN),
-						 errmsg("column \"%s\" is named twice in columns",
+						 errmsg("column \"%s\" appears twice in the option \"columns\"",
 								attach->columns[i])));
 	}
 	mlc_template_check(template, attach->key);
@@ -372,29 +371,23 @@ refuse_overlap(const MlcRule *rule, const MlcRule *other, const char *why, const
 				 errmsg("key template '%s' may give the same keys as rule '%s' of \"%s\"",
 						rule->key, other->key, get_rel_name(other->relid)),
 				 errdetail("%s", why),
-				 errhint("Use %s for both, or another prefix.", remedy)));
-}
-
-static bool
-has_values(const MlcRule *rule)
-{
-	return rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE;
+				 errhint("Give both rules %s, or give one of them another key prefix.", remedy)));
 }
 
 void
 mlc_check_beside(const MlcRule *rule, const MlcRule *other)
 {
 	if (rule->template->verbatim != other->template->verbatim)
-		refuse_overlap(rule, other, "A key is filled by the application or by mlcache, not by both.",
-					   "one action");
+		refuse_overlap(rule, other, "Only one of the rules has the action \"delete\", but a key cannot be stored both by the application and by mlcache.",
+					   "the same action");
 	if ((rule->consistency == MLC_STRONG) != (other->consistency == MLC_STRONG))
-		refuse_overlap(rule, other, "A key is strong for all the rules that feed it, or for none.",
-					   "one consistency");
+		refuse_overlap(rule, other, "Rules that share a key must all be strong, or none of them.",
+					   "the same consistency");
 	if (rule->consistency == MLC_STRONG && rule->degrade != other->degrade)
-		refuse_overlap(rule, other, "What happens to a key when its Redis is out of reach is the same for all the rules that feed it.",
-					   "one on_unreachable");
-	if (has_values(rule) || has_values(other))
-		refuse_overlap(rule, other, "Actions update and replicate need keys that a single rule feeds.",
+		refuse_overlap(rule, other, "Strong rules that share a key must agree on what a commit does while Redis is unreachable.",
+					   "the same on_unreachable");
+	if (mlc_event_has_value(rule->action) || mlc_event_has_value(other->action))
+		refuse_overlap(rule, other, "A rule with the action \"update\" or \"replicate\" cannot share its keys with another rule.",
 					   "action => 'invalidate'");
 }
 
@@ -431,9 +424,9 @@ report_loaders(int elevel, MlcRule *rule, MlcRule *other)
 {
 	ereport(elevel,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-			 errmsg("rule '%s' of \"%s\" loads another document for the keys of '%s'",
+			 errmsg("rule '%s' of \"%s\" loads a different value for the keys of '%s'",
 					other->key, get_rel_name(other->relid), rule->key),
-			 errdetail("Reads load a key by the oldest rule that gives it."),
+			 errdetail("If several rules have the same key, reads use only the oldest rule's loader."),
 			 errhint("Give both rules the same loader, or use another prefix.")));
 }
 
@@ -472,14 +465,14 @@ check_action(const MlcAttach *attach, MlcRule *rule, MlcBinding *binding,
 	if (attach->stale > 0 && rule->consistency == MLC_STRONG)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a strong rule takes no stale"),
-				 errdetail("Its readers never get a copy that has been removed."),
-				 errhint("Leave stale out, or say consistency => 'eventual'.")));
+				 errmsg("a strong rule cannot have the option \"stale\""),
+				 errdetail("That option serves outdated values, which a strong rule must never do."),
+				 errhint("Omit the option \"stale\", or pass consistency => 'eventual'.")));
 	if (rule->action == MLC_OP_REPLICATE && rule->consistency == MLC_STRONG)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("action \"replicate\" cannot be strong"),
-				 errdetail("Replicated entries are made after the commit, when a later one may be visible already."),
+				 errdetail("This action writes a row to Redis after its commit. By then a later commit may have changed the row, so Redis could serve an old value."),
 				 errhint("Use action => 'invalidate'.")));
 	switch (rule->action)
 	{
@@ -490,13 +483,13 @@ check_action(const MlcAttach *attach, MlcRule *rule, MlcBinding *binding,
 						(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						 errmsg("key template '%s' is not unique, as action \"%s\" requires",
 								rule->key, attach->action),
-						 errdetail("No unique index of \"%s\" consists of columns of the template only, so a key could be several rows'.",
+						 errdetail("No unique index of \"%s\" consists of columns of the template only, so several rows could have the same key.",
 								   RelationGetRelationName(relation)),
 						 errhint("Use action => 'invalidate', or put the primary key into the template.")));
 			if (rule->loader)
 				ereport(ERROR,
 						(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						 errmsg("action \"%s\" takes the row itself, not a loader",
+						 errmsg("action \"%s\" cannot have a loader, because it caches the changed row itself",
 								attach->action),
 						 errhint("Use action => 'refresh' with a loader.")));
 			if (rule->filter)
@@ -504,15 +497,15 @@ check_action(const MlcAttach *attach, MlcRule *rule, MlcBinding *binding,
 						(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						 errmsg("action \"%s\" cannot be combined with a filter",
 								attach->action),
-						 errdetail("Values are taken from WAL, where a filter cannot be evaluated."),
+						 errdetail("This action takes rows from WAL, and mlcache cannot evaluate a filter on those."),
 						 errhint("Use action => 'invalidate' or 'refresh'.")));
 			break;
 		case MLC_OP_REFRESH:
 			if (!unique && !rule->loader)
 				ereport(ERROR,
 						(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						 errmsg("action \"refresh\" needs a loader here"),
-						 errdetail("Key template '%s' is not unique, so the row alone does not say what to cache.",
+						 errmsg("action \"refresh\" needs a loader for this key template"),
+						 errdetail("Several rows can have the same key under the template '%s', so a loader must say what to cache.",
 								   rule->key),
 						 errhint("Add loader => 'SELECT ...' with $1 for the first column of the template.")));
 			break;
@@ -533,13 +526,13 @@ check_key_or_tag(const MlcAttach *attach)
 	if (attach->key && attach->tag)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a rule has a key or a tag, not both"),
-				 errhint("Attach the table twice.")));
+				 errmsg("cannot specify both a key and a tag"),
+				 errhint("Call attach() once with the key, and once with the tag.")));
 	if (attach->key == NULL && attach->tag == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("key must not be null"),
-				 errdetail("A rule has a key or a tag.")));
+				 errdetail("A rule needs either a key template or a tag.")));
 	if (attach->tag && (attach->tag[0] == '\0' || strlen(attach->tag) > MLC_TAG_MAX_LEN))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -577,8 +570,8 @@ check_tag_braces(const char *tag, Relation relation)
 		if ((column = mentioned_column(text, RelationGetDescr(relation))) != NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("{%s} in a tag does not stand for column \"%s\"", text, column),
-					 errdetail("Only the bare name of a column does, without quotes, blanks, a table or an expression."),
+					 errmsg("{%s} in a tag is not a valid reference to column \"%s\"", text, column),
+					 errdetail("The braces must hold only the column's name, without quotes, spaces, a table name or an expression."),
 					 errhint("Write {%s}.", column)));
 	}
 }
@@ -599,14 +592,14 @@ check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
 	if (unfit)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a rule by tag takes no %s", unfit),
-				 errdetail("It removes what was filled with the tag; what is cached is up to those who fill.")));
+				 errmsg("a rule by tag cannot have the option \"%s\"", unfit),
+				 errdetail("A rule by tag stores nothing. It only deletes the values that were stored with its tag.")));
 	if (rule->consistency == MLC_STRONG)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("a rule by tag cannot be strong"),
-				 errdetail("Which keys have the tag is not known before the commit."),
-				 errhint("Leave consistency out.")));
+				 errdetail("A strong rule must know its keys before the commit, but the keys that have a tag are found only afterwards."),
+				 errhint("Omit the argument \"consistency\".")));
 	if (rule->filter && !mlc_check_keeps_text(attach, MLC_BOUND_FILTER))
 		(void) mlc_bound_parse(mlc_bound_source(rule, MLC_BOUND_FILTER));
 }
@@ -633,13 +626,13 @@ pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 	Oid			uncovered = mlc_identity_find_uncovered(rule, rule->relid, true);
 	MlcCapture	capture = MLC_CAPTURE_WAL;
 	const char *why = is_constant ?
-	"every change of the table is in WAL, so nothing runs on the write path." :
-	"the replica identity holds every column of the key, so nothing runs on the write path.";
+	"every change of the table is in WAL, so writers need no trigger." :
+	"the replica identity holds every column of the key, so writers need no trigger.";
 
 	if (rule->filter)
 	{
 		capture = MLC_CAPTURE_TRIGGER;
-		why = "a filter has to be evaluated where the row changes.";
+		why = "only a trigger can evaluate the filter for a changed row.";
 	}
 	else if (OidIsValid(uncovered))
 	{
@@ -649,7 +642,7 @@ pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 	else if (rule->consistency == MLC_STRONG)
 	{
 		capture = MLC_CAPTURE_TRIGGER;
-		why = "a strong rule puts keys under quarantine before the commit.";
+		why = "a strong rule must invalidate its keys before the commit.";
 	}
 	else if (rule->template->verbatim && rule->ncolumns > 0 && attach->capture == NULL)
 	{
@@ -673,8 +666,8 @@ pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 		if (rule->consistency == MLC_STRONG)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("capture \"wal\" cannot serve a strong rule"),
-					 errdetail("Changed keys must be known before the commit."),
+					 errmsg("capture \"wal\" cannot be used for a strong rule"),
+					 errdetail("A strong rule must know the changed keys before the commit, but WAL is read only afterwards."),
 					 errhint("Leave capture out, or use capture => 'trigger'.")));
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -692,6 +685,20 @@ pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 					mlc_check_capture_name(capture)),
 			 errdetail("Chosen because %s", why)));
 	return capture;
+}
+
+/* A stored rule may have such a column, and then alter_rule() and a deploy leave it as it is. */
+static void
+check_not_virtual(const MlcRule *rule)
+{
+	const char *column = mlc_bind_virtual_column(rule);
+
+	if (column)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_COLUMN_REFERENCE),
+				 errmsg("virtual generated column \"%s\" cannot be part of a key or tag", column),
+				 errdetail("Neither WAL nor a trigger has its value, so a changed row would not tell which keys to remove."),
+				 errhint("Make the column STORED, or use mlcache.attach_query().")));
 }
 
 /* The checks that need no other rule.  Returns the rule as it would be stored. */
@@ -726,6 +733,8 @@ check_alone(const MlcAttach *attach, Relation relation)
 				(errcode(ERRCODE_UNDEFINED_COLUMN),
 				 errmsg("column \"%s\" does not exist in \"%s\"", missing,
 						RelationGetRelationName(relation))));
+	if (attach->former == NULL || strcmp(attach->former->key, rule->key) != 0)
+		check_not_virtual(rule);
 
 	if (relation->rd_rel->relkind == RELKIND_FOREIGN_TABLE)
 		mlc_foreign_check(rule, attach->capture);

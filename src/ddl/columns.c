@@ -251,7 +251,7 @@ store(Rewrite *rewrite)
 	if (strcmp(rewrite->key, rule->key) != 0)
 		ereport(NOTICE,
 				(errmsg("cache rule '%s' is now '%s'", rule->key, rewrite->key),
-				 rule->tag ? errdetail("Entries whose tag is the former text, with its braces, are no longer removed.") : 0));
+				 rule->tag ? errdetail("Changes no longer invalidate entries that are tagged with the old template itself, including its braces.") : 0));
 	if (!rewrite->other_key)
 		return;
 	mlc_identity_changed(rule->relid);
@@ -295,8 +295,8 @@ warn_of_hidden_lists(const MlcRule *rule, const MlcAltered *table)
 		if (written && strstr(written->key, psprintf("{%s}", name)))
 			ereport(WARNING,
 					(errmsg("{%s} in cache rule '%s' is no longer a list", name, written->key),
-					 errdetail("It now means the column of that name, so the keys of its words are not deleted."),
-					 errhint("Attach the rule again with the words in another order.")));
+					 errdetail("The table now has a column of that name, so the rule no longer deletes a key for each listed word."),
+					 errhint("Attach the rule again with the words in another order, so that the list differs from the column's name.")));
 	}
 }
 

@@ -20,6 +20,7 @@
 #include "base/catalog.h"
 #include "base/commit.h"
 #include "base/fault.h"
+#include "base/hash.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_cast.h"
 #include "catalog/pg_language.h"
@@ -42,7 +43,6 @@
 #include "rule/uses.h"
 #include "utils/fmgroids.h"
 #include "utils/formatting.h"
-#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -189,7 +189,7 @@ visit_bodies(DependWalk *walk, const char *name)
 static void
 values_changed(DependWalk *walk, MlcRule *rule)
 {
-	bool		printed = rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE || rule->filter;
+	bool		printed = mlc_event_has_value(rule->action) || rule->filter;
 
 	for (int i = 0; i < rule->template->ncolumns; i++)
 	{
@@ -318,16 +318,9 @@ rule_outdated(MlcRule *rule)
 		mlc_succession_rule_stored(rule);
 }
 
-static int
-by_id(const ListCell *a, const ListCell *b)
-{
-	return ((MlcRule *) lfirst(a))->id - ((MlcRule *) lfirst(b))->id;
-}
-
 static void
 purge_dependents(void)
 {
-	HASHCTL		ctl = {.keysize = 2 * sizeof(Oid),.entrysize = 2 * sizeof(Oid),.hcxt = CurrentMemoryContext};
 	DependWalk	walk = {0};
 	List	   *renamed = NIL;	/* Oids of catalogs */
 	ListCell   *lc;
@@ -335,8 +328,7 @@ purge_dependents(void)
 	if (!mlc_rule_any())
 		return;
 	walk.bodies = mlc_rule_any_with_code() ? read_bodies() : NIL;
-	walk.seen = hash_create("mlcache dependents", 64, &ctl,
-							HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	walk.seen = mlc_hash_create(CurrentMemoryContext, "mlcache dependents", 64, 2 * sizeof(Oid), 2 * sizeof(Oid));
 	foreach(lc, changes)
 	{
 		walk.origin = lfirst(lc);
@@ -356,12 +348,12 @@ purge_dependents(void)
 				values_changed(&walk, lfirst(lc));
 		}
 	}
-	list_sort(walk.outdated, by_id);
+	mlc_rule_sort(walk.outdated);
 	foreach(lc, walk.outdated)
 	{
 		int			i = foreach_current_index(lc);
 
-		if (i == 0 || by_id(lc, list_nth_cell(walk.outdated, i - 1)) != 0)
+		if (i == 0 || ((MlcRule *) lfirst(lc))->id != ((MlcRule *) list_nth(walk.outdated, i - 1))->id)
 			rule_outdated(lfirst(lc));
 	}
 }

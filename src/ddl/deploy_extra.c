@@ -8,10 +8,13 @@
  * which.  So without prune a key must not come to show other rows: deploy_rules() detaches the
  * rule if the file keeps the key on its tables, and otherwise refuses the entry.
  *
+ * The file also lacks the rules of other roles, which a deploy can never detach.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "base/list.h"
 #include "ddl/deploy_extra.h"
 #include "miscadmin.h"
@@ -82,10 +85,10 @@ is_matched_by(const MlcFileEntry *entry, const MlcFileEntry *other)
 
 /* The types of their columns can keep two templates apart. */
 static bool
-types_overlap(const MlcDeployStep *step, const MlcDeployStep *extra)
+types_overlap(const MlcDeployStep *step, int32 other_id)
 {
 	MlcRule    *own = step->stored ? mlc_rule_read(step->stored->rule) : mlc_rule_file_check(step->entry, NULL);
-	MlcRule    *other = mlc_rule_read(extra->entry->rule);
+	MlcRule    *other = mlc_rule_read(other_id);
 
 	return other && mlc_keytype_overlap(own ? own->template : step->entry->template, other->template);
 }
@@ -104,8 +107,8 @@ static bool
 is_in_the_way(const MlcDeployStep *extra, const MlcDeployStep *step, List *listed)
 {
 	if (shares_pattern(step, extra))
-		return (mlc_deploy_extra_conflicts(step->entry, extra->entry) || would_load(extra, step, listed)) && types_overlap(step, extra);
-	return is_matched_by(step->entry, extra->entry) && would_load(extra, step, listed) && types_overlap(step, extra);
+		return (mlc_deploy_extra_conflicts(step->entry, extra->entry) || would_load(extra, step, listed)) && types_overlap(step, extra->entry->rule);
+	return is_matched_by(step->entry, extra->entry) && would_load(extra, step, listed) && types_overlap(step, extra->entry->rule);
 }
 
 /* ---- may it go? ---- */
@@ -198,12 +201,12 @@ refuse(const MlcDeployStep *extra, const MlcDeployStep *step, List *listed)
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 would_load(extra, step, listed) ?
-			 errmsg("entry %d, field \"key\": a rule that is not in the file would load '%s' from \"%s\"",
+			 errmsg("entry %d, field \"key\": a rule that is not in the file would load '%s' from \"%s\" in place of this entry",
 					entry->number, entry->values[MLC_ENTRY_KEY], table) :
-			 errmsg("entry %d, field \"key\": a rule that is not in the file has other options for '%s' on \"%s\"",
+			 errmsg("entry %d, field \"key\": a rule that is not in the file has conflicting options for '%s' on \"%s\"",
 					entry->number, entry->values[MLC_ENTRY_KEY], table),
-			 shares_pattern(step, extra) ? errhint("Add that rule to the file, or pass prune => true.") :
-			 errhint("Give the entry a key with another beginning, or pass prune => true.")));
+			 shares_pattern(step, extra) ? errhint("Add that existing rule to the file, or pass prune => true to detach all rules that the file lacks.") :
+			 errhint("Give this entry a key with another prefix, or pass prune => true to detach all rules that the file lacks.")));
 }
 
 static void
@@ -233,6 +236,89 @@ mlc_deploy_extra_resolve(List *listed, List *unlisted, bool moves_keys)
 				resolve_one(extra, step, listed, unlisted);
 			else if (step->stored == NULL && shares_pattern(step, extra) && would_load(extra, step, listed))
 				refuse(extra, step, listed);
+		}
+	}
+}
+
+/* ---- the rules of other roles ---- */
+
+static bool
+is_later_and_foreign(const MlcRule *rule, int32 id)
+{
+	return rule->id > id && !mlc_is_table_owner(rule->relid, GetUserId());
+}
+
+/*
+ * The oldest rule of a key loads it.  Returns another role's rule that takes the place of the rule
+ * with this id and template, once the rules in detached are gone.  NULL if there is none.
+ */
+static MlcRule *
+find_heir(int32 id, const char *key, const MlcTemplate *template, const Bitmapset *detached)
+{
+	MlcRule    *oldest = NULL;
+
+	foreach_ptr(MlcRule, rule, mlc_rule_near(key))
+	{
+		if (bms_is_member(rule->id, detached) || rule->template->verbatim || !mlc_keytype_overlap(template, rule->template))
+			continue;
+
+		/* A rule with other literals leaves some of the keys to later rules. */
+		if (!is_later_and_foreign(rule, id) && !mlc_keytype_same_literals(template, rule->template))
+			continue;
+		if (oldest == NULL || rule->id < oldest->id)
+			oldest = rule;
+	}
+	return oldest && is_later_and_foreign(oldest, id) ? oldest : NULL;
+}
+
+static void
+refuse_entries_behind(const MlcRule *heir, List *steps)
+{
+	foreach_ptr(MlcDeployStep, step, steps)
+	{
+		const MlcFileEntry *entry = step->entry;
+
+		if (entry->number > 0 && entry->template && types_overlap(step, heir->id))
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("entry %d, field \"key\": another role's rule on \"%s\" would load '%s'",
+							entry->number, get_rel_name(heir->relid), entry->values[MLC_ENTRY_KEY]),
+					 errdetail("If several rules share a key, reads take its value from the oldest rule. This deploy would detach your older rule, so reads would show the other role's table."),
+					 errhint("Give this entry a key with another prefix, or have that role detach its rule until this deploy is done.")));
+	}
+}
+
+void
+mlc_deploy_extra_check_roles(List *steps)
+{
+	Bitmapset  *detached = NULL;
+	List	   *ended = mlc_ended_rules();
+
+	foreach_ptr(MlcDeployStep, step, steps)
+	{
+		if (step->change == MLC_DEPLOY_DETACH)
+			detached = bms_add_member(detached, step->entry->rule);
+	}
+	foreach_ptr(MlcDeployStep, step, steps)
+	{
+		const MlcFileEntry *entry = step->entry;
+		const char *key = entry->values[MLC_ENTRY_KEY];
+		MlcRule    *going = key && step->change == MLC_DEPLOY_DETACH ? mlc_rule_read(entry->rule) : NULL;
+
+		CHECK_FOR_INTERRUPTS();
+		if (going)
+			step->heir = find_heir(going->id, key, going->template, detached);
+		if (step->heir)
+			refuse_entries_behind(step->heir, steps);
+
+		/*
+		 * A migration that has dropped the entry's former table has handed
+		 * the keys over already.
+		 */
+		foreach_ptr(MlcEndedRule, lost, ended)
+		{
+			if (lost->is_gone && lost->namesake == entry->relid && entry->template && strcmp(lost->key, key) == 0)
+				step->heir = find_heir(lost->id, key, entry->template, detached);
 		}
 	}
 }

@@ -23,6 +23,7 @@
 #include "rule/ended.h"
 #include "rule/spi.h"
 #include "rule/template.h"
+#include "utils/lsyscache.h"
 
 /* ---- entries and their rules ---- */
 
@@ -140,8 +141,8 @@ compare_with_stored(MlcDeployStep *step, MlcFileEntry *stored, int age)
 	if (bms_is_member(MLC_ENTRY_MERGE, step->differing))
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("entry %d, field \"merge\": merge rules cannot be altered", step->entry->number),
-				 errhint("Detach the rule and call mlcache.apply_rules() in one transaction, so that no write falls in between.")));
+				 errmsg("entry %d, field \"merge\": the option \"merge\" of an existing rule cannot be altered", step->entry->number),
+				 errhint("Call mlcache.detach() and then mlcache.apply_rules() in one transaction, so that no write finds the table without its rule.")));
 	step->stored = stored;
 	step->age = age;
 	compare_meaning(step, MLC_ENTRY_LOADER, MLC_BOUND_LOADER);
@@ -268,8 +269,8 @@ check_not_hidden(const MlcFileEntry *entry, const MlcRule *rule, const MlcRule *
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("the older rule '%s' would load these keys", older->key),
-			 errhint("Give the entry a key with another beginning.")));
+			 errmsg("the template of the older rule '%s' also matches this entry's keys, so reads would use that rule", older->key),
+			 errhint("Give this entry a key with another prefix.")));
 }
 
 static void
@@ -433,6 +434,7 @@ mlc_deploy_plan(Jsonb *file, bool prune, bool moves_keys)
 	pair_merging_rules(listed, unlisted);
 	steps = list_concat(list_concat(unlisted, renewed), listed);
 	check_steps(steps, moves_keys);
+	mlc_deploy_extra_check_roles(steps);
 	assign_groups(steps);
 	return steps;
 }
@@ -525,16 +527,21 @@ mlc_deploy_warn(List *steps)
 			ereport(WARNING,
 					(errmsg("entry %d ('%s') replaces the rule '%s', which is not in the file", step->successor->number,
 							mlc_rule_file_name(step->successor), mlc_rule_file_name(entry)),
-					 errhint("If that rule is still in use, give the entry a key with another beginning.")));
+					 errhint("If a program still needs the replaced rule, add it to the file, and give the entry a key with another prefix.")));
+		if (step->heir)
+			ereport(WARNING,
+					(errmsg("another role's rule on \"%s\" loads '%s' from now on", get_rel_name(step->heir->relid), mlc_rule_file_name(entry)),
+					 errdetail("If several rules share a key, reads take its value from the oldest rule. Your older rule is gone, so reads now show the other role's table."),
+					 errhint("If that rule is only meant to invalidate the key, have its owner detach it.")));
 		if (step->unfit)
 			ereport(WARNING,
 					(errmsg("entry %d ('%s') does not fit the schema: %s", entry->number, mlc_rule_file_name(entry), step->unfit->message),
-					 errdetail("Its rule stays as it is, but a new database would refuse the entry.")));
+					 errdetail("The existing rule is kept unchanged. But deploying this entry into a new database would fail, so correct its loader or filter.")));
 
 		/* An entry that loses its action by mistake gets the default. */
 		if (step->stored && changes_whether(step, MLC_ENTRY_ACTION, "delete") && strcmp(entry->values[MLC_ENTRY_ACTION], "invalidate") == 0)
 			ereport(WARNING,
 					(errmsg("entry %d changes the action of '%s' from delete to invalidate", entry->number, entry->values[MLC_ENTRY_KEY]),
-					 errhint("If your application stores these keys, they can stay stale without \"action\": \"delete\".")));
+					 errhint("If your application stores these keys itself, put \"action\": \"delete\" back into the entry, or they can stay stale.")));
 	}
 }

@@ -31,6 +31,8 @@ typedef struct MlcDeployStep
 								 * way, or NULL */
 	MlcFileEntry *next_merging; /* the entry that gives merge rules to the
 								 * table of a rule that goes, or NULL */
+	const MlcRule *heir;		/* another role's rule that loads the keys in
+								 * place of the caller's former one, or NULL */
 	const char *group;			/* a pattern, the same for steps that are
 								 * committed together */
 	int			age;			/* of either stored rule: 1 for the newest, 0

@@ -151,10 +151,8 @@ mlc_detach_hint_rethrow(ErrorData *error, List *rules)
 void
 mlc_detach_hint_check(void (*check) (void *), void *arg, List *rules)
 {
-	ErrorData  *error = mlc_subxact_try_ddl(check, arg);
+	ErrorData  *error = mlc_subxact_try_lasting(check, arg);
 
-	if (error && mlc_subxact_is_transient(error))
-		ReThrowError(error);
 	if (error)
 		mlc_detach_hint_rethrow(error, rules);
 }

@@ -99,7 +99,7 @@ check_options(const MlcAttach *rule)
 	if (rule->stale > 0 && strcmp(rule->consistency, "strong") == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a strong document takes no stale")));
+				 errmsg("a strong document cannot have the option \"stale\"")));
 }
 
 void
@@ -256,7 +256,7 @@ check_reach(const MlcRule *rule, const MlcSource *source)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("document '%s' cannot be strong", rule->key),
-				 errdetail("Table \"%s\" has the reach \"%s\", and only \"column\" names a key before the commit.",
+				 errdetail("A strong commit must know its keys from the changed rows alone, which takes the reach \"column\". Table \"%s\" has the reach \"%s\".",
 						   get_rel_name(source->relid), source->reach)));
 }
 
@@ -435,11 +435,33 @@ counts_all_columns(const MlcRule *rule)
 	return rule->template->verbatim && mlc_written_read(rule->id)->drift != NULL;
 }
 
+/*
+ * Under the action "delete" the query is only a copy of what the application reads, and may lack a
+ * column.  So a change of any column counts, unless the user has asked for the trigger.  A query
+ * that an older release has stored with lists of columns keeps them, until its action or capture changes.
+ */
+static void
+count_unread_columns(const MlcRule *rule, List *sources, int how)
+{
+	char	  **row = linitial(mlc_spi_run(psprintf("SELECT capture IS NOT DISTINCT FROM 'trigger',"
+													" EXISTS (SELECT FROM unnest(sources) WHERE columns IS NOT NULL)"
+													" FROM mlcache.document WHERE rule = %d", rule->id)));
+	bool		wants_trigger = row[0][0] == 't';
+	bool		has_lists = row[1][0] == 't';
+
+	if (wants_trigger || (has_lists && !(how & MLC_FOLLOW_ANEW)))
+		return;
+
+	/* Column 0 stands for the whole row. */
+	foreach_ptr(MlcSource, source, sources)
+		source->columns = bms_add_member(bms_copy(source->columns), 0);
+}
+
 bool
 mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result)
 {
 	List	   *sources = checked_sources(tree, rule->template, is_recorded(rule));
-	char	   *array = sources_sql(sources);
+	char	   *array;
 	List	   *watched = watched_tables(rule->id);
 	bool		unfollowed = mlc_spi_is_unfollowed(rule->id);
 	List	   *gaining = NIL;
@@ -451,6 +473,9 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result)
 	char	  **row;
 	ListCell   *lc;
 
+	if (rule->template->verbatim)
+		count_unread_columns(rule, sources, how);
+	array = sources_sql(sources);
 	row = linitial(mlc_spi_run(psprintf("UPDATE mlcache.document SET relations = %s, late_bound = '%d'"
 										" FROM pg_class c WHERE rule = %d AND c.oid = %u"
 										" RETURNING sources = %s, capture, c.relowner",
@@ -793,10 +818,10 @@ warn_of_scans(const MlcRule *rule, List *sources)
 			ereport(WARNING,
 					(errmsg("each change of \"%s\" takes a scan of Redis for the keys of '%s'",
 							get_rel_name(source->relid), rule->key),
-					 is_part ? errdetail("Its rows give only a part of the key%s.",
+					 is_part ? errdetail("A changed row determines only a part of the key%s.",
 										 source->obstacle ? psprintf(": %s", source->obstacle) : "") :
 					 errdetail("The table has the reach \"all\": %s.", source->detail),
-					 source->obstacle ? errhint("Compute it from one table's columns, with casts and functions that are immutable and strict.") :
+					 source->obstacle ? errhint("Compute the key's parameter from one table's columns, with casts and functions that are immutable and strict.") :
 					 errhint("If a parameter has few values, list them in its place, as in {en|de}.")));
 	}
 }
@@ -822,9 +847,9 @@ complete(const MlcRule *rule, List *tables, int how)
 	{
 		mlc_document_mark_unchecked(rule, true);
 		ereport(NOTICE,
-				(errmsg("a background worker will finish the query '%s', since its tables are never free together", rule->key),
-				 rule->template->verbatim ? errdetail("Until then it deletes more keys than it must.") :
-				 errdetail("Until then it is not cached.")));
+				(errmsg("a background worker will finish attaching the query '%s', since its tables could not all be locked at once", rule->key),
+				 rule->template->verbatim ? errdetail("Until then, a change can delete more of the query's keys than necessary.") :
+				 errdetail("Until then, the query's results are not cached.")));
 	}
 	if (rule->template->verbatim)
 		warn_of_scans(rule, sources);
@@ -1029,7 +1054,8 @@ mlc_document_alter(const MlcDeclaration *declaration, int how)
 	else if (written->last_query || (!follows && strcmp(declaration->shape, written->shape) != 0))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("document '%s' does not follow its text, so this change needs a query", declaration->rule.key),
+				 errmsg("cannot alter cached query '%s' without its SQL text", declaration->rule.key),
+				 errdetail("The stored text may not match the schema."),
 				 errhint("Add query => '...' to the call.")));
 	anew = store_changes(declaration);
 	rule = mlc_document_rule(declaration->rule.key);

@@ -23,6 +23,7 @@
 #include "access/xact.h"
 #include "base/catalog.h"
 #include "base/compat.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "catalog/namespace.h"
@@ -62,9 +63,11 @@
 #include "rule/written.h"
 #include "storage/bufmgr.h"
 #include "storage/lmgr.h"
+#include "tcop/utility.h"
 #include "utils/builtins.h"
 #include "utils/formatting.h"
 #include "utils/guc.h"
+#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
@@ -134,6 +137,26 @@ changes_query(AlterTableStmt *stmt, DdlChange *change)
 	}
 	change->only_keys &= !changes && !change->owners;
 	return changes || change->owners;
+}
+
+/* Is it certain that the statement makes and alters nothing that a query can use?  It may still drop something. */
+static bool
+defines_nothing(Node *stmt, const char *tag, DdlChange *change)
+{
+	if (strncmp(tag, "ALTER", 5) != 0 && strncmp(tag, "CREATE", 6) != 0)
+		return true;
+	if (IsA(stmt, AlterTableStmt))
+		return !changes_query((AlterTableStmt *) stmt, change);
+	return IsA(stmt, IndexStmt) || IsA(stmt, CreateTrigStmt) || IsA(stmt, AlterOwnerStmt);
+}
+
+/* The table that the statement creates, or NULL. */
+static RangeVar *
+created_table(Node *stmt)
+{
+	if (IsA(stmt, CreateTableAsStmt))
+		return ((CreateTableAsStmt *) stmt)->into->rel;
+	return IsA(stmt, CreateStmt) ? ((CreateStmt *) stmt)->relation : NULL;
 }
 
 static bool
@@ -236,26 +259,21 @@ read_change(EventTriggerData *event, DdlChange *change)
 	bool		dropped = strcmp(event->event, "sql_drop") == 0;
 	bool		altered = !dropped && strncmp(tag, "ALTER", 5) == 0;
 	Node	   *stmt = event->parsetree;
+	RangeVar   *table = created_table(stmt);
 	ListCell   *lc;
 
 	change->migrates = IsA(stmt, AlterTableStmt) || IsA(stmt, RenameStmt) || IsA(stmt, DropStmt) ||
 		IsA(stmt, AlterObjectSchemaStmt);
-	if (!dropped && (IsA(stmt, CreateStmt) || IsA(stmt, CreateTableAsStmt)))
+	if (!dropped && table)
 	{
-		RangeVar   *table = IsA(stmt, CreateStmt) ? ((CreateStmt *) stmt)->relation : ((CreateTableAsStmt *) stmt)->into->rel;
-
 		if (table->relpersistence == RELPERSISTENCE_TEMP)
 			return false;
 		note_name(change, RangeVarGetCreationNamespace(table), table->relname);
 		change->only_names = true;
 		return true;
 	}
-	if (!dropped &&
-		((!altered && strncmp(tag, "CREATE", 6) != 0) || IsA(stmt, IndexStmt) || IsA(stmt, AlterOwnerStmt) ||
-		 (IsA(stmt, AlterTableStmt) && !changes_query((AlterTableStmt *) stmt, change))))
+	if (!dropped && defines_nothing(stmt, tag, change))
 	{
-		RangeVar   *table;
-
 		/* The jobs of a restore add keys at once, and mend no text by that. */
 		if (!change->only_keys || !check_function_bodies)
 			return IsA(stmt, GrantStmt);
@@ -497,10 +515,8 @@ parse_text(Renewal *renewal)
 static void
 follow_view(Renewal *renewal)
 {
-	ErrorData  *error = mlc_subxact_try_ddl(analyze, renewal);
+	ErrorData  *error = mlc_subxact_try_lasting(analyze, renewal);
 
-	if (error && mlc_subxact_is_transient(error))
-		ReThrowError(error);
 	if (error && !renewal->was_unfollowed && is_refused(renewal, error))
 		mlc_detach_hint_rethrow(error, list_make1(renewal->rule));
 
@@ -509,7 +525,7 @@ follow_view(Renewal *renewal)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
 				 renewal->rule->template->verbatim ?
-				 errmsg("query '%s' follows only its former tables until it can be analyzed again: %s", renewal->rule->key, error->message) :
+				 errmsg("query '%s' notices changes only in the tables that it read before, until it can be analyzed again: %s", renewal->rule->key, error->message) :
 				 errmsg("document '%s' is not cached until it can be analyzed again: %s", renewal->rule->key, error->message),
 				 errdetail(MLC_ENDED_OWN_LOADS)));
 	renewal->followed = error == NULL;
@@ -606,8 +622,8 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 	if (renewal.put_off && !unfollowed)
 		ereport(NOTICE,
 				(rule->template->verbatim ?
-				 errmsg("query '%s' deletes more keys until a background worker has followed this change", rule->key) :
-				 errmsg("document '%s' is not cached until a background worker has followed this change", rule->key),
+				 errmsg("query '%s' deletes more keys than necessary until a background worker has analyzed it again", rule->key) :
+				 errmsg("document '%s' is not cached until a background worker has analyzed it again", rule->key),
 				 errhint("If its tables always have long transactions, or the monitor is off: SELECT mlcache.repair_rules();")));
 	if (!renewal.followed)
 		mlc_document_unfollow(rule);
@@ -710,7 +726,7 @@ rule_rows(const MlcRule *rule)
 static bool
 is_unconfirmed(const MlcRule *rule)
 {
-	return rule->template->verbatim && mlc_unconfirmed_servers(rule->id) != NIL;
+	return rule->template->verbatim && mlc_unconfirmed_is_held(rule);
 }
 
 static void
@@ -749,13 +765,19 @@ follow_command(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside
 }
 
 static void
-follow_change(const DdlChange *change)
+forget_dropped_documents(void)
 {
 	foreach_ptr(MlcRule, rule, mlc_rule_orphaned_documents())
 	{
 		mlc_ended_query(rule);
 		mlc_document_forget(rule);
 	}
+}
+
+static void
+follow_change(const DdlChange *change)
+{
+	forget_dropped_documents();
 	foreach_ptr(MlcRule, rule, find_candidates(change))
 		follow_command(rule, change, NULL);
 }
@@ -785,6 +807,67 @@ mlc_document_on_ddl(EventTriggerData *event)
 		mlc_document_lock_definitions(RowExclusiveLock);
 	follow_change(&change);
 }
+
+/* ---- without event triggers ---- */
+
+/* Could the event triggers have found that the statement concerns a document? */
+static bool
+may_concern_documents(Node *stmt)
+{
+	CommandTag	tag = CreateCommandTag(stmt);
+	RangeVar   *table = created_table(stmt);
+	DdlChange	change = {0};
+
+	if (table)
+		return table->relpersistence != RELPERSISTENCE_TEMP;
+	if (!command_tag_event_trigger_ok(tag))
+		return false;
+	return strncmp(GetCommandTagName(tag), "DROP", 4) == 0 || !defines_nothing(stmt, GetCommandTagName(tag), &change);
+}
+
+static void
+leave_to_monitor(const MlcRule *rule)
+{
+	mlc_locks_need_one(rule->relid, ShareUpdateExclusiveLock);
+	if (mlc_written_read(rule->id) == NULL)
+		return;
+	mlc_document_mark_unchecked(rule, true);
+
+	/* Its keys may be logins, and health() says that they may be stale. */
+	if (is_unconfirmed(rule))
+		return;
+	mlc_document_unfollow(rule);
+	mlc_unfollowed_add_stopgaps(rule, NIL, NIL, false);
+	mlc_document_empty(rule);
+}
+
+void
+mlc_document_after_ddl(Node *stmt)
+{
+	/* The statement that runs an extension's script comes here afterwards. */
+	if (creating_extension || IsBinaryUpgrade || MLC_FAULT_SKIP("ddl-without-triggers"))
+		return;
+	if (mlc_catalog_event_trigger_fires("mlcache_attached_queries") &&
+		mlc_catalog_event_trigger_fires("mlcache_attached_queries_drop"))
+		return;
+	if (!OidIsValid(mlc_spi_document_relid()) || !may_concern_documents(stmt))
+		return;
+	mlc_document_lock_definitions(RowExclusiveLock);
+	forget_dropped_documents();
+	if (mlc_rule_documents() == NIL)
+		return;
+	foreach_ptr(MlcRule, rule, mlc_rule_documents())
+		leave_to_monitor(rule);
+
+	/* This wakes the monitor, also if no rule was purged. */
+	CacheInvalidateRelcacheByRelid(mlc_rule_relid());
+	ereport(WARNING,
+			(errmsg("attached queries cannot follow this command, because mlcache's event triggers do not fire"),
+			 errdetail("They are purged, and mlcache does not cache them until a background worker has analyzed them again."),
+			 errhint("If their tables always have long transactions, or the monitor is off: SELECT mlcache.repair_rules();")));
+}
+
+/* ---- for the utility hook ---- */
 
 Oid
 mlc_document_migrated_table(Node *node)
@@ -863,7 +946,7 @@ mlc_document_repair(bool one_table)
 		if (mlc_written_is_put_off(rule->id))
 			ereport(WARNING,
 					(errmsg("document '%s' is not repaired yet", rule->key),
-					 errdetail("Writers take tables in opposite orders, so a transaction can lock only one of them."),
+					 errdetail("Writers lock its tables in opposite orders, so one transaction can safely repair only one table."),
 					 errhint("Commit, and call mlcache.repair_rules() again.")));
 	}
 	return put_off;
@@ -923,6 +1006,12 @@ check_document(int32 id, List **missed)
 
 	if (check.rule == NULL || get_rel_name(check.rule->relid) == NULL)
 		return false;
+
+	/*
+	 * As in follow_command(), only a new analysis tells whether its keys must
+	 * go.
+	 */
+	check.change.owners = is_unconfirmed(check.rule);
 	error = mlc_subxact_try_ddl(check_one, &check);
 	if (error == NULL || mlc_subxact_is_transient(error))
 		return check.finished && !mlc_written_is_put_off(id);

@@ -18,6 +18,12 @@
  */
 extern void mlc_document_on_ddl(EventTriggerData *event);
 
+/*
+ * After any DDL statement but a subcommand.  Only the event triggers can tell which documents it
+ * concerns.  If they cannot fire, this purges all, leaves them to the monitor, and warns.
+ */
+extern void mlc_document_after_ddl(Node *stmt);
+
 /* The table, if the statement locks it exclusively and then has its documents parsed. */
 extern Oid	mlc_document_migrated_table(Node *node);
 

@@ -85,15 +85,15 @@ mlc_firing_drop_own(Oid relid)
 }
 
 void
-mlc_firing_create(Oid relid, char *name, char *function)
+mlc_firing_create(Oid relid, char *name, char *function, int type)
 {
 	CreateTrigStmt *stmt = makeNode(CreateTrigStmt);
 
 	stmt->trigname = name;
 	stmt->funcname = list_make2(makeString("mlcache"), makeString(function));
-	stmt->row = true;
-	stmt->timing = TRIGGER_TYPE_AFTER;
-	stmt->events = TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE;
+	stmt->row = TRIGGER_FOR_ROW(type) != 0;
+	stmt->timing = type & TRIGGER_TYPE_TIMING_MASK;
+	stmt->events = type & TRIGGER_TYPE_EVENT_MASK;
 	(void) CreateTriggerFiringOn(stmt, NULL, relid, InvalidOid, InvalidOid, InvalidOid, InvalidOid,
 								 InvalidOid, NULL, false, false, TRIGGER_FIRES_ALWAYS);
 	CommandCounterIncrement();
@@ -109,7 +109,7 @@ make_trigger(Oid relid)
 	if (OidIsValid(get_trigger_oid(relid, MLC_TRIGGER_NAME, true)))
 		return;
 	mlc_firing_drop_own(relid);
-	mlc_firing_create(relid, MLC_TRIGGER_NAME, "capture");
+	mlc_firing_create(relid, MLC_TRIGGER_NAME, "capture", MLC_AFTER_EACH_CHANGE);
 }
 
 static bool

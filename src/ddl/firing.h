@@ -10,9 +10,11 @@
 
 #include "postgres.h"
 
+#include "catalog/pg_trigger.h"
 #include "utils/relcache.h"
 
 #define MLC_TRIGGER_NAME "mlcache_capture"
+#define MLC_AFTER_EACH_CHANGE (TRIGGER_TYPE_ROW | TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE)
 
 typedef enum MlcFiringMend
 {
@@ -48,7 +50,7 @@ extern Oid	mlc_firing_find_silent(Oid relid);
 /* Does a rule of the table, or of one that it is a partition of, need it? */
 extern bool mlc_firing_is_needed(Oid relid, bool *strong);
 
-/* Makes a trigger that always calls this function of ours after each changed row. */
-extern void mlc_firing_create(Oid relid, char *name, char *function);
+/* Makes a trigger that always calls this function of ours.  type is as in pg_trigger.tgtype. */
+extern void mlc_firing_create(Oid relid, char *name, char *function, int type);
 
 #endif							/* MLC_DDL_FIRING_H */

@@ -73,7 +73,7 @@ mlc_foreign_check(const MlcRule *rule, const char *capture)
 	if (unfit)
 		ereport(ERROR,
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
-				 errmsg("a rule of a foreign table takes no %s", unfit),
+				 errmsg("a rule of a foreign table cannot use \"%s\"", unfit),
 				 errhint(MLC_FOREIGN_HINT)));
 	(void) mlc_login_conninfo(table->serverid, owner);
 	require_off(table, "updatable");

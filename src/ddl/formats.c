@@ -7,7 +7,6 @@
  */
 #include "postgres.h"
 
-#include "base/list.h"
 #include "catalog/pg_type.h"
 #include "ddl/formats.h"
 #include "nodes/nodeFuncs.h"

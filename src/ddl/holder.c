@@ -155,7 +155,7 @@ try_bind(const MlcRule *rule, MlcBoundKind kind, int elevel, bool patient)
 			(errcode(error->sqlerrcode),
 			 errmsg("the %s of cache rule '%s' cannot be bound: %s",
 					mlc_bound_kind_name(kind), rule->key, error->message),
-			 errhint("Provide what it needs and call mlcache.repair_rules(), or detach it.")));
+			 errhint("Create the missing objects and call mlcache.repair_rules(), or detach the rule.")));
 	return false;
 }
 
@@ -253,9 +253,9 @@ give_up(const Aside *aside, const ErrorData *error)
 			 errmsg("the %s of cache rule '%s' does not fit the schema: %s",
 					mlc_bound_kind_name(aside->kind), rule->key, error->message),
 			 aside->kind == MLC_BOUND_FILTER ?
-			 errdetail("Until it does, no row is cached and every change is an event.") :
-			 errdetail("Until it does, reads of its keys fail."),
-			 errhint("If the migration leaves it so, give it another with mlcache.alter_rule().")));
+			 errdetail("Until the filter fits again, no row is cached, and every changed row gets an event.") :
+			 errdetail("Until the loader fits again, reads of the rule's keys fail."),
+			 errhint("Unless a later step of the migration fixes this, correct the rule with mlcache.alter_rule().")));
 }
 
 void
@@ -271,12 +271,8 @@ mlc_holder_put_back(List *all)
 
 		/* An event trigger may have had it bound meanwhile. */
 		mlc_holder_drop(aside->rule, aside->kind);
-		for (int tries = 0; tries < 2 && (error = mlc_subxact_try_ddl(bind_again, aside)) != NULL; tries++)
-		{
-			if (mlc_subxact_is_transient(error))
-				ReThrowError(error);
+		for (int tries = 0; tries < 2 && (error = mlc_subxact_try_lasting(bind_again, aside)) != NULL; tries++)
 			aside->as_written = !aside->as_written;
-		}
 		if (error)
 			give_up(aside, error);
 		if (error || aside->as_written)

@@ -159,7 +159,7 @@ mend_changed(void)
 			ereport(WARNING,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 					 errmsg("a cache rule of \"%s\" needs capture \"trigger\" now, but other partitions are in use", get_rel_name(relid)),
-					 errdetail("Until it has that, each UPDATE or DELETE of this table purges the rule."),
+					 errdetail("Until the trigger is added, each UPDATE or DELETE of this table purges the rule."),
 					 errhint("SELECT mlcache.repair_rules();")));
 	}
 	PopActiveSnapshot();

@@ -21,6 +21,7 @@
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "base/process.h"
 #include "base/subxact.h"
@@ -165,7 +166,7 @@ void
 mlc_locks_limit_waits(int timeout)
 {
 	if (timeout > 0 && (LockTimeout == 0 || timeout < LockTimeout))
-		(void) set_config_option("lock_timeout", psprintf("%d", timeout), PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+		mlc_guc_pin("lock_timeout", psprintf("%d", timeout));
 }
 
 static bool
@@ -390,13 +391,13 @@ remember(LockedWork *work, const MlcTableLock *lock)
 
 /* ---- attempts until one succeeds ---- */
 
-static VirtualTransactionId *
-holders_of(const MlcTableLock *lock, int *count)
+VirtualTransactionId *
+mlc_locks_holders(Oid relid, LOCKMODE mode, int *count)
 {
 	LOCKTAG		tag;
 
-	SET_LOCKTAG_RELATION(tag, MyDatabaseId, lock->relid);
-	return GetLockConflicts(&tag, lock->mode, count);
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
+	return GetLockConflicts(&tag, mode, count);
 }
 
 /* Waits for the transactions that hold the busy lock now, and keeps nobody out meanwhile. */
@@ -410,7 +411,7 @@ await_holders(void *arg)
 	int			count;
 
 	mlc_locks_check_deadlock(lock);
-	holders = holders_of(lock, &count);
+	holders = mlc_locks_holders(lock->relid, lock->mode, &count);
 	for (int i = 0; i < count; i++)
 	{
 		int			nestlevel = NewGUCNestLevel();
@@ -507,10 +508,10 @@ persist(LockedWork *work)
 			ereport(ERROR,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 					 errmsg("could not lock table \"%s\" together with the others", get_rel_name(work->busy->relid)),
-					 errdetail("They were not free at the same moment in %d attempts.", MAX_CLASHES),
+					 errdetail("In %d attempts, the tables were never all free at the same moment.", MAX_CLASHES),
 					 work->divisible ?
 					 errhint("Take one table in each transaction, as mlcache.watch_schema() does outside a transaction block.") :
-					 errhint("Pause the transactions that use several of them, or try again when they are less busy.")));
+					 errhint("Pause the transactions that use several of these tables, or try again when they are less busy.")));
 		FreeErrorData(error);
 	}
 }
@@ -631,7 +632,7 @@ static void
 note_missed(List **missed, const MlcTableLock *lock)
 {
 	int			count;
-	VirtualTransactionId *holders = holders_of(lock, &count);
+	VirtualTransactionId *holders = mlc_locks_holders(lock->relid, lock->mode, &count);
 	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
 
 	for (int i = 0; i < count; i++)
@@ -649,7 +650,7 @@ static bool
 is_still_held(const struct MissedLock *miss)
 {
 	int			count;
-	VirtualTransactionId *holders = holders_of(&miss->lock, &count);
+	VirtualTransactionId *holders = mlc_locks_holders(miss->lock.relid, miss->lock.mode, &count);
 	bool		held = false;
 
 	for (int i = 0; i < count; i++)

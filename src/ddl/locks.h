@@ -13,6 +13,7 @@
 #include "fmgr.h"
 #include "model/rule.h"
 #include "nodes/pg_list.h"
+#include "storage/lock.h"
 #include "storage/lockdefs.h"
 
 typedef struct MlcTableLock
@@ -30,6 +31,9 @@ extern List *mlc_locks_add_reads(List *locks, const MlcRule *rule);
 
 /* Does this transaction hold the lock, or a stronger one? */
 extern bool mlc_locks_holds(Oid relid, LOCKMODE mode);
+
+/* The other transactions whose locks on the relation conflict with this mode. */
+extern VirtualTransactionId *mlc_locks_holders(Oid relid, LOCKMODE mode, int *count);
 
 /*
  * Runs work in a subtransaction.  If it needs a lock that is not free, it is rolled back, and

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "access/heaptoast.h"
+#include "base/catalog.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_type.h"
 #include "ddl/long_values.h"
@@ -64,15 +65,10 @@ find_partly_logged(Oid relid)
 
 	for (int i = 0; i < list_length(tables) && !OidIsValid(found); i++)
 	{
-		HeapTuple	tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(list_nth_oid(tables, i)));
-		Form_pg_class form;
+		Form_pg_class form = mlc_catalog_cached_form(RELOID, list_nth_oid(tables, i));
 
-		if (!HeapTupleIsValid(tuple))
-			continue;
-		form = (Form_pg_class) GETSTRUCT(tuple);
-		if (OidIsValid(form->reltoastrelid) && form->relreplident != REPLICA_IDENTITY_FULL)
+		if (form && OidIsValid(form->reltoastrelid) && form->relreplident != REPLICA_IDENTITY_FULL)
 			found = form->oid;
-		ReleaseSysCache(tuple);
 	}
 	return found;
 }
@@ -85,7 +81,7 @@ mlc_long_values_notify(MlcRule *rule, Relation relation)
 	const char *column;
 	Oid			table;
 
-	if (rule->action != MLC_OP_UPDATE && rule->action != MLC_OP_REPLICATE)
+	if (!mlc_event_has_value(rule->action))
 		return;
 	if (!is_streamed(rule) || !mlc_bind_rule(rule, relation, &binding, &missing))
 		return;
@@ -93,7 +89,7 @@ mlc_long_values_notify(MlcRule *rule, Relation relation)
 	table = column ? find_partly_logged(rule->relid) : InvalidOid;
 	if (OidIsValid(table))
 		ereport(NOTICE,
-				(errmsg("events of cache rule '%s' will lack the row when an update leaves a long value unchanged", rule->key),
-				 errdetail("WAL omits such values of columns like \"%s\", from about 2 kB on.", column),
-				 errhint("ALTER TABLE %s REPLICA IDENTITY FULL; logs them with every update.", mlc_hint_table(table))));
+				(errmsg("events of cache rule '%s' will lack the row when an update leaves a TOAST value unchanged", rule->key),
+				 errdetail("PostgreSQL does not log unchanged values of about 2 kB or more, which column \"%s\" can hold.", column),
+				 errhint("To log them with every update: ALTER TABLE %s REPLICA IDENTITY FULL;", mlc_hint_table(table))));
 }

@@ -198,12 +198,6 @@ visit_dropped(ObstacleWalk *walk, DropStmt * stmt)
 		walk->found.holders = NIL;
 }
 
-static int
-by_id(const ListCell *a, const ListCell *b)
-{
-	return ((MlcRule *) lfirst(a))->id - ((MlcRule *) lfirst(b))->id;
-}
-
 MlcObstacles
 mlc_obstacles_find(const MlcStatement *statement, bool locks)
 {
@@ -217,7 +211,7 @@ mlc_obstacles_find(const MlcStatement *statement, bool locks)
 	else if (mlc_rule_any())
 		visit_dropped(&walk, (DropStmt *) statement->node);
 	free_object_addresses(walk.seen);
-	list_sort(walk.found.documents, by_id);
+	mlc_rule_sort(walk.found.documents);
 	return walk.found;
 }
 

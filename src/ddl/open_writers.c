@@ -78,25 +78,16 @@ announce(MlcRedefinitions *redefinitions)
 	MemoryContextSwitchTo(old);
 }
 
-static VirtualTransactionId *
-writers_of(Oid relid, int *count)
-{
-	LOCKTAG		tag;
-
-	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
-	return GetLockConflicts(&tag, ShareLock, count);
-}
-
 static void
 await_committing_writers(void *tables)
 {
 	int			ncommitting;
-	VirtualTransactionId *committing = writers_of(COMMIT_LOCK, &ncommitting);
+	VirtualTransactionId *committing = mlc_locks_holders(COMMIT_LOCK, ShareLock, &ncommitting);
 
 	foreach_ptr(MlcTableLock, table, ncommitting > 0 ? (List *) tables : NIL)
 	{
 		int			nwriters;
-		VirtualTransactionId *writers = writers_of(table->relid, &nwriters);
+		VirtualTransactionId *writers = mlc_locks_holders(table->relid, ShareLock, &nwriters);
 
 		for (int i = 0; i < nwriters; i++)
 			for (int j = 0; j < ncommitting; j++)

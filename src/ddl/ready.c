@@ -12,11 +12,13 @@
 #include "base/compat.h"
 #include "base/list.h"
 #include "base/patroni.h"
+#include "base/subxact.h"
 #include "ddl/ready.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "redis/claim.h"
 #include "redis/cluster.h"
+#include "redis/lineage.h"
 #include "redis/script.h"
 #include "session/refusal.h"
 #include "shm/segment.h"
@@ -163,6 +165,7 @@ check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 	MlcConn    *conn = mlc_ready_connect(server, options);
 	char	   *error = NULL;
 	MlcClaimVerdict claim;
+	const char *effect = "Meanwhile this database caches nothing there, and reads its rows.";
 
 	if (!mlc_script_ensure(conn, &error))
 		ereport(ERROR,
@@ -178,6 +181,13 @@ check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 	mlc_conn_close(conn);
 	if (claim.outcome != MLC_CLAIM_TAKEN)
 		return true;
+	if (mlc_lineage_is_for_tests() && !OidIsValid(claim.sibling))
+	{
+		effect = "This test database deletes no keys there, so values that the tests cache can go stale.";
+		claim.advice = psprintf("Give the tests a Redis database number of their own, in the application and here: "
+								"ALTER SERVER %s OPTIONS (SET url 'redis://host:port/1'); If you have set a namespace, change that too.",
+								quote_identifier(server->name));
+	}
 
 	/*
 	 * No error, since a test database is made by the migrations of its
@@ -188,7 +198,7 @@ check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 			 OidIsValid(claim.sibling) ?
 			 errmsg("Redis server \"%s\" shares its namespace with another server", server->name) :
 			 errmsg("Redis server \"%s\" is used by another database", server->name),
-			 errdetail("%s Meanwhile this database caches nothing there, and reads its rows.", claim.detail),
+			 errdetail("%s %s", claim.detail, effect),
 			 errhint("%s", claim.advice)));
 	return false;
 }
@@ -202,7 +212,7 @@ mlc_ready_check_usage(Oid serverid)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied for foreign server %s", name),
-				 errdetail("A rule goes to all servers unless \"servers\" names some."),
+				 errdetail("A rule uses all servers, unless you list some in the argument \"servers\"."),
 				 errhint("GRANT USAGE ON FOREIGN SERVER %s TO %s;", quote_identifier(name),
 						 quote_identifier(GetUserNameFromId(GetUserId(), false)))));
 }
@@ -244,6 +254,36 @@ check_server(Oid serverid, List *templates)
 	{
 		if (!check_node(server, options, templates))
 			break;
+	}
+}
+
+static void
+check_stored_rules(void *serverid)
+{
+	List	   *templates = mlc_claim_templates(mlc_server_load(*(Oid *) serverid));
+
+	if (templates != NIL)
+		check_server(*(Oid *) serverid, templates);
+}
+
+void
+mlc_ready_warn_test_database(void)
+{
+	ListCell   *lc;
+
+	mlc_lineage_load();
+	if (mlc_shared == NULL || !mlc_lineage_is_for_tests())
+		return;
+
+	/*
+	 * Deploying an unchanged file needs no Redis, so an error only costs the
+	 * warning.
+	 */
+	foreach(lc, mlc_server_all())
+	{
+		Oid			serverid = lfirst_oid(lc);
+
+		(void) mlc_subxact_try_ddl(check_stored_rules, &serverid);
 	}
 }
 

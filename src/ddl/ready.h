@@ -31,6 +31,12 @@ extern const char *mlc_ready_connection_fix(MlcServer *server, MlcConn *conn);
  */
 extern void mlc_ready_servers(char **servers, int n, const char *key);
 
+/*
+ * In a test database, warns of each server where another database owns the keys of its rules.
+ * Passes over a server that fails, or that the caller may not use.
+ */
+extern void mlc_ready_warn_test_database(void);
+
 /* Raises 42501 unless the current role has USAGE on the server. */
 extern void mlc_ready_check_usage(Oid serverid);
 

@@ -20,6 +20,7 @@
 #include "access/relation.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/commit.h"
 #include "base/compat.h"
 #include "base/list.h"
@@ -86,10 +87,7 @@ select_rule(Oid view)
 static Query *
 stored_query(Oid view)
 {
-	bool		isnull;
-	Datum		action = SysCacheGetAttr(RULERELNAME, select_rule(view), Anum_pg_rewrite_ev_action, &isnull);
-
-	return linitial_node(Query, stringToNode(TextDatumGetCString(action)));
+	return linitial_node(Query, (List *) mlc_catalog_cached_tree(RULERELNAME, select_rule(view), Anum_pg_rewrite_ev_action));
 }
 
 bool
@@ -300,17 +298,6 @@ replace(void *arg)
 	mlc_uses_require_authors(rebinding->rule, rebinding->authors);
 }
 
-/* NULL, or why it failed. */
-static ErrorData *
-attempt(void (*work) (void *), Rebinding *rebinding)
-{
-	ErrorData  *error = mlc_subxact_try_ddl(work, rebinding);
-
-	if (error && mlc_subxact_is_transient(error))
-		ReThrowError(error);
-	return error;
-}
-
 /* Why the view is not what the text would give, or NULL. */
 static const char *
 find_drift(Rebinding rebinding)
@@ -318,7 +305,7 @@ find_drift(Rebinding rebinding)
 	ErrorData  *error;
 
 	rebinding.sql = NULL;
-	if ((error = attempt(compare, &rebinding)) != NULL)
+	if ((error = mlc_subxact_try_lasting(compare, &rebinding)) != NULL)
 		return error->message;
 	return rebinding.differs ? "its text would now give other columns or values" : NULL;
 }
@@ -395,7 +382,7 @@ mlc_rebind_xact_event(bool committing)
 					 errmsg("document '%s' cannot be read until its query fits the schema: %s", rule->key, written->drift) :
 					 errmsg("document '%s' keeps its former meaning: %s", rule->key, written->drift),
 					 written->last_query && rule->template->verbatim ? errdetail(MLC_ENDED_BROKEN) : errdetail(MLC_ENDED_OWN_LOADS),
-					 errhint("If the schema is to stay so, give it a new query with mlcache.alter_query().")));
+					 errhint("Unless a later step of the migration fixes this, correct the query with mlcache.alter_query().")));
 	}
 }
 
@@ -415,7 +402,7 @@ mlc_rebind(const MlcRule *rule, const MlcViewAside *aside)
 		tried.parser = aside->path;
 	if (follows || (aside && aside->same))
 	{
-		if ((error = attempt(replace, &rebinding)) == NULL)
+		if ((error = mlc_subxact_try_lasting(replace, &rebinding)) == NULL)
 		{
 			record_drift(rule, written, follows ? NULL : mlc_formats_zone_drift(rule), NULL);
 			return rebinding.differs;
@@ -423,7 +410,7 @@ mlc_rebind(const MlcRule *rule, const MlcViewAside *aside)
 		drift = error->message;
 	}
 	rebinding.sql = last_query;
-	error = last_query ? attempt(replace, &rebinding) : NULL;
+	error = last_query ? mlc_subxact_try_lasting(replace, &rebinding) : NULL;
 
 	/* The objects of 1.1 have no room for the last query. */
 	if (error && !mlc_written_is_stored())

@@ -366,7 +366,7 @@ warn_renamed(Oid relid, const char *old_name)
 			(errcode(ERRCODE_WARNING),
 			 errmsg("cache rules follow \"%s\" to its new name \"%s.%s\"", old_name,
 					get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid)),
-			 errdetail("These rules go on reading it: %s.", keys.data),
+			 errdetail("These rules go on reading the renamed table: %s.", keys.data),
 			 errhint("If another table is to take its place, detach them and attach them again %s.",
 					 merges ? "in the same transaction, since merge() and other sites need the merge rules" : "afterwards")));
 }

@@ -30,9 +30,11 @@
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "model/tag.h"
+#include "redis/lineage.h"
 #include "rule/bound.h"
 #include "rule/settings.h"
 #include "rule/template.h"
+#include "rule/unconfirmed.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -208,12 +210,23 @@ read_merge(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
 	entry->values[field] = entry->canonical[field] = OidOutputFunctionCall(F_JSONB_OUT, merge);
 }
 
+/* The author has judged the keys of production.  A test database may meet other keys, so it ignores the word. */
+static void
+read_confirmed(MlcFileEntry *entry, MlcEntryField field, JsonbValue *value)
+{
+	require(value->type == jbvBool, "true or false is expected");
+	mlc_lineage_load();
+	if (value->val.boolean && !mlc_lineage_is_for_tests())
+		entry->values[field] = entry->canonical[field] = "true";
+}
+
 /* ---- entries ---- */
 
 static const EntryFieldSpec fields[MLC_ENTRY_FIELDS] = {
 	[MLC_ENTRY_ACTION] = {"action", read_text, FOR_BOTH, "invalidate"},
 	[MLC_ENTRY_CAPTURE] = {"capture", read_text, FOR_BOTH, NULL},
 	[MLC_ENTRY_COLUMNS] = {"columns", read_list, FOR_TABLES, NULL},
+	[MLC_ENTRY_CONFIRMED] = {"confirmed", read_confirmed, FOR_BOTH, NULL},
 	[MLC_ENTRY_CONSISTENCY] = {"consistency", read_text, FOR_BOTH, "eventual"},
 	[MLC_ENTRY_FILTER] = {"filter", read_sql, FOR_TABLES, NULL},
 	[MLC_ENTRY_KEY] = {"key", read_text, FOR_BOTH, NULL},
@@ -262,7 +275,7 @@ complete_fields(MlcFileEntry *entry)
 	{
 		entry->field = fields[field].name;
 		if (fields[field].scope == (is_query ? FOR_TABLES : FOR_QUERIES))
-			require(entry->values[field] == NULL, is_query ? "a query has no such option" : "only a query has this option");
+			require(entry->values[field] == NULL, is_query ? "an entry with \"query\" cannot have this option" : "only an entry with \"query\" can have this option");
 		else if (entry->values[field] == NULL)
 			entry->values[field] = entry->canonical[field] = fields[field].fallback;
 	}
@@ -367,6 +380,14 @@ mlc_rule_file_differs(const MlcFileEntry *entry, const MlcFileEntry *stored, Mlc
 	if (field == MLC_ENTRY_SEARCH_PATH && wanted == NULL)
 		return false;
 
+	/* Leaving the word out takes no confirmation back. */
+	if (field == MLC_ENTRY_CONFIRMED)
+	{
+		MlcRule    *rule = wanted ? mlc_rule_read(stored->rule) : NULL;
+
+		return rule && mlc_unconfirmed_is_held(rule);
+	}
+
 	/* A table's rule stores the capture that was chosen, not the wish. */
 	if (field == MLC_ENTRY_CAPTURE && entry->values[MLC_ENTRY_QUERY] == NULL)
 		return wanted && strcmp(wanted, present ? present : "wal") != 0;
@@ -381,7 +402,7 @@ mlc_rule_file_check_table(const MlcFileEntry *entry)
 	if (entry->table_name && atooid(table_oid(entry->table_name)) != entry->relid)
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-				 errmsg("table %s has been replaced during the deploy", entry->table_name)));
+				 errmsg("table %s has been replaced by another table of that name during the deploy", entry->table_name)));
 }
 
 static int64
@@ -583,13 +604,17 @@ void
 mlc_rule_file_run(MlcFileEntry *entry, void (*work) (void *), void *arg)
 {
 	int			nestlevel = use_path(entry->values[MLC_ENTRY_SEARCH_PATH]);
-	ErrorData  *error = mlc_subxact_try_pure(work, arg);
-	const char *name = mlc_rule_file_name(entry);
+	ErrorData  *error;
+	const char *name;
 	const char *place;
 
+	if (entry->values[MLC_ENTRY_CONFIRMED] && entry->values[MLC_ENTRY_KEY])
+		mlc_guc_pin("mlcache.confirm_template", entry->values[MLC_ENTRY_KEY]);
+	error = mlc_subxact_try_pure(work, arg);
 	AtEOXact_GUC(true, nestlevel);
 	if (error == NULL)
 		return;
+	name = mlc_rule_file_name(entry);
 	place = entry->number > 0 ? psprintf("entry %d", entry->number) : "attached rule";
 	if (name)
 		place = psprintf("%s ('%s')", place, name);

@@ -20,6 +20,7 @@ typedef enum MlcEntryField
 	MLC_ENTRY_ACTION,
 	MLC_ENTRY_CAPTURE,
 	MLC_ENTRY_COLUMNS,
+	MLC_ENTRY_CONFIRMED,		/* no argument: "true", or NULL */
 	MLC_ENTRY_CONSISTENCY,
 	MLC_ENTRY_FILTER,
 	MLC_ENTRY_KEY,
@@ -100,7 +101,10 @@ extern List *mlc_rule_file_tables(MlcFileEntry *entry);
 /* Raises 40001 if the name of the entry's table has come to mean another table. */
 extern void mlc_rule_file_check_table(const MlcFileEntry *entry);
 
-/* Runs work under the entry's search_path.  An error's message gets the entry and its current field in front. */
+/*
+ * Runs work under the entry's search_path, and with its template confirmed if it says so.  An error's
+ * message gets the entry and its current field in front.
+ */
 extern void mlc_rule_file_run(MlcFileEntry *entry, void (*work) (void *), void *arg);
 
 #endif							/* MLC_DDL_RULE_FILE_H */

@@ -56,7 +56,7 @@ chosen_rules(Oid relid, const char *key)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("table \"%s\" has no such cache rule", get_rel_name(relid)),
-				 errdetail("Only rules with a key template are switched one by one."),
+				 errdetail("Only a rule with a key template can be disabled or enabled by itself."),
 				 errhint("SELECT relation, key FROM mlcache.rules;")));
 	return mlc_disabled_family(ids);
 }
@@ -169,7 +169,7 @@ mlc_switch_on(Oid relid, const char *key)
 	if (all && OidIsValid(relid))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("caching is disabled in the whole database"),
+				 errmsg("cannot enable single rules while caching is disabled in the whole database"),
 				 errhint("SELECT mlcache.enable();")));
 	mlc_subscription_want_tracker();
 	foreach(lc, chosen_rules(relid, key))

@@ -149,9 +149,9 @@ warn_of_widened_key(const MlcRule *rule, List *widened)
 	{
 		if (strstr(rule->key, psprintf("{%s}", name)))
 			ereport(WARNING,
-					(errmsg("cache rule '%s' now takes any text for {%s}", rule->key, name),
-					 errdetail("Its next purge deletes every key that matches."),
-					 errhint("mlcache.preview() shows what a template takes.")));
+					(errmsg("cache rule '%s' now matches keys with any text in place of {%s}", rule->key, name),
+					 errdetail("The column's new type does not restrict the match, so later purges of the rule can delete unrelated keys."),
+					 errhint("Check with mlcache.preview() that the template matches only cached rows.")));
 	}
 }
 
@@ -409,6 +409,6 @@ mlc_table_ddl_check_concurrent_detach(const RangeVar *parent)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot detach a partition of \"%s\" concurrently because \"%s\" has cache rules",
 						get_rel_name(relid), get_rel_name(((MlcRule *) linitial(rules))->relid)),
-				 errdetail("The partition's rows would go while their entries are still in the cache."),
+				 errdetail("The partition's rows would leave the table while their entries are still in the cache."),
 				 errhint("Leave out CONCURRENTLY.")));
 }

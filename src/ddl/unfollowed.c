@@ -26,17 +26,6 @@
 #include "utils/acl.h"
 #include "utils/lsyscache.h"
 
-static List *
-add_used(List *relids, const MlcUses *uses)
-{
-	foreach_ptr(MlcUse, use, uses->all)
-	{
-		if (use->class == RelationRelationId)
-			relids = list_append_unique_oid(relids, use->object);
-	}
-	return relids;
-}
-
 /* Adds the relation, and all that it reads if it is a view. */
 static List *
 add_relation(List *relids, Oid relid, const MlcRule *document)
@@ -45,7 +34,7 @@ add_relation(List *relids, Oid relid, const MlcRule *document)
 	{
 		List	   *action = stringToNode(((char **) row)[0]);
 
-		relids = add_used(relids, mlc_uses_of_query(linitial(action), mlc_disguise_path(document->relid)));
+		relids = mlc_uses_add_relations(relids, mlc_uses_of_query(linitial(action), mlc_disguise_path(document->relid)));
 	}
 	return list_append_unique_oid(relids, relid);
 }
@@ -53,7 +42,7 @@ add_relation(List *relids, Oid relid, const MlcRule *document)
 List *
 mlc_unfollowed_relations(const MlcRule *document)
 {
-	List	   *relids = add_used(NIL, mlc_uses_of_rule(document));
+	List	   *relids = mlc_uses_add_relations(NIL, mlc_uses_of_rule(document));
 	List	   *named = mlc_spi_run(psprintf("SELECT to_regclass(name)::oid FROM mlcache.document, unnest(reads) name"
 											 " WHERE rule = %d AND to_regclass(name) IS NOT NULL", document->id));
 
@@ -106,7 +95,7 @@ mlc_unfollowed_add_stopgaps(const MlcRule *document, List *relations, List *func
 	foreach(lc, functions)
 	{
 		if (get_func_name(lfirst_oid(lc)))
-			relids = add_used(relids, mlc_uses_of_function(lfirst_oid(lc), mlc_disguise_path(document->relid)));
+			relids = mlc_uses_add_relations(relids, mlc_uses_of_function(lfirst_oid(lc), mlc_disguise_path(document->relid)));
 	}
 	foreach_ptr(MlcRule, source, mlc_rule_sources(document->id))
 	{

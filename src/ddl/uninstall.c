@@ -18,8 +18,8 @@
  */
 #include "postgres.h"
 
-#include "access/htup_details.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/commit.h"
 #include "base/compat.h"
 #include "base/list.h"
@@ -78,26 +78,14 @@ mlc_uninstall_dropping(Oid classid, Oid objectid)
 }
 
 static bool
-has_createdb(void)
-{
-	HeapTuple	tuple = SearchSysCache1(AUTHOID, ObjectIdGetDatum(GetUserId()));
-	bool		has = tuple && ((Form_pg_authid) GETSTRUCT(tuple))->rolcreatedb;
-
-	if (tuple)
-		ReleaseSysCache(tuple);
-	return has;
-}
-
-static bool
 may_copy(Oid dbid)
 {
-	HeapTuple	tuple = SearchSysCache1(DATABASEOID, ObjectIdGetDatum(dbid));
-	Form_pg_database form = tuple ? (Form_pg_database) GETSTRUCT(tuple) : NULL;
-	bool		may = form && (form->datistemplate || has_privs_of_role(GetUserId(), form->datdba));
+	Form_pg_database database = mlc_catalog_cached_form(DATABASEOID, dbid);
+	Form_pg_authid role = mlc_catalog_cached_form(AUTHOID, GetUserId());
 
-	if (tuple)
-		ReleaseSysCache(tuple);
-	return may && (superuser() || has_createdb());
+	if (database == NULL || !(database->datistemplate || has_privs_of_role(GetUserId(), database->datdba)))
+		return false;
+	return superuser() || (role && role->rolcreatedb);
 }
 
 void

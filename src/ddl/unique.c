@@ -17,6 +17,7 @@
 
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "base/catalog.h"
 #include "base/commit.h"
 #include "base/extras.h"
 #include "base/list.h"
@@ -78,10 +79,11 @@ mlc_unique_covers(Relation relation, const AttrNumber *attnums, int n)
 	return covers_without(relation, InvalidOid, attnums, n);
 }
 
-bool
-mlc_unique_is_needed(const MlcRule *rule)
+/* Does the rule take one row as what its key is about? */
+static bool
+is_needed(const MlcRule *rule)
 {
-	return rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE ||
+	return mlc_event_has_value(rule->action) ||
 		(rule->action == MLC_OP_REFRESH && rule->loader == NULL) ||
 		mlc_extras_rule_merges(rule->id);
 }
@@ -108,7 +110,7 @@ has_index_without(MlcRule *rule, Oid without)
 static bool
 is_kept_without(MlcRule *rule, Oid without)
 {
-	return !mlc_unique_is_needed(rule) || has_index_without(rule, without);
+	return !is_needed(rule) || has_index_without(rule, without);
 }
 
 bool
@@ -147,7 +149,7 @@ check_table(Loss *loss, Oid without)
 			 errmsg("cache rule '%s' of table \"%s\" needs a unique index on the new columns of its key", key, table) :
 			 errmsg("cannot drop index \"%s\" because cache rule '%s' of table \"%s\" needs it",
 					NameStr(loss->index), key, table),
-			 errdetail("No other unique index consists of columns of the template only, so a key could be several rows'."
+			 errdetail("No other unique index consists of columns of the template only, so several rows could have the same key."
 					   " A rule with the action \"invalidate\" needs none."),
 			 errhint("%s", hint)));
 }
@@ -155,32 +157,22 @@ check_table(Loss *loss, Oid without)
 void
 mlc_unique_index_dropped(Oid indexid, int dropflags)
 {
-	HeapTuple	tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(indexid));
-	Form_pg_index form;
+	Form_pg_index form = mlc_catalog_cached_form(INDEXRELID, indexid);
+	MemoryContext old;
 	Loss	   *loss;
-	bool		matters;
-
-	if (!HeapTupleIsValid(tuple))
-		return;
-	form = (Form_pg_index) GETSTRUCT(tuple);
 
 	/* what is not valid has made nothing unique: REINDEX CONCURRENTLY */
-	matters = form->indisunique && form->indisvalid &&
-		get_rel_persistence(indexid) != RELPERSISTENCE_TEMP;
-	if (matters)
-	{
-		MemoryContext old = MemoryContextSwitchTo(mlc_commit_context());
-
-		loss = palloc(sizeof(Loss));
-		loss->relid = form->indrelid;
-		namestrcpy(&loss->index, get_rel_name(indexid));
-		if ((dropflags & PERFORM_DELETION_CONCURRENTLY) == 0)
-			losses = lappend(losses, loss);
-		MemoryContextSwitchTo(old);
-		if ((dropflags & PERFORM_DELETION_CONCURRENTLY) != 0)
-			check_table(loss, indexid);
-	}
-	ReleaseSysCache(tuple);
+	if (form == NULL || !form->indisunique || !form->indisvalid || get_rel_persistence(indexid) == RELPERSISTENCE_TEMP)
+		return;
+	old = MemoryContextSwitchTo(mlc_commit_context());
+	loss = palloc(sizeof(Loss));
+	loss->relid = form->indrelid;
+	namestrcpy(&loss->index, get_rel_name(indexid));
+	if ((dropflags & PERFORM_DELETION_CONCURRENTLY) == 0)
+		losses = lappend(losses, loss);
+	MemoryContextSwitchTo(old);
+	if ((dropflags & PERFORM_DELETION_CONCURRENTLY) != 0)
+		check_table(loss, indexid);
 }
 
 void

@@ -16,9 +16,6 @@
 extern bool mlc_unique_covers(Relation relation, const AttrNumber *attnums,
 							  int n);
 
-/* Does the rule take one row as what its key is about? */
-extern bool mlc_unique_is_needed(const MlcRule *rule);
-
 /* Does a unique index cover the rule's key?  The second is also true if the rule needs none. */
 extern bool mlc_unique_has_index(MlcRule *rule);
 extern bool mlc_unique_is_kept(MlcRule *rule);

@@ -14,6 +14,7 @@
 
 #include "access/htup_details.h"
 #include "access/transam.h"
+#include "base/catalog.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
@@ -83,7 +84,7 @@ mlc_function_check_clock(MlcFunctionCheck *check, Query *query)
 	if (uses && uses->parses_time && check->is_draft)
 		ereport(WARNING,
 				(errcode(ERRCODE_WARNING),
-				 errmsg("the document may make a date or time from text, and has no ttl"),
+				 errmsg("the document has no ttl, although its query may convert text to a date or time"),
 				 errdetail("If that text is \"now\" or \"today\", the document keeps the time of its load.")));
 }
 
@@ -116,9 +117,7 @@ static Query *
 parse_body(HeapTuple tuple, FuncExpr *call)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
-	bool		isnull;
-	char	   *source = TextDatumGetCString(SysCacheGetAttr(PROCOID, tuple,
-															 Anum_pg_proc_prosrc, &isnull));
+	char	   *source = mlc_catalog_cached_text(PROCOID, tuple, Anum_pg_proc_prosrc);
 	List	   *statements = pg_parse_query(source);
 
 	if (list_length(statements) != 1 ||
@@ -225,12 +224,10 @@ Node *
 mlc_function_defaults(FuncExpr *call)
 {
 	HeapTuple	tuple = look_up(call->funcid);
-	bool		isnull;
-	Datum		defaults = SysCacheGetAttr(PROCOID, tuple, Anum_pg_proc_proargdefaults, &isnull);
 
-	if (isnull || list_length(call->args) == ((Form_pg_proc) GETSTRUCT(tuple))->pronargs)
+	if (list_length(call->args) == ((Form_pg_proc) GETSTRUCT(tuple))->pronargs)
 		return NULL;
-	return stringToNode(TextDatumGetCString(defaults));
+	return mlc_catalog_cached_tree(PROCOID, tuple, Anum_pg_proc_proargdefaults);
 }
 
 bool

@@ -10,6 +10,7 @@
  */
 #include "postgres.h"
 
+#include "base/guc.h"
 #include "document/demand.h"
 #include "document/source.h"
 #include "document/way.h"
@@ -18,6 +19,7 @@
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "rule/disguise.h"
+#include "rule/hint.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
@@ -83,12 +85,6 @@ static char *
 name_of(MlcItem *item, Var *var)
 {
 	return get_attname(item->relid, var->varattno, false);
-}
-
-static char *
-table_of(MlcItem *item)
-{
-	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(item->relid)), get_rel_name(item->relid));
 }
 
 /* Can all of them be named in a key template? */
@@ -219,7 +215,7 @@ by_query(MlcSource *source, MlcWay *way, const MlcTemplate *template, List *valu
 		MlcItem    *item = step->next->item;
 
 		appendStringInfo(&sql, " JOIN %s %s ON %s",
-						 table_of(item),
+						 mlc_hint_table(item->relid),
 						 alias_of(++source->depth),
 						 as_text(way, list_concat_copy(step->links, step->next->filters),
 								 " AND ", true));
@@ -265,7 +261,7 @@ note_given(MlcSource *source, MlcWay *way, const MlcTemplate *template)
 			source->given = bms_add_member(source->given, i);
 	}
 	source->given_query = psprintf("SELECT %s FROM %s %s", named_values(way, template),
-								   table_of(way->item), alias_of(0));
+								   mlc_hint_table(way->item->relid), alias_of(0));
 }
 
 static MlcSource *
@@ -357,6 +353,5 @@ mlc_source_pin_names(void)
 	};
 
 	for (int i = 0; i < (int) lengthof(settings); i++)
-		(void) set_config_option(settings[i][0], settings[i][1], PGC_USERSET,
-								 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+		mlc_guc_pin(settings[i][0], settings[i][1]);
 }

@@ -27,6 +27,7 @@
 #include "parser/parsetree.h"
 #include "parser/scanner.h"
 #include "rewrite/rewriteHandler.h"
+#include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/equal.h"
 #include "rule/template.h"
@@ -95,19 +96,6 @@ fill_in(const MlcDraft *draft, char **replacements, Bitmapset **used)
 	return out.data;
 }
 
-/* Makes an error point into the query, and not into the call that had it. */
-static void
-point_into(void *text)
-{
-	int			position = geterrposition();
-
-	if (position <= 0)
-		return;
-	errposition(0);
-	internalerrposition(position);
-	internalerrquery(text);
-}
-
 MlcTemplate *
 mlc_view_parse_key(const char *key, bool verbatim)
 {
@@ -140,7 +128,7 @@ MlcDraft *
 mlc_view_draft(const char *key, const char *text, bool verbatim)
 {
 	MlcDraft   *draft = palloc0(sizeof(MlcDraft));
-	ErrorContextCallback callback = {error_context_stack, point_into, pstrdup(text)};
+	ErrorContextCallback callback = {error_context_stack, mlc_bound_point_into, pstrdup(text)};
 	char	   *numbers[MLC_KEY_MAX_COLUMNS] = {0};
 	Bitmapset  *used = NULL;
 	List	   *statements;
@@ -162,7 +150,7 @@ mlc_view_draft(const char *key, const char *text, bool verbatim)
 			ereport(ERROR,
 					(errcode(ERRCODE_UNDEFINED_PARAMETER),
 					 errmsg("the query does not use parameter {%s}", draft->template->columns[i]),
-					 errhint("Write it without quotes, also where it is text.")));
+					 errhint("Write the parameter in the query without quotes, even if its value is a text.")));
 	statements = pg_parse_query(callback.arg);
 	if (list_length(statements) != 1 ||
 		!IsA(linitial_node(RawStmt, statements)->stmt, SelectStmt))
@@ -308,8 +296,8 @@ mlc_view_query(Oid view)
 		get_func_namespace(((FuncExpr *) from->quals)->funcid) != get_namespace_oid("mlcache", false))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("view \"%s\" is not as mlcache.attach_query() made it",
-						get_rel_name(view))));
+				 errmsg("view \"%s\" no longer has the definition that mlcache.attach_query() gave it", get_rel_name(view)),
+				 errhint("Detach the query and attach it again. To change a query, use mlcache.alter_query().")));
 	return (Query *) restore_parameters((Node *) inner, from->quals);
 }
 

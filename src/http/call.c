@@ -14,6 +14,7 @@
 #include <signal.h>
 #endif
 
+#include "base/process.h"
 #include "http/call.h"
 #include "miscadmin.h"
 #include "storage/latch.h"
@@ -22,10 +23,7 @@
 void
 mlc_call_nap(void)
 {
-	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-					 2, PG_WAIT_EXTENSION);
-	ResetLatch(MyLatch);
-	CHECK_FOR_INTERRUPTS();
+	mlc_process_nap(2);
 }
 
 #ifdef MLC_USE_CURL

@@ -23,17 +23,11 @@ typedef struct EdgePlace
 
 static EdgePlace *places = NULL;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	places = memory;
-}
-
 void
 mlc_edges_init(void)
 {
 	static const MlcArea area = {
-		.name = "mlcache HTTP caches",.on_demand = sizeof(EdgePlace) * MLC_MAX_EDGES,.attach = attach
+		.name = "mlcache HTTP caches",.on_demand = sizeof(EdgePlace) * MLC_MAX_EDGES,.memory = (void **) &places
 	};
 
 	mlc_area_want(&area);

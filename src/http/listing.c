@@ -25,6 +25,7 @@
 #include "base/commit.h"
 #include "base/compat.h"
 #include "base/guc.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "base/message.h"
 #include "base/utf8.h"
@@ -109,7 +110,6 @@ mlc_listing_cdns(const MlcRule *rule)
 static Listing *
 listing_for(const MlcHttpServer *server, int32 rule)
 {
-	HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(uint64),.hcxt = TopTransactionContext};
 	MlcListingHead head = {0};
 	MemoryContext old;
 	MlcHttpServer *copy;
@@ -129,7 +129,7 @@ listing_for(const MlcHttpServer *server, int32 rule)
 	listing = palloc0(sizeof(Listing));
 	listing->server = copy;
 	listing->rule = rule;
-	listing->seen = hash_create("mlcache listed keys", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	listing->seen = mlc_hash_create(TopTransactionContext, "mlcache listed keys", 64, sizeof(uint64), sizeof(uint64));
 	initStringInfo(&listing->message);
 	appendBinaryStringInfo(&listing->message, (char *) &head, sizeof(head));
 	listings->all = lappend(listings->all, listing);
@@ -225,7 +225,7 @@ read_relation(Listing *listing, const MlcRule *rule, Relation relation, int64 bl
 	if (relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE)
 		return 0;
 	if (relation->rd_tableam != GetHeapamTableAmRoutine() ||
-		!mlc_bind_rule(unconstify(MlcRule *, rule), relation, &binding, &missing) ||
+		!mlc_bind_rule(unconstify(MlcRule *, rule), relation, &binding, &missing) || binding.broken ||
 		may_be_respelled(relation, &binding))
 	{
 		give_up(listing, psprintf("The keys that rule '%s' has had cannot be listed.", rule->key));

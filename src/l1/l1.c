@@ -159,7 +159,7 @@ look_unlocked(MlcPartition *partition, uint64 hash, uint16 db, const char *key,
 
 static bool
 look_locked(int number, uint64 hash, uint16 db, const char *key,
-			uint32 keylen, MlcL1Hit *hit)
+			uint32 keylen, bool is_use, MlcL1Hit *hit)
 {
 	LWLock	   *lock = mlc_partition_lock(number);
 	MlcStore   *store = mlc_partition_store(mlc_partition_at(number));
@@ -169,7 +169,7 @@ look_locked(int number, uint64 hash, uint16 db, const char *key,
 	LWLockAcquire(lock, LW_SHARED);
 	line = mlc_store_find(store, hash, db, key, keylen);
 	found = line && copy_line(store, line, db, keylen, hit);
-	if (found)
+	if (found && is_use)
 		mlc_store_touch(line);
 	LWLockRelease(lock);
 	return found;
@@ -194,7 +194,7 @@ mlc_l1_get(const char *key, uint32 keylen, MlcL1Hit *hit)
 	number = mlc_partition_number(hash);
 	found = look_unlocked(mlc_partition_at(number), hash, db, key, keylen,
 						  hit) ||
-		look_locked(number, hash, db, key, keylen, hit);
+		look_locked(number, hash, db, key, keylen, true, hit);
 	if (found)
 		mlc_l1_counters()->hits++;
 	else
@@ -208,23 +208,13 @@ mlc_l1_peek(const char *key, uint32 keylen, MlcL1Hit *hit)
 	MlcRelayShared *relay;
 	uint16		db;
 	uint64		hash;
-	int			number;
-	MlcStore   *store;
-	MlcLine    *line;
-	bool		found;
 
 	if (!mlc_l1_is_open())
 		return false;
 	relay = mlc_segment_my_relay();
 	db = mlc_l1_database(relay);
 	hash = mlc_l1_hash(db, key, keylen);
-	number = mlc_partition_number(hash);
-	LWLockAcquire(mlc_partition_lock(number), LW_SHARED);
-	store = mlc_partition_store(mlc_partition_at(number));
-	line = mlc_store_find(store, hash, db, key, keylen);
-	found = line && copy_line(store, line, db, keylen, hit);
-	LWLockRelease(mlc_partition_lock(number));
-	return found;
+	return look_locked(mlc_partition_number(hash), hash, db, key, keylen, false, hit);
 }
 
 #define WALK_BUCKETS 1024		/* looked at while a lock is held */
@@ -472,7 +462,7 @@ mlc_l1_get_stamped(MlcHash128 key)
 	MlcL1Hit	hit;
 
 	if (look_unlocked(mlc_partition_at(number), key.low, MLC_L1_STAMPED, (char *) &key, sizeof(key), &hit) ||
-		look_locked(number, key.low, MLC_L1_STAMPED, (char *) &key, sizeof(key), &hit))
+		look_locked(number, key.low, MLC_L1_STAMPED, (char *) &key, sizeof(key), true, &hit))
 		return hit.value;
 	return NULL;
 }

@@ -368,7 +368,6 @@ make_room_in_small(MlcStore *store, uint32 size, MlcLineStale stale)
 		if (ring_fits(&store->main, line->size) || line->freq > 0 || is_spared(store, line))
 		{
 			make_room_in_main(store, line->size, stale);
-			store->promotions++;
 			move_to_main(store, &store->small, line, 0);
 		}
 		else

@@ -73,7 +73,6 @@ typedef struct MlcStore
 	uint64		payload;		/* of those, values only */
 	uint64		worth;			/* of those, each times its size */
 	uint64		evictions;
-	uint64		promotions;
 } MlcStore;
 
 /* May this line go before its turn (it is of no use to anybody)? */

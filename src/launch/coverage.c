@@ -18,6 +18,7 @@
 
 #include "access/transam.h"
 #include "base/compat.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "catalog/pg_inherits.h"
 #include "common/hashfn.h"
@@ -29,7 +30,6 @@
 #include "rule/subscription.h"
 #include "storage/fd.h"
 #include "utils/builtins.h"
-#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 
 #define MEMBERSHIPS 4			/* that are followed for one table */
@@ -287,8 +287,7 @@ is_subscribed_since(const TableCoverage *table, TransactionId gap)
 MlcCoverage
 mlc_coverage_look(const Subscription *subscription, WalReceiverConn *conn)
 {
-	HASHCTL		control = {.keysize = sizeof(Oid),.entrysize = sizeof(TableCoverage),.hcxt = CurrentMemoryContext};
-	HTAB	   *tables = hash_create("mlcache coverage", 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	HTAB	   *tables = mlc_hash_create(CurrentMemoryContext, "mlcache coverage", 64, sizeof(Oid), sizeof(TableCoverage));
 	char	   *path = psprintf(MLC_SUBSCRIPTION_DIRECTORY "/" MLC_SUBSCRIPTION_PREFIX "%u", subscription->oid);
 	StringInfo	before = read_file(path);
 	StringInfo	now = makeStringInfo();

@@ -109,8 +109,8 @@ static void
 report(MlcDestination *destination, const char *error)
 {
 	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_REDIS_WITHOUT_RELAY, destination->server->name,
-							  psprintf("It may give old rows, or those of commits that were lost, until it is disarmed. %s",
-									   error[0] ? error : "That is under way."),
+							  psprintf("No relay delivers to this Redis, and mlcache has not yet stopped it from serving hits. Its values may be stale, or come from commits that a failover has lost. %s",
+									   error[0] ? error : "mlcache is trying to stop it."),
 							  "SELECT * FROM mlcache.check_setup();");
 }
 

@@ -102,7 +102,7 @@ leave(MlcVisit *visit, bool empty)
 		mlc_tenure_settle(visit, server->name);
 	else if (wrong && mlc_visit_server(visit) != NULL &&
 			 mlc_trouble_report(visit->dbid, MLC_FINDING_OLD_REDIS_NOT_CLEARED, server->name,
-								psprintf("The Redis that this server has left may still give old rows to applications that ask it. %s",
+								psprintf("mlcache no longer uses this server's former Redis, but has not emptied it yet. Applications that still read there may get old rows. %s",
 										 wrong),
 								psprintf("If it is gone for good: SELECT mlcache.forget_server(%s);",
 										 quote_literal_cstr(server->name))))

@@ -21,6 +21,7 @@
 #include "audit/consistency.h"
 #include "audit/health/history.h"
 #include "base/catalog.h"
+#include "base/hash.h"
 #include "base/process.h"
 #include "catalog/pg_database.h"
 #include "commands/extension.h"
@@ -39,11 +40,9 @@
 #include "shm/stats.h"
 #include "shm/trouble.h"
 #include "utils/guc.h"
-#include "utils/hsearch.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
-#include "utils/syscache.h"
 
 #define RETRY_MIN 1000			/* ms until a failed visit is repeated */
 #define RETRY_MAX 600000
@@ -153,11 +152,7 @@ mlc_scout_survey(void)
 	KnownDatabase *database;
 
 	if (databases == NULL)
-	{
-		HASHCTL		ctl = {.keysize = sizeof(Oid),.entrysize = sizeof(KnownDatabase)};
-
-		databases = hash_create("mlcache databases", 64, &ctl, HASH_ELEM | HASH_BLOBS);
-	}
+		databases = mlc_hash_create(TopMemoryContext, "mlcache databases", 64, sizeof(Oid), sizeof(KnownDatabase));
 	AcceptInvalidationMessages();
 	if (surveyed == mlc_inval_databases)
 		return;

@@ -45,7 +45,7 @@ draw_range(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_TABLE),
 				 errmsg("sequence mlcache.fence_seq does not exist"),
-				 errhint("Create the extension anew.")));
+				 errhint("Drop the extension and create it again.")));
 	value = mlc_sequence_advance(seqid, STEP);
 	XLogFlush(mlc_wal_insert_end());
 	return ((int64) GetWALInsertionTimeLine() << MLC_TOKEN_COUNTER_BITS) +
@@ -58,8 +58,8 @@ mlc_fence_need_primary(void)
 	if (RecoveryInProgress())
 		ereport(ERROR,
 				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
-				 errmsg("there are no locks during recovery"),
-				 errhint("Ask the primary.")));
+				 errmsg("cannot use mlcache locks during recovery"),
+				 errhint("Connect to the primary.")));
 }
 
 int64

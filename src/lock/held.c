@@ -79,8 +79,8 @@ mlc_held_report_lost(const char *name)
 	ereport(ERROR,
 			(errcode(MLC_ERRCODE_LOCK_LOST),
 			 errmsg("lock \"%s\" has been lost", name),
-			 errdetail("Redis does not know it any more, or could not be asked before its time to live was over. Somebody else may have held it since."),
-			 errhint("Release it, and do the work it guarded again; mlcache.fence_check() keeps late writes out.")));
+			 errdetail("Redis no longer has the lock, or could not be reached before its ttl ran out. Somebody else may have held it since."),
+			 errhint("Roll back or release the lock, take it again, and repeat the work.")));
 }
 
 void
@@ -314,7 +314,7 @@ refuse_prepare(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot PREPARE a transaction that has taken mlcache locks"),
-				 errdetail("Nobody would renew them.")));
+				 errdetail("Locks are renewed only while their session lives, and a prepared transaction can outlive it.")));
 	}
 }
 

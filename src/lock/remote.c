@@ -15,6 +15,7 @@
 
 #include "base/clock.h"
 #include "base/list.h"
+#include "base/strings.h"
 #include "lock/owner.h"
 #include "lock/remote.h"
 #include "lock/servers.h"
@@ -217,7 +218,7 @@ need_servers(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("locks need a Redis server"),
-				 errdetail("Programs outside PostgreSQL see locks there."),
+				 errdetail("Locks are kept in Redis, so that they also exclude programs outside PostgreSQL."),
 				 errhint("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url 'redis://...');")));
 	return servers;
 }
@@ -248,7 +249,7 @@ wrong_reply(void)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_PROTOCOL_VIOLATION),
-			 errmsg("unexpected answer of a lock function of Redis")));
+			 errmsg("unexpected reply from a lock function in Redis")));
 }
 
 static void
@@ -265,7 +266,7 @@ mlc_remote_need_answer(MlcRemoteAnswer answer)
 	if (answer == MLC_REMOTE_UNKNOWN)
 		ereport(ERROR,
 				(errcode(failure_code),
-				 errmsg("could not ask every Redis in which a program may hold the lock"),
+				 errmsg("could not ask every Redis server whether another client holds the lock"),
 				 errdetail("%s.", failure_detail),
 				 errhint("Try again, or SELECT * FROM mlcache.health();")));
 	if (answer == MLC_REMOTE_MOVING)
@@ -347,7 +348,7 @@ read_answer(MlcReply *reply)
 				(errcode(ERRCODE_T_R_DEADLOCK_DETECTED),
 				 errmsg("deadlock detected"),
 				 errdetail("%s", reply->elements[1]->str),
-				 errhint("Sessions are named pg-PID-start; other owners name themselves.")));
+				 errhint("An owner whose name begins with \"pg-\" is a PostgreSQL session, and the first number in that name is its process ID. Take locks in the same order everywhere.")));
 	if (strcmp(word, "busy") != 0)
 		wrong_reply();
 	return reply->nelements > 2 ? MLC_REMOTE_STEP_BACK : MLC_REMOTE_BUSY;
@@ -642,12 +643,6 @@ add_sessions(List *errands, const char *name, const MlcReply *hash)
 	return errands;
 }
 
-static int
-by_name(const ListCell *a, const ListCell *b)
-{
-	return strcmp(lfirst(a), lfirst(b));
-}
-
 static bool
 scan_at(const MlcLockServers *servers, MlcLink *link, List **errands)
 {
@@ -660,15 +655,14 @@ scan_at(const MlcLockServers *servers, MlcLink *link, List **errands)
 		return false;
 
 	/* A name comes once for each of its holders. */
-	list_sort(held, by_name);
+	mlc_strings_sort(held);
 	foreach_ptr(char, name, held)
 	{
 		MlcCall    *call;
 
 		if (names != NIL && strcmp(llast(names), name) == 0)
 			continue;
-		call = mlc_call_plain("HGETALL", "S");
-		mlc_command_add_cstr(&call->cmd, psprintf("mlc:lock:%s|%s", servers->ns, name));
+		call = mlc_call_simple("S", "HGETALL", psprintf("mlc:lock:%s|%s", servers->ns, name), NULL);
 		calls = lappend(calls, call);
 		names = lappend(names, name);
 	}

@@ -237,7 +237,7 @@ check_forgotten(FenceTable *table, const char *name, int64 token)
 		ereport(ERROR,
 				(errcode(MLC_ERRCODE_FENCED),
 				 errmsg("mlcache fencing: lock \"%s\" may have been held by somebody else since", name),
-				 errdetail("This token is %lld. No lock of this name has it, and tokens up to %lld have been forgotten.",
+				 errdetail("The lock with token %lld is no longer held. mlcache cannot tell whether a later holder came, because it has deleted its records of tokens up to %lld.",
 						   (long long) token, (long long) mark),
 				 errhint("Take the lock again, and begin anew.")));
 }

@@ -51,14 +51,21 @@ mlc_servers_node(MlcLink *link, const char *ns)
 
 StaticAssertDecl(MLC_MAX_TARGETS <= 64, "each target has a bit");
 
-/* A bit for each target of the server that is catching up.  *live: as mlc_servers_is_live(). */
-static uint64
-look_at_targets(Oid serverid, bool *live)
+bool
+mlc_servers_is_live(Oid serverid)
+{
+	int			states = mlc_delivery_states(mlc_segment_my_relay(), serverid);
+	int			live = MLC_IN_STATE(MLC_TARGET_ARMED) | MLC_IN_STATE(MLC_TARGET_CATCHUP);
+
+	return states != 0 && (states & ~live) == 0;
+}
+
+uint64
+mlc_servers_catching_up(Oid serverid)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
 	uint64		catching_up = 0;
-	bool		any = false;
-	bool		all = true;
+	bool		all_live = true;
 
 	LWLockAcquire(mlc_shared->lock, LW_SHARED);
 	for (int i = 0; relay && i < MLC_MAX_TARGETS; i++)
@@ -67,33 +74,13 @@ look_at_targets(Oid serverid, bool *live)
 
 		if (stat->state == MLC_TARGET_UNUSED || stat->serverid != serverid)
 			continue;
-		any = true;
 		if (stat->state == MLC_TARGET_CATCHUP)
 			catching_up |= UINT64CONST(1) << i;
 		else if (stat->state != MLC_TARGET_ARMED)
-			all = false;
+			all_live = false;
 	}
 	LWLockRelease(mlc_shared->lock);
-	*live = any && all;
-	return catching_up;
-}
-
-bool
-mlc_servers_is_live(Oid serverid)
-{
-	bool		live;
-
-	(void) look_at_targets(serverid, &live);
-	return live;
-}
-
-uint64
-mlc_servers_catching_up(Oid serverid)
-{
-	bool		live;
-	uint64		targets = look_at_targets(serverid, &live);
-
-	return live ? targets : 0;
+	return all_live ? catching_up : 0;
 }
 
 static bool

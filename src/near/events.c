@@ -6,8 +6,9 @@
  * The relay adds an event after it has changed the entry in Redis.  So a session
  * that has read the old entry took its ticket before the event, which voids it.
  *
- * Each page is followed by a look at the stream's oldest entry.  If that is later
- * than where the page was to begin, events may have been trimmed, and L1 is emptied.
+ * Redis trims the oldest events, and a consumer may delete any.  So we count what we read, and
+ * compare that with XINFO STREAM after each page.  If an event is missing, L1 is emptied, and we
+ * go on from the stream's end.
  *
  * Locks: L1's.
  *
@@ -19,7 +20,6 @@
 #include "l1/l1.h"
 #include "near/events.h"
 #include "redis/calls_near.h"
-#include "shm/grants.h"
 
 /* Redis evicts keys for a large reply, so pages grow only while they are full and their entries narrow. */
 #define FIRST_PAGE 10			/* entries */
@@ -37,17 +37,6 @@ entries_of(MlcReply *reply)
 		return NULL;
 	reply = reply->elements[1];
 	return reply->type == MLC_REPLY_ARRAY && reply->nelements > 0 ? reply : NULL;
-}
-
-static MlcStreamId
-id_of(MlcReply *entry)
-{
-	MlcStreamId id;
-	char	   *rest;
-
-	id.ms = strtoull(mlc_near_read_word(entry, 0), &rest, 10);
-	id.sequence = *rest == '-' ? strtoull(rest + 1, NULL, 10) : 0;
-	return id;
 }
 
 static MlcReply *
@@ -83,42 +72,79 @@ static void
 take_page(MlcEvents *events, MlcReply *entries, MlcRelayShared *relay)
 {
 	size_t		length = entries ? entries->nelements : 0;
+	int64		due = events->added - events->read;
 	size_t		widest = 1;
 
-	events->before = events->last;
+	/* If none is missing, the count leads to the entry that was the last. */
 	events->at_end = length < events->count;
+	if (events->at_end && due > 0)
+		events->is_counted &= due <= (int64) length && strcmp(mlc_near_read_word(entries->elements[due - 1], 0), events->end) == 0;
+	events->read_before = events->read;
+	events->read += (int64) length;
 	for (size_t i = 0; i < length; i++)
 	{
 		take_entry(entries->elements[i], relay);
-		events->last = id_of(entries->elements[i]);
+		strlcpy(events->last, mlc_near_read_word(entries->elements[i], 0), sizeof(events->last));
 		widest = Max(widest, size_of(entries->elements[i]));
 	}
 	events->count = Min(Max(FIRST_PAGE, 4 * length), Min(MAX_PAGE, 2 + PAGE_BYTES / widest));
 }
 
-static void
-take_oldest(MlcEvents *events, MlcReply *entries, MlcRelayShared *relay)
+/* A number in the answer to XINFO STREAM.  All are 0 if there is no stream. */
+static int64
+number_of(const MlcReply *info, const char *name)
 {
-	MlcStreamId oldest = entries ? id_of(entries->elements[0]) : events->before;
+	for (size_t i = 0; i + 1 < info->nelements; i += 2)
+	{
+		if (strcmp(mlc_near_read_word(info, i), name) == 0)
+			return info->elements[i + 1]->integer;
+	}
+	return 0;
+}
 
-	if (oldest.ms > events->before.ms ||
-		(oldest.ms == events->before.ms && oldest.sequence > events->before.sequence))
+static void
+take_info(MlcEvents *events, const MlcReply *info, MlcRelayShared *relay)
+{
+	const char *end = mlc_reply_field(info, "last-generated-id");
+
+	strlcpy(events->end, end ? end : "0", sizeof(events->end));
+	events->added = number_of(info, "entries-added");
+	if (!events->is_counted || events->added < events->read || events->added - number_of(info, "length") > events->read_before)
+	{
 		mlc_l1_drop(relay, NULL, 0);
+		strlcpy(events->last, events->end, sizeof(events->last));
+		events->read = events->added;
+		events->is_counted = true;
+	}
 	if (events->at_end)
 		events->current_at = mlc_clock_ms();
+	events->is_forbidden = false;
+}
+
+/* The ACLs of older releases lack that right.  That must not cost the hold, which strong keys need. */
+static void
+take_refusal(MlcEvents *events)
+{
+	if (!events->is_forbidden)
+		ereport(LOG,
+				(errmsg("mlcache: this standby reads eventual and weak keys from Redis instead of shared memory"),
+				 errdetail("It cannot tell whether it has missed events, because Redis refuses XINFO STREAM."),
+				 errhint("Add to the Redis user of the user mapping: +xinfo|stream")));
+	events->is_forbidden = true;
+	events->is_counted = false;
+	events->current_at = 0;
 }
 
 static void
 ask_for_more(MlcEvents *events)
 {
-	char	   *last = psprintf(UINT64_FORMAT "-" UINT64_FORMAT, events->last.ms,
-								events->last.sequence);
 	char	   *count = psprintf("%zu", events->count);
+	const char *last = events->last[0] != '\0' ? events->last : "$";
 	const char *page[] = {"XREAD", "COUNT", count, "BLOCK", "250", "STREAMS", "mlc:events", last};
-	const char *oldest[] = {"XREAD", "COUNT", "1", "STREAMS", "mlc:events", "0"};
+	const char *info[] = {"XINFO", "STREAM", "mlc:events"};
 
 	mlc_conn_append(events->conn, lengthof(page), page, NULL);
-	mlc_conn_append(events->conn, lengthof(oldest), oldest, NULL);
+	mlc_conn_append(events->conn, lengthof(info), info, NULL);
 	events->heard_at = mlc_clock_ms();
 }
 
@@ -134,13 +160,18 @@ mlc_events_follow(MlcEvents *events, MlcRelayShared *relay)
 	while (mlc_conn_ready(conn))
 	{
 		MlcReply   *reply = mlc_conn_reply(conn);
+		bool		is_info = mlc_conn_pending(conn) == 0;
 
-		if (reply == NULL || reply->type == MLC_REPLY_ERROR)
-			return reply ? reply->str : mlc_conn_error(conn);
-		if (mlc_conn_pending(conn) > 0)
-			take_page(events, entries_of(reply), relay);
+		if (reply == NULL)
+			return mlc_conn_error(conn);
+		if (is_info && reply->error == MLC_REDIS_NOPERM)
+			take_refusal(events);
+		else if (reply->type == MLC_REPLY_ERROR && strstr(reply->str, "no such key") == NULL)
+			return reply->str;
+		else if (is_info)
+			take_info(events, reply, relay);
 		else
-			take_oldest(events, entries_of(reply), relay);
+			take_page(events, entries_of(reply), relay);
 	}
 	if (mlc_conn_pending(conn) == 0)
 		ask_for_more(events);

@@ -34,7 +34,6 @@
 #include "redis/calls_near.h"
 #include "redis/endpoint.h"
 #include "redis/server.h"
-#include "shm/grants.h"
 #include "storage/ipc.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
@@ -295,13 +294,18 @@ take_messages(void)
 
 /* ---- the stream ---- */
 
+static bool
+wants_stream(void)
+{
+	return server->stream > 0 && mlc_standby_l1_eventual;
+}
+
 static void
 follow_stream(void)
 {
 	const char *error = mlc_events_follow(&events, relay);
 	int64		now = mlc_clock_ms();
-	bool		streams = mlc_standby_l1_eventual && events.current_at != 0 &&
-	now - events.current_at < Max(STREAM_LAG, hold_length);
+	bool		streams = events.current_at != 0 && now - events.current_at < Max(STREAM_LAG, hold_length);
 
 	if (error || now - events.heard_at > SILENCE)
 		give_up(events.conn, error ? error : "The stream does not answer.");
@@ -349,7 +353,7 @@ mlc_follower_main(Datum arg)
 	mlc_near_subscribe(inbox, id);
 	(void) checked(inbox, mlc_conn_reply(inbox));
 	calls = new_connection();
-	events.conn = server->stream > 0 ? new_connection() : NULL;
+	events.conn = wants_stream() ? new_connection() : NULL;
 	set = new_wait_set();
 
 	(void) mlc_process_next_turn();
@@ -364,7 +368,7 @@ mlc_follower_main(Datum arg)
 		{
 			looked_at = mlc_clock_ms();
 			(void) read_server();
-			if (may_be_replaced())
+			if (wants_stream() != (events.conn != NULL) || may_be_replaced())
 				start_over();
 		}
 		(void) WaitEventSetWait(set, time_to_sleep(), &event, 1, PG_WAIT_EXTENSION);

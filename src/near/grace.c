@@ -22,7 +22,6 @@
 #include "base/guc.h"
 #include "near/grace.h"
 #include "near/holds.h"
-#include "shm/grants.h"
 #include "storage/fd.h"
 
 #define RECORD "mlcache_holds"

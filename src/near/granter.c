@@ -32,7 +32,7 @@
 #include "redis/claim.h"
 #include "rule/disabled.h"
 #include "shm/commits.h"
-#include "shm/grants.h"
+#include "shm/delivery.h"
 #include "shm/trouble.h"
 #include "storage/ipc.h"
 #include "utils/memutils.h"
@@ -272,14 +272,7 @@ tick(void)
 static bool
 relay_serves(void)
 {
-	bool		armed = false;
-
-	LWLockAcquire(mlc_shared->lock, LW_SHARED);
-	for (int i = 0; i < MLC_MAX_TARGETS && relay->pid != 0 && !armed; i++)
-		armed = relay->targets[i].serverid == server->serverid &&
-			relay->targets[i].state == MLC_TARGET_ARMED;
-	LWLockRelease(mlc_shared->lock);
-	return armed;
+	return relay->pid != 0 && (mlc_delivery_states(relay, server->serverid) & MLC_IN_STATE(MLC_TARGET_ARMED)) != 0;
 }
 
 /* The rest of the message is the cache's id, its question and its name. */

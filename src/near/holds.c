@@ -19,7 +19,6 @@
 #include "base/guc.h"
 #include "miscadmin.h"
 #include "near/holds.h"
-#include "shm/grants.h"
 #include "shm/segment.h"
 
 MlcHolds   *mlc_holds = NULL;

@@ -24,7 +24,6 @@
 #include "near/recall.h"
 #include "pgstat.h"
 #include "redis/calls_near.h"
-#include "shm/grants.h"
 #include "shm/trouble.h"
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"

@@ -18,7 +18,6 @@
 #include "miscadmin.h"
 #include "near/standby.h"
 #include "pgstat.h"
-#include "shm/grants.h"
 
 #define FOLLOWER "mlcache follower"
 

@@ -245,27 +245,6 @@ take_call(MlcLink *link, MlcRead **call, int count, const MlcBound *bound)
 	return true;
 }
 
-/* All calls of one server; false: the connection is lost. */
-static bool
-ask_calls(MlcLink *link, MlcRead *reads, int n, const char *token,
-		  const MlcBound *bound)
-{
-	MlcRead    *call[KEYS_A_CALL];
-	int			count;
-	int			at = 0;
-	int			unread = mlc_conn_pending(link->conn);
-
-	while ((count = next_call(link, reads, n, &at, call)) > 0)
-		append_call(link, call, count, token, bound);
-	if (!mlc_conn_skip_many(link->conn, unread))
-		return false;
-	at = 0;
-	while ((count = next_call(link, reads, n, &at, call)) > 0)
-		if (!take_call(link, call, count, bound))
-			return false;
-	return true;
-}
-
 /* ---- a look ---- */
 
 static void
@@ -277,7 +256,7 @@ append_plain(MlcCommand *cmd, MlcLink *link, const char *word)
 }
 
 static void
-append_look(MlcLink *link, MlcRead **call, int count)
+append_look(MlcLink *link, MlcRead **call, int count, const char *token, const MlcBound *bound)
 {
 	uint32		ends[KEYS_A_CALL];
 	StringInfoData guards;
@@ -421,7 +400,7 @@ take_look(MlcLink *link, MlcRead **call, int count, const MlcBound *bound)
 /* ---- a look at a master of a cluster ---- */
 
 static void
-append_master_look(MlcLink *link, MlcRead **call, int count)
+append_master_look(MlcLink *link, MlcRead **call, int count, const char *token, const MlcBound *bound)
 {
 	StringInfoData guard;
 	MlcCommand	cmd;
@@ -498,30 +477,36 @@ take_master_look(MlcLink *link, MlcRead **call, int count, const MlcBound *bound
 
 /* ---- servers ---- */
 
-/* All looks of one server; false: the connection is lost. */
+/* One way to ask a server: how a call of several reads is sent, and how its answers are read. */
+typedef struct Exchange
+{
+	void		(*append) (MlcLink *link, MlcRead **call, int count, const char *token, const MlcBound *bound);
+	bool		(*take) (MlcLink *link, MlcRead **call, int count, const MlcBound *bound);
+} Exchange;
+
+static const Exchange by_call = {append_call, take_call};
+static const Exchange by_look = {append_look, take_look};
+static const Exchange by_master_look = {append_master_look, take_master_look};
+
+/* All calls of one server; false: the connection is lost. */
 static bool
-look_calls(MlcLink *link, MlcRead *reads, int n, const char *token,
-		   const MlcBound *bound)
+exchange(const Exchange *way, MlcLink *link, MlcRead *reads, int n, const char *token, const MlcBound *bound)
 {
 	MlcRead    *call[KEYS_A_CALL];
 	int			count;
 	int			at = 0;
 	int			unread = mlc_conn_pending(link->conn);
-	bool		is_master = mlc_link_is_cluster(link);
 
 	while ((count = next_call(link, reads, n, &at, call)) > 0)
-		(is_master ? append_master_look : append_look) (link, call, count);
+		way->append(link, call, count, token, bound);
 	if (!mlc_conn_skip_many(link->conn, unread))
 		return false;
 	at = 0;
 	while ((count = next_call(link, reads, n, &at, call)) > 0)
-		if (!(is_master ? take_master_look : take_look) (link, call, count, bound))
+		if (!way->take(link, call, count, bound))
 			return false;
 	return true;
 }
-
-typedef bool (*Exchange) (MlcLink *link, MlcRead *reads, int n,
-						  const char *token, const MlcBound *bound);
 
 /*
  * Asks one server for all reads that are to ask it.  What it does not answer is
@@ -529,7 +514,7 @@ typedef bool (*Exchange) (MlcLink *link, MlcRead *reads, int n,
  */
 static void
 talk(MlcLink *link, MlcRead *reads, int n, const char *token,
-	 const MlcBound *bound, Exchange exchange)
+	 const MlcBound *bound, const Exchange *way)
 {
 	for (int attempt = 0; attempt < 2; attempt++)
 	{
@@ -537,7 +522,7 @@ talk(MlcLink *link, MlcRead *reads, int n, const char *token,
 
 		if (!mlc_standing_open(link))
 			break;
-		if (mlc_conn_is_open(link->conn) && exchange(link, reads, n, token, bound))
+		if (mlc_conn_is_open(link->conn) && exchange(way, link, reads, n, token, bound))
 		{
 			mlc_link_good(link);
 			return;
@@ -565,7 +550,7 @@ ask_once(MlcRead *reads, int n, const char *token, const MlcBound *bound)
 	/* the first read of a server asks for all that are to ask it */
 	for (int i = 0; i < n; i++)
 		if (reads[i].state == MLC_READ_ASK && reads[i].busy == 0)
-			talk(reads[i].link, reads, n, token, bound, ask_calls);
+			talk(reads[i].link, reads, n, token, bound, &by_call);
 	for (int i = 0; i < n; i++)
 		busy |= reads[i].state == MLC_READ_ASK;
 	return busy;
@@ -588,8 +573,10 @@ look_once(MlcRead *reads, int n, const char *token, const MlcBound *bound)
 			link->no_look || has_own_question(&reads[i]))
 			continue;
 		link->look_round = round;
-		if (!mlc_link_is_cluster(link) || next_call(link, reads, n, &at, call) >= FEWEST_TO_LOOK)
-			talk(link, reads, n, token, bound, look_calls);
+		if (!mlc_link_is_cluster(link))
+			talk(link, reads, n, token, bound, &by_look);
+		else if (next_call(link, reads, n, &at, call) >= FEWEST_TO_LOOK)
+			talk(link, reads, n, token, bound, &by_master_look);
 	}
 }
 

@@ -28,8 +28,7 @@
 
 typedef struct CanonicalKey
 {
-	MlcRule    *rule;
-	const char *key;			/* matches the rule's template */
+	const char *key;			/* matches a rule's template */
 	const char *result;
 } CanonicalKey;
 
@@ -97,16 +96,17 @@ static void
 render_canonical(void *arg)
 {
 	CanonicalKey *call = arg;
-	const MlcTemplate *template = call->rule->template;
+	MlcRule    *rule = mlc_match_require(call->key, strlen(call->key));
+	const MlcTemplate *template = rule->template;
 	char	   *values[MLC_KEY_MAX_COLUMNS];
 	MlcDisguise disguise;
 	StringInfo	result = makeStringInfo();
 
-	if (!mlc_match_check(call->rule->id) || !mlc_key_match(template, call->key, strlen(call->key), values))
+	if (!mlc_key_match(template, call->key, strlen(call->key), values))
 		return;
-	mlc_disguise_put_on(&disguise, call->rule->relid);
+	mlc_disguise_put_on(&disguise, rule->relid);
 	for (int i = 0; i < template->ncolumns; i++)
-		values[i] = canonical_value(call->rule, i, values[i]);
+		values[i] = canonical_value(rule, i, values[i]);
 	mlc_disguise_take_off(&disguise);
 	if (mlc_key_render(template, (const char *const *) values, result) == MLC_RENDER_OK)
 		call->result = result->data;
@@ -115,12 +115,13 @@ render_canonical(void *arg)
 const char *
 mlc_canonical_key(const char *key)
 {
-	CanonicalKey call = {.rule = mlc_match_key(key, strlen(key)),.key = key};
+	MlcRule    *rule = mlc_match_key(key, strlen(key));
+	CanonicalKey call = {.key = key};
 	const MlcTemplate *template;
 	ErrorData  *error;
 
-	if (call.rule == NULL)
-		call.key = mlc_respell_key(key, strlen(key), &call.rule);
+	if (rule == NULL)
+		call.key = mlc_respell_key(key, strlen(key), &rule);
 	if (call.key == NULL)
 		return NULL;
 
@@ -128,7 +129,7 @@ mlc_canonical_key(const char *key)
 	 * Integers, uuids and the like show at a glance that they are printed
 	 * right.
 	 */
-	template = call.rule->template;
+	template = rule->template;
 	if (template->nlists == 0 && !mlc_keytype_has_text(template) && mlc_key_gives(template, call.key, strlen(call.key)))
 		return call.key;
 	error = mlc_subxact_try(render_canonical, &call);

@@ -25,11 +25,11 @@
 #include "redis/size.h"
 #include "rule/access.h"
 #include "rule/match.h"
+#include "shm/delivery.h"
 #include "shm/durable.h"
 #include "shm/stats.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
-#include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
 #define ANSWERED_FILLS 32		/* the first so many, and then one in so many */
@@ -102,18 +102,6 @@ forgo_unreplayed(MlcRead *reads, int n)
 	}
 }
 
-static bool
-has_targets(MlcRelayShared *relay)
-{
-	bool		any = false;
-
-	LWLockAcquire(mlc_shared->lock, LW_SHARED);
-	for (int i = 0; i < MLC_MAX_TARGETS; i++)
-		any |= relay->targets[i].state != MLC_TARGET_UNUSED;
-	LWLockRelease(mlc_shared->lock);
-	return any;
-}
-
 bool
 mlc_fill_alone(MlcRead *read)
 {
@@ -125,7 +113,7 @@ mlc_fill_alone(MlcRead *read)
 	read->lease.has_line = mlc_l1_begin_sparing(read->key, read->keylen, &read->ticket);
 
 	/* A relay that still knows a server removes the keys of its namespace. */
-	if (read->ticket.token == 0 || has_targets(relay))
+	if (read->ticket.token == 0 || mlc_delivery_states(relay, MLC_ALL_SERVERS) != 0)
 	{
 		mlc_lease_drop_line(read);
 		return false;
@@ -136,6 +124,24 @@ mlc_fill_alone(MlcRead *read)
 	return true;
 }
 
+bool
+mlc_fill_rule_is_lost(const MlcRead *read)
+{
+	MlcRule    *rule;
+
+	/* A session that had its locks already hears of a detach only here. */
+	AcceptInvalidationMessages();
+	if (read->rules_seen == mlc_rule_changes || MLC_FAULT_SKIP("get-detached"))
+		return false;
+	rule = mlc_match_key(read->key, read->keylen);
+	return rule == NULL || rule->id != read->rule->id;
+}
+
+/*
+ * A deploy can replace a key's rule at any moment, so a read whose rule has gone
+ * looks its key up again.  Its result is not cached: the relay may have purged the
+ * old rule before we got the lease, and will not come back to its keys.
+ */
 static void
 load_one(MlcRead *read, MlcFillIntent *intent)
 {
@@ -145,13 +151,21 @@ load_one(MlcRead *read, MlcFillIntent *intent)
 
 	found = mlc_load_row(read->rule, read->key, read->keylen, intent, &payload, &len,
 						 &read->own);
-
-	/* A deploy may have given the key to another rule.  That is not cached. */
-	for (MlcRule *rule = read->rule; found == MLC_LOAD_FOREIGN && get_rel_name(rule->relid) == NULL;)
+	while (found == MLC_LOAD_FOREIGN || mlc_fill_rule_is_lost(read))
 	{
-		rule = mlc_match_require(read->key, read->keylen);
-		found = mlc_load_row(rule, read->key, read->keylen, NULL, &payload, &len, &read->own);
-		read->own = false;
+		if (read->state == MLC_READ_LEASE)
+			mlc_lease_give_back(read);
+		if (found == MLC_LOAD_FOREIGN)
+			mlc_match_forget();
+		else if (mlc_match_key(read->key, read->keylen) == NULL)
+			break;				/* the old rule's row is the only answer */
+		read->rules_seen = mlc_rule_changes;
+		read->rule = mlc_match_require(read->key, read->keylen);
+
+		/* The deploy may also have written the new rule's rows. */
+		(void) mlc_fill_push_snapshot(false);
+		found = mlc_load_row(read->rule, read->key, read->keylen, NULL, &payload, &len, &read->own);
+		PopActiveSnapshot();
 	}
 	read->value = NULL;
 	if (found == MLC_LOAD_FOUND)
@@ -159,8 +173,6 @@ load_one(MlcRead *read, MlcFillIntent *intent)
 		read->value = cstring_to_text_with_len(payload, len);
 		pfree(payload);
 	}
-	else if (found == MLC_LOAD_FOREIGN)
-		read->own = false;
 	if (read->state == MLC_READ_LEASE && mlc_access_has_own_locale(read->rule))
 		read->own = false;
 	read->source = MLC_FROM_ROW;
@@ -337,26 +349,8 @@ fill_link(MlcLink *link, MlcRead *reads, int n, const char *token,
 	mlc_stats_since(MLC_TIME_FILL, start);
 }
 
-/*
- * The relay has purged a rule that is detached, maybe before we got our leases,
- * and will not come back to its keys.  Whoever holds a lock on the table already
- * hears of it here only.
- */
-static void
-forgo_detached(MlcRead *reads, int n, uint64 rules_seen)
-{
-	AcceptInvalidationMessages();
-	if (mlc_rule_changes == rules_seen || MLC_FAULT_SKIP("get-detached"))
-		return;
-	for (int i = 0; i < n; i++)
-		if (reads[i].state == MLC_READ_LEASE &&
-			!mlc_rule_exists(reads[i].rule->id))
-			reads[i].own = false;
-}
-
 int
-mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot,
-			   uint64 rules_seen)
+mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot)
 {
 	MlcRewriteWatch watch;
 	MlcVersion	hi;
@@ -371,8 +365,6 @@ mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot,
 	do
 		hi = load(reads, &n, own_snapshot, leased);
 	while (mlc_rewrite_missed(&watch));
-	if (token)
-		forgo_detached(reads, n, rules_seen);
 	for (int i = 0; i < n; i++)
 	{
 		MlcRead    *read = &reads[i];

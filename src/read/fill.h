@@ -28,10 +28,13 @@ extern bool mlc_fill_was_taken(const MlcReply *reply);
  * Loads the reads that are neither done nor busy, and fills Redis where there is a lease.  Returns how many
  * it has got through.  It stops long before the leases run out, and the rest is then to be asked for again.
  */
-extern int	mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot, uint64 rules_seen);
+extern int	mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot);
 
 /* Fills L1 with what Redis has given or accepted. */
 extern void mlc_fill_l1(MlcRead *read);
+
+/* Has the key passed to another rule, or to none, since the read found its rule? */
+extern bool mlc_fill_rule_is_lost(const MlcRead *read);
 
 /* Loads one row with the active snapshot. */
 extern void mlc_fill_load(MlcRead *read);

@@ -14,7 +14,7 @@
  */
 #include "postgres.h"
 
-#include "access/htup_details.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "catalog/pg_attribute.h"
 #include "read/former.h"
@@ -22,7 +22,6 @@
 #include "rule/inval.h"
 #include "rule/rule.h"
 #include "utils/lsyscache.h"
-#include "utils/syscache.h"
 
 #define KNOWN_RULES 256
 
@@ -39,18 +38,12 @@ typedef struct KnownRule
 static bool
 has_dropped_column(Oid relid)
 {
-	HeapTuple	tuple;
-	bool		dropped = false;
+	FormData_pg_attribute column;
 
-	for (AttrNumber attnum = 1; !dropped; attnum++)
-	{
-		tuple = SearchSysCache2(ATTNUM, ObjectIdGetDatum(relid), Int16GetDatum(attnum));
-		if (!HeapTupleIsValid(tuple))
-			break;
-		dropped = ((Form_pg_attribute) GETSTRUCT(tuple))->attisdropped;
-		ReleaseSysCache(tuple);
-	}
-	return dropped;
+	for (int attnum = 1; mlc_catalog_column(relid, attnum, &column); attnum++)
+		if (column.attisdropped)
+			return true;
+	return false;
 }
 
 static const KnownRule *

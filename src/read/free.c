@@ -60,7 +60,7 @@ mlc_free_check_key(const char *key, uint32 keylen)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("invalid key \"%s\"",
 						pnstrdup(key, pg_mbcliplen(key, keylen, 100))),
-				 errdetail("Keys that begin with \"%c\" are kept for mlcache.fetch().",
+				 errdetail("Keys that begin with \"%c\" are reserved for mlcache.fetch().",
 						   MLC_FETCH_PREFIX)));
 }
 
@@ -79,8 +79,12 @@ mlc_free_link(const char *key, uint32 keylen)
 	return mlc_link_node(mlc_link_default(), key, keylen);
 }
 
-MlcLink *
-mlc_free_follow(MlcLink *link, const char *key, uint32 keylen)
+/*
+ * A node has answered that another one has the key now: that one; NULL: nobody
+ * knows.
+ */
+static MlcLink *
+follow_move(MlcLink *link, const char *key, uint32 keylen)
 {
 	mlc_link_moved(link);
 	return mlc_link_node(mlc_link_whole(link), key, keylen);
@@ -198,7 +202,7 @@ peek_anywhere(MlcLink *link, const char *key, uint32 keylen, int64 *pttl)
 
 	if (reply && mlc_cluster_has_moved(reply))
 	{
-		link = mlc_free_follow(link, key, keylen);
+		link = follow_move(link, key, keylen);
 		reply = link ? peek(link, key, keylen, pttl, false) : NULL;
 	}
 	if (reply && reply->error == MLC_REDIS_ASK &&
@@ -217,15 +221,18 @@ is_answer(const MlcReply *reply)
 	return says(reply, "hit") || says(reply, "miss");
 }
 
+#define NO_TABLE "The key has no rule, so there is no table to fall back on."
+
 static void
-report_no_answer(const MlcReply *reply)
+report_no_answer(const char *key, uint32 keylen, const MlcReply *reply)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("cannot read a free key under a lock while Redis does not serve"),
-			 reply == NULL ? errdetail("Redis is out of reach, or another database uses its namespace.") :
-			 reply->type == MLC_REPLY_ERROR ? errdetail("Redis answered: %s", reply->str) :
-			 errdetail("Redis was not armed within mlcache.synchronous_apply_timeout."),
+			 errmsg("cannot read key \"%s\" under a lock while Redis is unavailable",
+					pnstrdup(key, pg_mbcliplen(key, keylen, 100))),
+			 reply == NULL ? errdetail(NO_TABLE " Redis is out of reach, or another database uses its namespace.") :
+			 reply->type == MLC_REPLY_ERROR ? errdetail(NO_TABLE " Redis answered: %s", reply->str) :
+			 errdetail(NO_TABLE " Redis did not become ready for reads within mlcache.synchronous_apply_timeout."),
 			 errhint("Try again, or SELECT * FROM mlcache.health();")));
 }
 
@@ -240,7 +247,7 @@ await_answer(MlcReply *reply, const char *key, uint32 keylen, int64 *pttl)
 		MlcLink    *link;
 
 		if (mlc_clock_ms_since(start) >= mlc_synchronous_apply_timeout)
-			report_no_answer(reply);
+			report_no_answer(key, keylen, reply);
 		mlc_process_nap(ASK_AGAIN);
 		link = mlc_free_link(key, keylen);
 		reply = link ? peek_anywhere(link, key, keylen, pttl) : NULL;
@@ -320,7 +327,6 @@ mlc_free_get(const char *key, uint32 keylen, bool l1, MlcVersion *version, bool 
 
 	if (link && l1)
 		mlc_l1_begin(key, keylen, &ticket);
-	MLC_FAULT("free-before-ask");
 	if (link)
 		reply = peek_anywhere(link, key, keylen, &pttl);
 	if (settled == NULL && !is_answer(reply) && OidIsValid(mlc_link_default_server()) &&

@@ -40,12 +40,6 @@ extern bool (*mlc_free_is_writing) (void);
  */
 extern MlcLink *mlc_free_link(const char *key, uint32 keylen);
 
-/*
- * A node has answered that another one has the key now: that one; NULL: nobody
- * knows.
- */
-extern MlcLink *mlc_free_follow(MlcLink *link, const char *key, uint32 keylen);
-
 /* The slot of a key where the link is to a cluster, else MLC_NO_HASH_SLOT. */
 extern int	mlc_free_hash_slot(MlcLink *link, const char *key, uint32 keylen);
 

@@ -57,7 +57,6 @@
 #include "shm/delivery.h"
 #include "shm/stats.h"
 #include "utils/guc.h"
-#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
 #define EXPECT 16				/* keys to prefetch in L1 */
@@ -121,6 +120,7 @@ check_standby(MlcRead *reads, int n)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("key \"%s\" of a strong rule is not cached, and this is a standby",
 						pnstrdup(read->key, pg_mbcliplen(read->key, read->keylen, 100))),
+				 errdetail("A strong rule must never give an old value, and the standby's own row may be older than the primary's."),
 				 strcmp(GetConfigOption("hot_standby_feedback", false, false), "on") == 0 ?
 				 errhint("Read it from the primary.") :
 				 errhint("Read it from the primary. A standby needs hot_standby_feedback = on to load such keys reliably.")));
@@ -207,6 +207,7 @@ look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
 	read->ticket.token = 0;
 	read->state = MLC_READ_DONE;
 	read->lease.is_held = false;
+	read->rules_seen = mlc_rule_changes;
 	if (read->key == NULL || (from_l1 && look_in_l1(read, bound)))
 		return;
 
@@ -264,7 +265,8 @@ check_columns(MlcRead *read, XLogRecPtr applied)
 		return;
 	is_wrapped = read->value &&
 		mlc_entry_is_wrapped(VARDATA_ANY(read->value), VARSIZE_ANY_EXHDR(read->value));
-	if (!is_wrapped && !mlc_former_columns(read->rule->id, read->value, read->lo, applied))
+	if (!is_wrapped && !mlc_former_columns(read->rule->id, read->value, read->lo, applied) &&
+		!mlc_fill_rule_is_lost(read))
 		return;
 	read->value = NULL;
 	read->source = MLC_FROM_NOWHERE;
@@ -273,8 +275,7 @@ check_columns(MlcRead *read, XLogRecPtr applied)
 
 /* Asks, loads and fills under one set of leases.  Returns as mlc_fill_reads(). */
 static int
-read_batch(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
-		   uint64 rules_seen)
+read_batch(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound)
 {
 	const char *token = NULL;
 	int			done = n;
@@ -298,7 +299,7 @@ read_batch(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
 		MLC_FAULT("get-before-ask");
 		token = mlc_ask_token(true);
 		if (unlikely(RecoveryInProgress()) && mlc_standby_l1)
-			mlc_standby_ask(reads, n, token, bound, rules_seen);
+			mlc_standby_ask(reads, n, token, bound);
 		else
 			mlc_ask(reads, n, token, bound);
 		for (int i = 0; i < n; i++)
@@ -306,7 +307,12 @@ read_batch(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
 	}
 	check_standby(reads, n);
 	if (any_is(reads, n, MLC_READ_LEASE) || any_is(reads, n, MLC_READ_ROW))
-		done = mlc_fill_reads(reads, n, token, own_snapshot, rules_seen);
+	{
+		done = mlc_fill_reads(reads, n, token, own_snapshot);
+
+		/* A deploy may have given a key to a strong rule meanwhile. */
+		check_standby(reads, n);
+	}
 	MLC_FAULT("get-before-l1");
 	for (int i = 0; i < n; i++)
 	{
@@ -321,11 +327,11 @@ read_batch(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
 
 /* The same, and its leases end whatever happens. */
 static pg_noinline void
-read_batch_and_end(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, uint64 rules_seen, int *done)
+read_batch_and_end(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, int *done)
 {
 	PG_TRY();
 	{
-		*done = read_batch(reads, n, own_snapshot, bound, rules_seen);
+		*done = read_batch(reads, n, own_snapshot, bound);
 	}
 	PG_CATCH();
 	{
@@ -338,13 +344,13 @@ read_batch_and_end(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bou
 
 /* With a slow loader it takes several batches.  Some reads may be left busy. */
 static void
-read_batches(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, uint64 rules_seen)
+read_batches(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound)
 {
 	for (int at = 0, size = n; at < n;)
 	{
 		int			done;
 
-		read_batch_and_end(reads + at, size, own_snapshot, bound, rules_seen, &done);
+		read_batch_and_end(reads + at, size, own_snapshot, bound, &done);
 		at += done;
 		size = Min(2 * done, n - at);
 	}
@@ -367,11 +373,11 @@ look_again(MlcRead *read, const MlcBound *bound)
 
 /* What the first look did not find.  Keys that others are loading come after our own. */
 static void
-go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, uint64 rules_seen)
+go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound)
 {
 	MlcLeaseWait wait = {0};
 
-	read_batches(reads, n, own_snapshot, bound, rules_seen);
+	read_batches(reads, n, own_snapshot, bound);
 	while (any_is(reads, n, MLC_READ_BUSY))
 	{
 		MlcRead    *busy = palloc_extended(sizeof(MlcRead) * n, MCXT_ALLOC_HUGE);
@@ -383,7 +389,7 @@ go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, uint64 ru
 		mlc_lease_await(&wait, busy, count);
 		for (int i = 0; i < count; i++)
 			look_again(&busy[i], bound);
-		read_batches(busy, count, own_snapshot, bound, rules_seen);
+		read_batches(busy, count, own_snapshot, bound);
 		count = 0;
 		for (int i = 0; i < n; i++)
 			if (reads[i].state == MLC_READ_BUSY)
@@ -460,7 +466,6 @@ get_from(Oid serverid, MlcRead *reads, int n, MlcBound *bound)
 	XLogRecPtr	barrier = mlc_barrier_pending(serverid);
 	bool		all_done = true;
 	uint64		start = mlc_stats_sample();
-	uint64		rules_seen = mlc_rule_changes;
 	MlcPending *pending = NULL;
 
 	if (unlikely(mlc_extras_any_merges()))
@@ -476,7 +481,7 @@ get_from(Oid serverid, MlcRead *reads, int n, MlcBound *bound)
 	if (!all_done && start == 0)
 		start = mlc_clock_ns();
 	if (!all_done)
-		go_on(reads, n, !row, barrier == InvalidXLogRecPtr ? bound : mlc_read_raise_bound(bound, barrier), rules_seen);
+		go_on(reads, n, !row, barrier == InvalidXLogRecPtr ? bound : mlc_read_raise_bound(bound, barrier));
 	mlc_tally_reads(reads, n, cached, start);
 	if (unlikely(pending != NULL))
 		show_pending(reads, pending, n);
@@ -569,12 +574,11 @@ void
 mlc_get_ahead(MlcRead *reads, int n)
 {
 	bool		cached = !mlc_read_bypasses();
-	uint64		rules_seen = mlc_rule_changes;
 
 	(void) mlc_disabled_refresh();
 	for (int i = 0; i < n; i++)
 		look_up(&reads[i], cached, false, NULL);
-	go_on(reads, n, cached, NULL, rules_seen);
+	go_on(reads, n, cached, NULL);
 }
 
 text *

@@ -49,14 +49,7 @@ static bool
 is_unset(const char *name, const struct config_generic **setting)
 {
 	if (unlikely(*setting == NULL))
-	{
-		int			count;
-		struct config_generic **all = MLC_ALL_SETTINGS(&count);
-
-		for (int i = 0; i < count; i++)
-			if (strcmp(all[i]->name, name) == 0)
-				*setting = all[i];
-	}
+		*setting = mlc_guc_find(name);
 	return *setting && (*setting)->source == PGC_S_DEFAULT;
 }
 

@@ -32,6 +32,7 @@
 #include "access/xact.h"
 #include "base/caught.h"
 #include "base/fault.h"
+#include "base/hash.h"
 #include "base/subxact.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
@@ -50,13 +51,10 @@
 #include "rule/trust.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
-#include "utils/hsearch.h"
-#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
-#include "utils/syscache.h"
 
 /* What is prepared for a rule. */
 typedef struct Loader
@@ -68,6 +66,7 @@ typedef struct Loader
 	Oid			relid;
 	MemoryContext context;		/* of functions */
 	SPIPlanPtr	plan;
+	MlcBoundSource *source;		/* of the plan */
 	bool		exact;			/* equal keys have equal texts */
 	bool		unguarded;		/* strong, but commits quarantine nothing */
 	List	   *recorded;		/* see mlc_extras_recorded_tables(), */
@@ -134,36 +133,30 @@ query_text(MlcRule *rule, bool with_filter)
 	return query.data;
 }
 
-/* The plan needs context for as long as it lives. */
-static SPIPlanPtr
-prepare(MlcRule *rule, bool with_filter, MemoryContext context)
+static MlcBoundSource *
+make_source(MlcRule *rule, MemoryContext context)
 {
 	MemoryContext old = MemoryContextSwitchTo(context);
 	MlcBoundSource *source = mlc_bound_source(rule, rule->loader ? MLC_BOUND_LOADER : MLC_BOUND_FILTER);
-	SPIPlanPtr	plan;
 
 	MemoryContextSwitchTo(old);
 	if (rule->document)
 		source->read = mlc_view_query;
-	plan = SPI_prepare_params(query_text(rule, with_filter), mlc_bound_parser_setup, source, 0);
+	return source;
+}
+
+/* The plan needs the source for as long as it lives. */
+static SPIPlanPtr
+prepare(MlcRule *rule, bool with_filter, MlcBoundSource *source)
+{
+	SPIPlanPtr	plan = SPI_prepare_params(query_text(rule, with_filter), mlc_bound_parser_setup, source, 0);
+
 	if (plan == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("could not prepare the loader of cache rule %d: %s",
 						rule->id, SPI_result_code_string(SPI_result))));
 	return plan;
-}
-
-static void
-bind(MlcRule *rule, Relation relation, MlcBinding *binding)
-{
-	const char *missing;
-
-	if (!mlc_bind_rule(rule, relation, binding, &missing))
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_COLUMN),
-				 errmsg("column \"%s\" of cache rule %d does not exist",
-						missing, rule->id)));
 }
 
 /* ---- the cache of loaders ---- */
@@ -182,26 +175,10 @@ mlc_load_invalidated(Oid relid)
 			loader->valid = false;
 }
 
-static void
-init(void)
-{
-	HASHCTL		ctl;
-
-	memset(&ctl, 0, sizeof(ctl));
-	ctl.keysize = sizeof(int32);
-	ctl.entrysize = sizeof(Loader);
-	ctl.hcxt = CacheMemoryContext;
-	loaders = hash_create("mlcache loaders", 64, &ctl,
-						  HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-}
-
 /* Prepares; in the disguise, connected to SPI. */
 static void
-fill_loader(Loader *loader, MlcRule *rule, Relation relation)
+fill_loader(Loader *loader, MlcRule *rule, Relation relation, const MlcBinding *binding)
 {
-	MlcBinding	binding;
-
-	bind(rule, relation, &binding);
 	if (loader->context == NULL)
 		loader->context = AllocSetContextCreate(CacheMemoryContext,
 												"mlcache loader",
@@ -215,7 +192,7 @@ fill_loader(Loader *loader, MlcRule *rule, Relation relation)
 	loader->secret = rule->secret;
 	loader->relid = rule->relid;
 	loader->exact = true;
-	loader->unguarded = rule->consistency == MLC_STRONG && binding.unheard;
+	loader->unguarded = rule->consistency == MLC_STRONG && binding->unheard;
 
 	/* an invalidation that comes in from here on must not be lost */
 	loader->valid = true;
@@ -224,7 +201,7 @@ fill_loader(Loader *loader, MlcRule *rule, Relation relation)
 		for (int i = 0; i < rule->template->ncolumns; i++)
 		{
 			Form_pg_attribute att = TupleDescAttr(RelationGetDescr(relation),
-												  binding.attnums[i] - 1);
+												  binding->attnums[i] - 1);
 			Oid			function;
 			bool		varlena;
 
@@ -239,7 +216,8 @@ fill_loader(Loader *loader, MlcRule *rule, Relation relation)
 			getTypeOutputInfo(att->atttypid, &function, &varlena);
 			fmgr_info_cxt(function, &loader->output[i], loader->context);
 		}
-		loader->plan = prepare(rule, true, loader->context);
+		loader->source = make_source(rule, loader->context);
+		loader->plan = prepare(rule, true, loader->source);
 		SPI_keepplan(loader->plan);
 	}
 	PG_CATCH();
@@ -251,19 +229,36 @@ fill_loader(Loader *loader, MlcRule *rule, Relation relation)
 	PG_END_TRY();
 }
 
-/* The loader of a rule whose relation is open. */
+/*
+ * The loader of a rule whose relation is open.  A migration that we have waited for may have
+ * detached the rule and dropped its columns.  With detached_ok, that gives NULL instead of an error.
+ */
 static Loader *
-find_loader(MlcRule *rule, Relation relation)
+find_loader(MlcRule *rule, Relation relation, bool detached_ok)
 {
 	Loader	   *loader;
 	bool		found;
+	MlcBinding	binding;
+	const char *missing;
 
+	if (loaders == NULL)
+		loaders = mlc_hash_create(CacheMemoryContext, "mlcache loaders", 64, sizeof(int32), sizeof(Loader));
 	loader = hash_search(loaders, &rule->id, HASH_ENTER, &found);
 	if (!found)
 		memset((char *) loader + sizeof(loader->rule), 0,
 			   sizeof(Loader) - sizeof(loader->rule));
-	if (!loader->valid || loader->secret != rule->secret)
-		fill_loader(loader, rule, relation);
+	if (loader->valid && loader->secret == rule->secret)
+		return loader;
+	if (!mlc_bind_rule(rule, relation, &binding, &missing))
+	{
+		if (detached_ok && !mlc_rule_exists(rule->id))
+			return NULL;
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_COLUMN),
+				 errmsg("column \"%s\" of cache rule %d does not exist",
+						missing, rule->id)));
+	}
+	fill_loader(loader, rule, relation, &binding);
 	return loader;
 }
 
@@ -352,7 +347,7 @@ execute(Loader *loader, MlcRule *rule, ParamListInfo params)
 			return call.result;
 		if (mlc_subxact_is_transient(error))
 			ReThrowError(error);
-		call.plan = prepare(rule, false, CurrentMemoryContext);
+		call.plan = prepare(rule, false, make_source(rule, CurrentMemoryContext));
 	}
 	execute_plan(&call);
 	return call.result;
@@ -402,7 +397,7 @@ run(Loader *loader, MlcRule *rule, const char *key, uint32 keylen,
 				 errdetail("A rule without a loader reads the one row of \"%s\" that has the key%s.",
 						   get_rel_name(rule->relid),
 						   rule->filter ? ", whether or not it passes the filter" : ""),
-				 errhint("Attach it with a loader that picks or aggregates the rows, or put a unique key into the template.")));
+				 errhint("Attach the rule with a loader that picks or aggregates the rows, or put a unique key into the template.")));
 
 	/* nobody hears of a row outside the filter, not even that it is there */
 	*own = loader->exact &&
@@ -455,14 +450,18 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 		return MLC_LOAD_FOREIGN;
 
 	mlc_bound_pass_gate(rule);
-	if (loaders == NULL)
-		init();
 	relation = open_relation(rule);
 	if (relation == NULL)
 		return MLC_LOAD_FOREIGN;
 	mlc_access_put_on(&disguise, rule);
 	SPI_connect();
-	loader = find_loader(rule, relation);
+	if ((loader = find_loader(rule, relation, true)) == NULL)
+	{
+		SPI_finish();
+		mlc_disguise_take_off(&disguise);
+		table_close(relation, NoLock);
+		return MLC_LOAD_FOREIGN;
+	}
 	for (int i = 0; i < rule->template->ncolumns; i++)
 	{
 		values[i] = InputFunctionCall(&loader->input[i], texts[i],
@@ -492,6 +491,11 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 			row_says = false;
 		*own = (canonical && row_says && !loader->unguarded && mlc_access_is_shared(rule)) ||
 			MLC_FAULT_SKIP("load-canonical");
+	}
+	if (rule->loader && loader->source->is_detached)
+	{
+		result = MLC_LOAD_FOREIGN;
+		*own = false;
 	}
 	SPI_finish();
 	mlc_disguise_take_off(&disguise);
@@ -555,14 +559,12 @@ mlc_load_render(MlcRule *rule, char **texts, StringInfo key, bool *isnull)
 		*isnull |= texts[i] == NULL;
 	if (*isnull)
 		return false;
-	if (loaders == NULL)
-		init();
 	relation = open_relation(rule);
 	if (relation == NULL)
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE), errmsg("relation with OID %u does not exist", rule->relid)));
 	mlc_access_put_on(&disguise, rule);
 	SPI_connect();
-	loader = find_loader(rule, relation);
+	loader = find_loader(rule, relation, false);
 	for (int i = 0; i < rule->template->ncolumns; i++)
 	{
 		Datum		value = InputFunctionCall(&loader->input[i], texts[i],

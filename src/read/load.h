@@ -39,7 +39,8 @@ extern MlcLoad mlc_load_key(MlcRule *rule, const char *key, uint32 keylen, MlcFi
  * The same, but also reads what may not be cached: a key that its types write
  * otherwise ('product:042'), or that finds the row of another key.  *own tells
  * whether the result may be cached under this key.  MLC_LOAD_FOREIGN: no key
- * of this rule, or its relation is gone.  Raises 22P02 and the like for what the types refuse.
+ * of this rule, or the rule has gone and left nothing to load with.
+ * Raises 22P02 and the like for what the types refuse.
  */
 extern MlcLoad mlc_load_row(MlcRule *rule, const char *key, uint32 keylen, MlcFillIntent *intent,
 							char **payload, uint32 *payloadlen, bool *own);

@@ -23,7 +23,6 @@
 #include "rule/subscription.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
-#include "utils/syscache.h"
 #include "utils/timestamp.h"
 
 #define LONGEST_PAUSE 8			/* ms between two looks */
@@ -58,8 +57,8 @@ mlc_publisher_parse(const char *text, XLogRecPtr *position)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
 				 errmsg("invalid version \"%s\"", text),
-				 errdetail("A position in WAL is a version only on a subscriber whose cached tables come from one publisher."),
-				 errhint("Take it from mlcache.last_commit_version().")));
+				 errdetail("The value is a WAL position. Only a logical subscriber accepts one as a version, and only if it is not a standby and all its cached tables come from one publisher."),
+				 errhint("Pass a version that mlcache.last_commit_version() has returned.")));
 	*position = (uint64) strtoul(text, NULL, 16) << 32 | strtoul(text + high + 1, NULL, 16);
 
 	/*

@@ -16,6 +16,7 @@
 #include "base/wal.h"
 #include "lock/barrier.h"
 #include "lock/held.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "read/read.h"
 #include "shm/delivery.h"
@@ -89,7 +90,8 @@ mlc_read_await(const char *key, uint32 keylen, XLogRecPtr owed, MlcBound *bound)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot read a free key under a lock while the relay is behind"),
-				 errdetail("A change that may concern this key did not reach Redis within mlcache.synchronous_apply_timeout."),
+				 errdetail("Key \"%s\" has no rule, so there is no table to fall back on. A commit that may have changed the key did not reach Redis within mlcache.synchronous_apply_timeout.",
+						   pnstrdup(key, pg_mbcliplen(key, keylen, 100))),
 				 errhint("Try again, or SELECT * FROM mlcache.health();")));
 	if (unmet)
 	{
@@ -125,7 +127,7 @@ mlc_read_young_enough(const MlcBound *bound, Oid serverid)
 	if (RecoveryInProgress())
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("max_age cannot be kept on a standby"),
+				 errmsg("cannot use max_age on a standby"),
 				 errdetail("A standby does not know how old its rows are."),
 				 errhint("Use min_version, or read from the primary.")));
 	relay = mlc_segment_my_relay();
@@ -221,8 +223,8 @@ mlc_read_check_bound(MlcBound *bound, Oid serverid)
 				 errhint("Try again, or read from the primary.")));
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-			 errmsg("version %s is yet to come", text),
-			 errhint("Take it from mlcache.last_commit_version().")));
+			 errmsg("version %s is later than any commit of this server", text),
+			 errhint("Pass a version that mlcache.last_commit_version() has returned.")));
 }
 
 void

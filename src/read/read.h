@@ -75,6 +75,7 @@ typedef struct MlcRead
 	/* on the way */
 	MlcReadState state;
 	MlcRule    *rule;
+	uint64		rules_seen;		/* mlc_rule_changes before the rule was found */
 	MlcLink    *link;
 	MlcL1Ticket ticket;
 	const char *token;			/* of the lease */

@@ -12,11 +12,13 @@
  */
 #include "postgres.h"
 
+#include "base/fault.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "mb/pg_wchar.h"
 #include "read/fill.h"
 #include "read/respell.h"
+#include "read/rewrite.h"
 #include "rule/match.h"
 #include "utils/builtins.h"
 #include "utils/snapmgr.h"
@@ -101,12 +103,17 @@ static void
 load(void *arg)
 {
 	MlcRead    *row = arg;
+	MlcRewriteWatch watch;
 
-	if (!mlc_match_check(row->rule->id))
-		return;
-	(void) mlc_fill_push_snapshot(false);
-	mlc_fill_load(row);
-	PopActiveSnapshot();
+	row->rule = mlc_match_require(row->key, row->keylen);
+	mlc_rewrite_watch(&watch);
+	do
+	{
+		(void) mlc_fill_push_snapshot(false);
+		MLC_FAULT("get-snapshot");
+		mlc_fill_load(row);
+		PopActiveSnapshot();
+	} while (mlc_rewrite_missed(&watch));
 }
 
 void

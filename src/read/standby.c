@@ -32,7 +32,6 @@
 #include "read/lease.h"
 #include "read/standby.h"
 #include "redis/calls_near.h"
-#include "shm/grants.h"
 
 #define KEYS_A_CALL 100
 #define FIRST_PATIENCE 50		/* ms that leases are kept while we catch up */
@@ -126,7 +125,7 @@ catch_up(int64 deadline)
 
 /* Returns false if a value is of a kind that Redis is never given. */
 static bool
-fill(List *missing, const char *token, uint64 rules_seen)
+fill(List *missing, const char *token)
 {
 	MlcRead    *leased = palloc_extended(sizeof(MlcRead) * list_length(missing), MCXT_ALLOC_HUGE);
 	bool		cachable = true;
@@ -142,7 +141,7 @@ fill(List *missing, const char *token, uint64 rules_seen)
 		leased[n++] = *read;
 		read->own = true;
 	}
-	n = mlc_fill_reads(leased, n, token, true, rules_seen);
+	n = mlc_fill_reads(leased, n, token, true);
 	for (int i = 0; i < n; i++)
 	{
 		cachable &= leased[i].state != MLC_READ_ROW;
@@ -168,8 +167,7 @@ wait_for_lag(List *missing, int64 deadline)
 }
 
 void
-mlc_standby_ask(MlcRead *reads, int n, const char *token, const MlcBound *bound,
-				uint64 rules_seen)
+mlc_standby_ask(MlcRead *reads, int n, const char *token, const MlcBound *bound)
 {
 	int64		deadline = mlc_clock_ms() + mlc_standby_wait;
 	int64		patience = FIRST_PATIENCE;
@@ -195,7 +193,7 @@ mlc_standby_ask(MlcRead *reads, int n, const char *token, const MlcBound *bound,
 		if (!leases)
 			mlc_process_nap(Min(attempt, LONGEST_PAUSE));
 		else if (catch_up(Min(start + patience, deadline)))
-			hopeful = fill(missing, token, rules_seen);
+			hopeful = fill(missing, token);
 		else if (wait_for_lag(missing, Min(start + MAX_LAG, deadline)))
 			patience = 2 * (mlc_clock_ms() - start);
 		foreach(lc, missing)

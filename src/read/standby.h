@@ -18,6 +18,6 @@
  * and tries for mlcache.standby_wait to turn misses of strong keys into hits.
  */
 extern void mlc_standby_ask(MlcRead *reads, int n, const char *token,
-							const MlcBound *bound, uint64 rules_seen);
+							const MlcBound *bound);
 
 #endif							/* MLC_READ_STANDBY_H */

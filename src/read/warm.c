@@ -16,7 +16,8 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "base/guc.h"
+#include "base/catalog.h"
+#include "base/hash.h"
 #include "base/process.h"
 #include "base/redact.h"
 #include "base/subxact.h"
@@ -36,15 +37,14 @@
 #include "rule/hint.h"
 #include "rule/match.h"
 #include "rule/trust.h"
+#include "shm/delivery.h"
 #include "shm/progress.h"
 #include "shm/uncached.h"
 #include "storage/ipc.h"
-#include "storage/latch.h"
 #include "storage/lmgr.h"
 #include "storage/procsignal.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
-#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -224,12 +224,7 @@ warm_patiently(const MlcRead *wanted, int n, HTAB *left_out, bool *vain)
 		if (!*vain || !(was_clearing || is_clearing()))
 			return filled;
 		while (is_clearing())
-		{
-			(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-							 LOOK_AGAIN, PG_WAIT_EXTENSION);
-			ResetLatch(MyLatch);
-			CHECK_FOR_INTERRUPTS();
-		}
+			mlc_process_nap(LOOK_AGAIN);
 	}
 }
 
@@ -244,10 +239,7 @@ warm_rule(MlcRule *rule, const char *filter, int64 limit, bool *vain)
 	SPIPlanPtr	plan;
 	Portal		portal;
 	MlcDisguise disguise;
-	HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(uint64),
-	.hcxt = CurrentMemoryContext};
-	HTAB	   *left_out = hash_create("mlcache keys left out", BATCH, &ctl,
-									   HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	HTAB	   *left_out = mlc_hash_create(CurrentMemoryContext, "mlcache keys left out", BATCH, sizeof(uint64), sizeof(uint64));
 
 	SPI_connect();
 	plan = SPI_prepare(key_query(rule, filter, limit), 0, NULL);
@@ -295,8 +287,8 @@ warm_rule(MlcRule *rule, const char *filter, int64 limit, bool *vain)
 		ereport(NOTICE,
 				(errmsg("warm() left out %ld key(s) of cache rule '%s'",
 						(long) hash_get_num_entries(left_out), rule->key),
-				 errdetail("Each of them has several rows, and an entry holds one."),
-				 errhint("Give the rule a loader that makes one document of them.")));
+				 errdetail("Several rows share each of these keys, but a rule without a loader caches only one row for a key."),
+				 errhint("Give the rule a loader that aggregates the rows, for example with json_agg().")));
 	hash_destroy(left_out);
 	return filled;
 }
@@ -305,15 +297,9 @@ warm_rule(MlcRule *rule, const char *filter, int64 limit, bool *vain)
 static int64
 estimate_rows(Oid relid)
 {
-	HeapTuple	tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(relid));
-	float4		rows = 0;
+	Form_pg_class form = mlc_catalog_cached_form(RELOID, relid);
 
-	if (HeapTupleIsValid(tuple))
-	{
-		rows = ((Form_pg_class) GETSTRUCT(tuple))->reltuples;
-		ReleaseSysCache(tuple);
-	}
-	return rows > 0 ? (int64) rows : 0;
+	return form && form->reltuples > 0 ? (int64) form->reltuples : 0;
 }
 
 int64
@@ -329,7 +315,7 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
 				 errmsg("warm() cannot run in a transaction that has written or keeps a snapshot"),
-				 errdetail("Such a transaction fills no cache."),
+				 errdetail("Such a transaction may see uncommitted or outdated rows, which must not be cached."),
 				 errhint("Run it in a READ COMMITTED transaction of its own.")));
 	LockRelationOid(relid, AccessShareLock);
 	foreach(lc, mlc_rule_every())
@@ -360,8 +346,8 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 	if (vain)
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("warm() stopped, since nothing can be filled"),
-				 errdetail("No server gave leave to fill any key of a batch, or each took longer to load than mlcache.lease_timeout."),
+				 errmsg("warm() stopped, because it could not store any key"),
+				 errdetail("For a whole batch of keys, either Redis gave no permission to store them, or loading them took longer than mlcache.lease_timeout."),
 				 errhint("SELECT * FROM mlcache.stat_servers;")));
 	return filled;
 }
@@ -369,31 +355,13 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 /* ---- hot keys ---- */
 
 static bool
-someone_serves(void)
-{
-	MlcRelayShared *relay = mlc_segment_relay(MyDatabaseId, false);
-	bool		serves = false;
-
-	if (relay == NULL)
-		return false;
-	LWLockAcquire(mlc_shared->lock, LW_SHARED);
-	for (int i = 0; i < MLC_MAX_TARGETS; i++)
-		serves |= relay->targets[i].state == MLC_TARGET_ARMED;
-	LWLockRelease(mlc_shared->lock);
-	return serves;
-}
-
-static bool
 wait_for_server(void)
 {
 	for (int i = 0; i < WAIT_AT_MOST * 1000 / LOOK_AGAIN; i++)
 	{
-		CHECK_FOR_INTERRUPTS();
-		if (someone_serves())
+		if (mlc_delivery_states(mlc_segment_relay(MyDatabaseId, false), MLC_ALL_SERVERS) & MLC_IN_STATE(MLC_TARGET_ARMED))
 			return true;
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 LOOK_AGAIN, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
+		mlc_process_nap(LOOK_AGAIN);
 	}
 	return false;
 }
@@ -473,6 +441,6 @@ mlc_warm_main(Datum arg)
 		mlc_subxact_bisect(try_keys, &hot, at, Min(at + BATCH, n));
 	}
 	ereport(LOG,
-			(errmsg("mlcache: of %d keys that were hot, %d have been filled",
+			(errmsg("mlcache: of %d keys that were hot before the restart, %d have been loaded into the cache",
 					n, hot.filled)));
 }

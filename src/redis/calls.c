@@ -99,6 +99,19 @@ mlc_call_plain(const char *command, const char *answer)
 	return call;
 }
 
+MlcCall *
+mlc_call_simple(const char *answer, const char *command,...)
+{
+	MlcCall    *call = mlc_call_plain(command, answer);
+	va_list		args;
+
+	va_start(args, command);
+	for (const char *arg = va_arg(args, const char *); arg != NULL; arg = va_arg(args, const char *))
+		mlc_command_add_cstr(&call->cmd, arg);
+	va_end(args);
+	return call;
+}
+
 MlcArgs *
 mlc_call_args(const char *first, size_t len)
 {

@@ -40,6 +40,9 @@ extern MlcCall *mlc_call(const char *function, const char *answer, const char *f
 /* Begins a command of Redis itself.  The caller adds its arguments to cmd. */
 extern MlcCall *mlc_call_plain(const char *command, const char *answer);
 
+/* A whole such command.  Its arguments are strings, and end with NULL. */
+extern MlcCall *mlc_call_simple(const char *answer, const char *command,...);
+
 /* A new list: empty if first is NULL. */
 extern MlcArgs *mlc_call_args(const char *first, size_t len);
 

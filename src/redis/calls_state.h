@@ -46,9 +46,9 @@ mlc_call_disarm(const char *ns, const char *nonce, const char *sysid)
 }
 
 static inline MlcCall *
-mlc_call_begin(const char *ns, const char *nonce, const char *sysid, MlcVersion applied)
+mlc_call_begin(const char *ns, const char *nonce, const char *sysid, MlcVersion applied, MlcVersion purged)
 {
-	return mlc_call("mlc_begin", "+", "sssv", ns, nonce, sysid, applied);
+	return mlc_call("mlc_begin", "+", "sssvv", ns, nonce, sysid, applied, purged);
 }
 
 static inline MlcCall *

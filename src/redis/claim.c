@@ -36,6 +36,7 @@
 #include "access/xlog.h"
 #include "base/clock.h"
 #include "base/list.h"
+#include "base/process.h"
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
@@ -48,10 +49,8 @@
 #include "redis/visit.h"
 #include "rule/rule.h"
 #include "shm/grants.h"
-#include "storage/latch.h"
 #include "utils/builtins.h"
 #include "utils/resowner.h"
-#include "utils/syscache.h"
 #include "utils/timestamp.h"
 
 #define SILENCE 5000			/* ms after which a holder counts as gone */
@@ -337,24 +336,6 @@ mlc_claim_stranger(const MlcClaims *claims, const MlcServer *server, List *templ
 
 /* ---- who gives way ---- */
 
-static bool
-database_exists(Oid dbid)
-{
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	bool		outside = !IsTransactionState();
-	bool		exists;
-
-	if (outside)
-		StartTransactionCommand();
-	exists = SearchSysCacheExists1(DATABASEOID, ObjectIdGetDatum(dbid));
-	if (outside)
-		CommitTransactionCommand();
-	CurrentResourceOwner = owner;
-	MemoryContextSwitchTo(context);
-	return exists;
-}
-
 /* since: when we first saw a conflict.  was_copy: we have been refused here. */
 static MlcClaimOutcome
 judge_rival(const MlcClaim *rival, int64 now, int64 since, bool was_copy)
@@ -364,7 +345,7 @@ judge_rival(const MlcClaim *rival, int64 now, int64 since, bool was_copy)
 	if (strcmp(rival->heir, mlc_claim_holder()) == 0)
 		return silent ? MLC_CLAIM_VACANT : MLC_CLAIM_WAIT;
 	if (shares(rival, 0, DATABASE_AT) && shares(rival, DISK_AT, HOLDER_LEN))
-		return database_exists((Oid) strtoul(rival->holder + DATABASE_AT, NULL, 16)) ?
+		return mlc_process_database_exists((Oid) strtoul(rival->holder + DATABASE_AT, NULL, 16)) ?
 			MLC_CLAIM_TAKEN : MLC_CLAIM_VACANT;
 	if (was_copy)
 		return MLC_CLAIM_TAKEN;
@@ -505,10 +486,7 @@ mlc_claim_check(MlcConn *conn, const MlcServer *server, List *templates)
 
 		if (verdict.outcome != MLC_CLAIM_WAIT || verdict.rivals == NIL)
 			return verdict;
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 LOOK_AGAIN, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
+		mlc_process_nap(LOOK_AGAIN);
 	}
 	return unknown;
 }

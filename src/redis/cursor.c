@@ -16,11 +16,8 @@
 MlcCall *
 mlc_cursor_scan(const MlcCursor *cursor, const char *glob, int count)
 {
-	const char *args[] = {mlc_cursor_text(cursor), "MATCH", glob, "COUNT"};
-	MlcCall    *call = mlc_call_plain("SCAN", "[sS");
+	MlcCall    *call = mlc_call_simple("[sS", "SCAN", mlc_cursor_text(cursor), "MATCH", glob, "COUNT", NULL);
 
-	for (size_t i = 0; i < lengthof(args); i++)
-		mlc_command_add_cstr(&call->cmd, args[i]);
 	mlc_command_add_int(&call->cmd, count);
 	return call;
 }

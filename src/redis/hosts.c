@@ -32,13 +32,6 @@ static struct
 }		   *table = NULL;
 static LWLock *lock;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	table = memory;
-	lock = &locks->lock;
-}
-
 void
 mlc_hosts_init(void)
 {
@@ -46,7 +39,8 @@ mlc_hosts_init(void)
 		.name = "mlcache hosts",
 		.on_demand = sizeof(*table),
 		.tranche = "mlcache hosts",
-		.attach = attach
+		.memory = (void **) &table,
+		.lock = &lock
 	};
 
 	mlc_area_want(&area);

@@ -15,13 +15,9 @@
 MlcCall *
 mlc_maxmemory_question(MlcMaxmemorySource source)
 {
-	bool		is_info = source == MLC_MAXMEMORY_INFO;
-	MlcCall    *call = is_info ? mlc_call_plain("INFO", "s") : mlc_call_plain("CONFIG", "S");
-
-	if (!is_info)
-		mlc_command_add_cstr(&call->cmd, "GET");
-	mlc_command_add_cstr(&call->cmd, is_info ? "memory" : "maxmemory*");
-	return call;
+	if (source == MLC_MAXMEMORY_INFO)
+		return mlc_call_simple("s", "INFO", "memory", NULL);
+	return mlc_call_simple("S", "CONFIG", "GET", "maxmemory*", NULL);
 }
 
 /* Where a value begins in the reply of either source, or NULL. */

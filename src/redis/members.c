@@ -170,7 +170,7 @@ mlc_members_refuse(const char *known, const char *members, const char *host, int
 	address = psprintf("%s:%d", host, port);
 	if (OidIsValid(MyDatabaseId))
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_OTHER_CLUSTER, address,
-								  "It names none of the nodes that mlcache knows, so nothing is written to it.",
-								  "If a server's url names this address, update the url. If its cluster was made anew or has only new nodes, stop the old ones and call mlcache.take_over() with the server's name.");
+								  "The Redis at this address knows none of the nodes of mlcache's cluster, so mlcache writes nothing to it.",
+								  "If a server's url names this address, update the url. If you have rebuilt the cluster or replaced all its nodes, stop the old nodes and call mlcache.take_over() with the server's name.");
 	return psprintf("Redis at %s belongs to another cluster", address);
 }

@@ -32,42 +32,44 @@ static const char *const moving_commands[] = {
 	"cluster|setslot", "cluster|syncslots", "cluster|addslots", "cluster|addslotsrange", "cluster|failover"
 };
 
+char *
+mlc_node_info_field(const MlcReply *info, const char *name)
+{
+	char	   *label = psprintf("\n%s:", name);
+	const char *line = info && info->type == MLC_REPLY_STRING ? strstr(info->str, label) : NULL;
+	const char *value = line ? line + strlen(label) : "";
+
+	return pnstrdup(value, strcspn(value, "\r\n"));
+}
+
+int64
+mlc_node_info_number(const MlcReply *info, const char *name)
+{
+	return strtoi64(mlc_node_info_field(info, name), NULL, 10);
+}
+
 MlcCall *
 mlc_node_info_call(void)
 {
-	MlcCall    *call = mlc_call_plain("INFO", "s");
-
-	mlc_command_add_cstr(&call->cmd, "server");
-	mlc_command_add_cstr(&call->cmd, "commandstats");
-	return call;
+	return mlc_call_simple("s", "INFO", "server", "commandstats", "keyspace", NULL);
 }
 
 MlcCall *
 mlc_node_nodes_call(void)
 {
-	MlcCall    *call = mlc_call_plain("CLUSTER", "s");
-
-	mlc_command_add_cstr(&call->cmd, "NODES");
-	return call;
+	return mlc_call_simple("s", "CLUSTER", "NODES", NULL);
 }
 
 MlcCall *
 mlc_node_count_call(int hash_slot)
 {
-	MlcCall    *call = mlc_call_plain("CLUSTER", "i");
-
-	mlc_command_add_cstr(&call->cmd, "COUNTKEYSINSLOT");
-	mlc_command_add_cstr(&call->cmd, psprintf("%d", hash_slot));
-	return call;
+	return mlc_call_simple("i", "CLUSTER", "COUNTKEYSINSLOT", psprintf("%d", hash_slot), NULL);
 }
 
 MlcCall *
 mlc_node_probe_call(int hash_slot)
 {
-	MlcCall    *call = mlc_call_plain("EXISTS", "i");
-
-	mlc_command_add_cstr(&call->cmd, psprintf("mlc:state:{%u}", mlc_cluster_tag(hash_slot)));
-	return call;
+	return mlc_call_simple("i", "EXISTS", psprintf("mlc:state:{%u}", mlc_cluster_tag(hash_slot)), NULL);
 }
 
 List *
@@ -119,7 +121,10 @@ mlc_node_read_info(MlcNodeStatus *status, const MlcReply *reply)
 		return false;
 	run_id += strlen("\nrun_id:");
 	status->process = hash_bytes_extended((const unsigned char *) run_id, (int) strnlen(run_id, RUN_ID_LEN), 0);
-	status->has_resharded = calls_of(reply->str, "cluster|setslot") + calls_of(reply->str, "cluster|syncslots") > 0;
+	status->has_migrated_atomically = calls_of(reply->str, "cluster|syncslots") > 0;
+	status->has_resharded = status->has_migrated_atomically || calls_of(reply->str, "cluster|setslot") > 0;
+	for (const char *line = strstr(reply->str, "\ndb"); line; line = strstr(line + 1, "\ndb"))
+		status->has_other_database |= line[strlen("\ndb")] != '0';
 	status->moves = 0;
 	for (size_t i = 0; i < lengthof(moving_commands); i++)
 		status->moves += calls_of(reply->str, moving_commands[i]);
@@ -212,11 +217,7 @@ mlc_node_ask(MlcConn *conn, MlcNodeStatus *status)
 MlcCall *
 mlc_node_keyspace_call(void)
 {
-	MlcCall    *call = mlc_call_plain("INFO", "s");
-
-	mlc_command_add_cstr(&call->cmd, "replication");
-	mlc_command_add_cstr(&call->cmd, "keyspace");
-	return call;
+	return mlc_call_simple("s", "INFO", "replication", "keyspace", NULL);
 }
 
 void

@@ -23,9 +23,12 @@ typedef struct MlcNodeStatus
 	int			port;
 	bool		is_target;		/* the relay delivers to it */
 
-	/* From INFO.  All but the first two are counts of calls. */
+	/* From INFO.  All but the first four are counts of calls. */
 	uint64		process;		/* a hash of its run_id */
 	bool		has_resharded;	/* since it started */
+	bool		has_migrated_atomically;	/* since it started */
+	bool		has_other_database; /* with keys, at any look over this
+									 * connection */
 	uint64		moves;			/* that begin or end a migration */
 	uint64		arrivals;		/* of keys from another node */
 	uint64		departures;
@@ -51,6 +54,13 @@ typedef struct MlcNamedNode
 
 /* Makes a status that knows only the address of this connection. */
 extern void mlc_node_begin_status(MlcNodeStatus *status, MlcConn *conn);
+
+/*
+ * The value of a line "name:value" in any Redis' reply to INFO.  It is "" or 0 if there is no
+ * such line, or if the reply is NULL or an error.
+ */
+extern char *mlc_node_info_field(const MlcReply *info, const char *name);
+extern int64 mlc_node_info_number(const MlcReply *info, const char *name);
 
 extern MlcCall *mlc_node_info_call(void);
 extern MlcCall *mlc_node_nodes_call(void);

@@ -73,6 +73,7 @@ static const struct
 	{MLC_REDIS_PASSWORD_UNWANTED, "ERR AUTH <password> called without any password configured", ""},
 	{MLC_REDIS_NO_CLUSTER, "", "cluster support disabled"},
 	{MLC_REDIS_SCRIPT_NOT_LOCAL, "", "non local key"},
+	{MLC_REDIS_SCRIPT_NOT_LOCAL, "", "during rehashing"},
 	{MLC_REDIS_SCRIPT_CLUSTERDOWN, "", "cluster is down"},
 	{MLC_REDIS_SCRIPT_CLUSTERDOWN, "", "slot not served"},
 	{MLC_REDIS_SCRIPT_NOPERM, "", "NOPERM"},

@@ -31,8 +31,8 @@
 #include "redis/visit.h"
 #include "storage/fd.h"
 
-/* By MlcVisitNote.  No option has these names. */
-static const char *const notes[] = {"first purges", "cluster record"};
+/* By MlcVisitNote.  Each name has a blank, which no option's has. */
+static const char *const notes[] = {"first purges", "has moved", "last process", "cluster record"};
 
 static const char *const endings[] = {"used", "moved", "left", "refused"};
 
@@ -219,7 +219,7 @@ mlc_visit_server(const MlcVisit *visit)
 		char	   *option = next_text(content);
 		Node	   *value = (Node *) makeString(next_text(content));
 
-		if (strcmp(option, notes[MLC_NOTE_JOINING]) != 0 && strcmp(option, notes[MLC_NOTE_CLUSTER]) != 0)
+		if (strchr(option, ' ') == NULL)
 			settings = lappend(settings, makeDefElem(option, value, -1));
 	}
 	server = mlc_server_make(visit->dbid, visit->serverid, name, settings);

@@ -37,6 +37,8 @@ typedef struct MlcVisit
 typedef enum MlcVisitNote
 {
 	MLC_NOTE_JOINING,			/* of delivery/deliver/joining.c */
+	MLC_NOTE_MOVED,				/* the same */
+	MLC_NOTE_PROCESS,			/* of delivery/deliver/copied.c */
 	MLC_NOTE_CLUSTER			/* of delivery/cluster/record.c */
 } MlcVisitNote;
 

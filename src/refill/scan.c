@@ -16,6 +16,7 @@
 
 #include "access/table.h"
 #include "access/tableam.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "catalog/pg_inherits.h"
 #include "miscadmin.h"
@@ -43,18 +44,13 @@ mlc_scan_begin(MlcKeyScan *scan, MlcRule *rule)
 		tables = find_all_inheritors(rule->relid, NoLock, NULL);
 	foreach(lc, tables)
 	{
-		HeapTuple	tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(lfirst_oid(lc)));
-		Form_pg_class form;
+		Form_pg_class form = mlc_catalog_cached_form(RELOID, lfirst_oid(lc));
 
-		if (!HeapTupleIsValid(tuple))
-			continue;
-		form = (Form_pg_class) GETSTRUCT(tuple);
-		if (form->relkind == RELKIND_RELATION)
+		if (form && form->relkind == RELKIND_RELATION)
 		{
 			scan->tables = lappend_oid(scan->tables, form->oid);
 			scan->estimate += form->reltuples > 0 ? (int64) form->reltuples : 0;
 		}
-		ReleaseSysCache(tuple);
 	}
 }
 

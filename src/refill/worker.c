@@ -29,6 +29,7 @@
 #include "refill/worker.h"
 #include "rule/disguise.h"
 #include "rule/rule.h"
+#include "shm/delivery.h"
 #include "shm/segment.h"
 #include "storage/ipc.h"
 #include "utils/guc.h"
@@ -82,27 +83,6 @@ mlc_refiller_wanted(MlcDemand *demand)
 
 /* ---- jobs ---- */
 
-/* Of a cluster, all masters must be. */
-static bool
-is_armed(Oid serverid)
-{
-	int			armed = 0;
-	int			others = 0;
-
-	LWLockAcquire(mlc_shared->lock, LW_SHARED);
-	for (int i = 0; i < MLC_MAX_TARGETS; i++)
-	{
-		MlcTargetStat *stat = &my_relay->targets[i];
-
-		if (stat->state == MLC_TARGET_UNUSED || stat->serverid != serverid)
-			continue;
-		armed += stat->state == MLC_TARGET_ARMED;
-		others += stat->state != MLC_TARGET_ARMED;
-	}
-	LWLockRelease(mlc_shared->lock);
-	return armed > 0 && others == 0;
-}
-
 static void
 add_job(int32 rule, Oid serverid)
 {
@@ -139,7 +119,7 @@ add_jobs(void)
 		Oid			serverid = lfirst_oid(lc);
 		ForeignServer *server = GetForeignServerExtended(serverid, FSV_MISSING_OK);
 
-		if (server == NULL || !is_armed(serverid))
+		if (server == NULL || !mlc_delivery_is_armed(serverid))
 			continue;
 		foreach_ptr(MlcRule, rule, rules)
 		{
@@ -164,7 +144,7 @@ take_turn(RefillTurn *turn, uint64 asked)
 		return true;
 
 	/* The relay asks again when it has armed the server. */
-	if (is_armed(turn->serverid))
+	if (mlc_delivery_is_armed(turn->serverid))
 	{
 		turn->armed_at = now;
 		step = mlc_refill_step(turn->job, asked);

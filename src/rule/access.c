@@ -19,6 +19,7 @@
 #include "access/xact.h"
 #include "base/catalog.h"
 #include "base/compat.h"
+#include "base/hash.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_proc.h"
 #include "commands/tablecmds.h"
@@ -33,7 +34,6 @@
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc_tables.h"
-#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/rls.h"
 #include "utils/syscache.h"
@@ -123,10 +123,8 @@ look_up(const MlcRule *rule)
 
 	if (known == NULL)
 	{
-		HASHCTL		ctl = {.keysize = sizeof(int32),.entrysize = sizeof(RuleAccess)};
-
 		mlc_inval_catch_up();
-		known = hash_create("mlcache access", 16, &ctl, HASH_ELEM | HASH_BLOBS);
+		known = mlc_hash_create(TopMemoryContext, "mlcache access", 16, sizeof(int32), sizeof(RuleAccess));
 	}
 	access = hash_search(known, &rule->id, HASH_FIND, NULL);
 	if (access && access->known_at == mlc_inval_changes)
@@ -208,7 +206,7 @@ mlc_access_check(const MlcRule *rule)
 		if (grant)
 			refuse(rule, psprintf("Its query uses %s, which this role may not use.", describe(use)), grant);
 		if (reader != access->runner && !superuser() && mlc_use_has_row_security(use, reader))
-			refuse(rule, psprintf("Its query reads %s, whose row security a shared copy cannot keep.", describe(use)),
+			refuse(rule, psprintf("Its query reads %s, which has row security, but a cached value would be the same for all readers.", describe(use)),
 				   "Run the query itself.");
 	}
 	if ((access->uses->sees & MLC_SEES_ANY_TABLE) && !has_privs_of_role(reader, access->runner))
@@ -439,7 +437,7 @@ rival_obstacle(const RuleAccess *access)
 	obstacle.detail = psprintf("Role \"%s\" can change %s, which would run as \"%s\".",
 							   GetUserNameFromId(access->rival->owner, false), describe(access->rival),
 							   GetUserNameFromId(access->runner, false));
-	obstacle.advice = pstrdup("Give its tables one owner, or its views and functions; or make the functions SECURITY DEFINER.");
+	obstacle.advice = pstrdup("Give the query's tables, views and functions the same owner, or make the functions SECURITY DEFINER.");
 	return obstacle;
 }
 
@@ -491,7 +489,7 @@ mlc_access_missing_right(const MlcRule *rule)
 		return rival_obstacle(access);
 	obstacle.advice = missing_grant(access, access->runner);
 	if (obstacle.advice)
-		obstacle.detail = psprintf("Its query runs as \"%s\", and a right is missing for that.",
+		obstacle.detail = psprintf("Its query runs as \"%s\", which lacks a privilege that the query needs.",
 								   GetUserNameFromId(access->runner, false));
 	return obstacle;
 }
@@ -504,7 +502,7 @@ mlc_access_obstacle(const MlcRule *rule)
 	if (obstacle.detail == NULL && rule->document == rule->id && mlc_spi_is_unfollowed(rule->id))
 	{
 		obstacle.detail = psprintf("After a change of the schema its query could not be analyzed, so %s.",
-								   rule->template->verbatim ? "it follows only its former tables" : "reads in SQL do not cache it");
+								   rule->template->verbatim ? "it notices changes only in the tables that it read before" : "reads in SQL do not cache it");
 		obstacle.advice = psprintf("Mend what the query uses and SELECT mlcache.repair_rules(); or %s",
 								   mlc_hint_detach_if_unused(rule));
 	}

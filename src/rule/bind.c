@@ -14,6 +14,7 @@
 #include "access/htup_details.h"
 #include "access/transam.h"
 #include "base/compat.h"
+#include "base/fault.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_trigger.h"
@@ -266,6 +267,8 @@ mlc_bind_rule(MlcRule *rule, Relation relation, MlcBinding *binding,
 			*missing = template->columns[i];
 			return false;
 		}
+		if (TupleDescAttr(desc, attnum - 1)->attgenerated == ATTRIBUTE_GENERATED_VIRTUAL && !MLC_FAULT_SKIP("virtual-key"))
+			binding->broken = binding->virtual_key = true;
 		binding->attnums[i] = attnum;
 		type = TupleDescAttr(desc, attnum - 1)->atttypid;
 		switch (type)
@@ -302,8 +305,7 @@ mlc_bind_rule(MlcRule *rule, Relation relation, MlcBinding *binding,
 	}
 	binding->identity = mlc_bind_identity_covers(relation, binding->attnums,
 												 template->ncolumns);
-	if (rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE ||
-		rule->ncolumns > 0)
+	if (mlc_event_has_value(rule->action) || rule->ncolumns > 0)
 	{
 		if (!bind_payload(rule, relation, binding, missing))
 			return false;
@@ -311,6 +313,19 @@ mlc_bind_rule(MlcRule *rule, Relation relation, MlcBinding *binding,
 			payload_needs_disguise(binding->payload_desc);
 	}
 	return true;
+}
+
+const char *
+mlc_bind_virtual_column(const MlcRule *rule)
+{
+	for (int i = 0; i < rule->template->ncolumns; i++)
+	{
+		HeapTuple	column = SearchSysCacheCopyAttName(rule->relid, rule->template->columns[i]);
+
+		if (column && ((Form_pg_attribute) GETSTRUCT(column))->attgenerated == ATTRIBUTE_GENERATED_VIRTUAL)
+			return rule->template->columns[i];
+	}
+	return NULL;
 }
 
 MlcRender

@@ -38,7 +38,9 @@ typedef struct MlcBinding
 	bool		disguise;		/* the key's or payload's text depends on
 								 * search_path: see rule/disguise.h */
 	bool		identity;		/* the replica identity covers the key */
-	bool		broken;			/* a column is gone: purge on every change */
+	bool		broken;			/* rows do not tell their keys: purge on every
+								 * change */
+	bool		virtual_key;	/* it is broken by a virtual column in the key */
 	bool		deferrable;		/* two rows may have one key for a while */
 	bool		knows_deferrable;	/* commit/handover has found that out */
 	bool		unheard;		/* the trigger that it needs does not fire */
@@ -52,10 +54,14 @@ typedef struct MlcBinding
 
 /*
  * Binds a rule to a relation, in the current context.  False if a column of
- * the key or of the payload is not there; *missing then names it.
+ * the key or of the payload is not there; *missing then names it.  With a virtual
+ * column in the key the binding is broken, but queries can still load the rows.
  */
 extern bool mlc_bind_rule(MlcRule *rule, Relation relation,
 						  MlcBinding *binding, const char **missing);
+
+/* The first column of the rule's key or tag that is a virtual generated column, or NULL. */
+extern const char *mlc_bind_virtual_column(const MlcRule *rule);
 
 /*
  * Appends the key of a tuple.  NULL columns: MLC_RENDER_NULL.  Allocates in

@@ -24,6 +24,7 @@
 #include "access/xlog.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/guc.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_proc.h"
@@ -169,13 +170,24 @@ typedef struct Parsing
 	bool		deparsed;
 } Parsing;
 
+void
+mlc_bound_point_into(void *text)
+{
+	int			position = geterrposition();
+
+	if (position <= 0)
+		return;
+	errposition(0);
+	internalerrposition(position);
+	internalerrquery(text);
+}
+
 /* A position in the text is none in the statement that has it parsed. */
 static void
 parse_error(void *arg)
 {
 	Parsing    *parsing = arg;
 	const char *kind = mlc_bound_kind_name(parsing->holder->kind);
-	int			position = geterrposition();
 	int			code = geterrcode();
 
 	if (parsing->deparsed)
@@ -186,11 +198,7 @@ parse_error(void *arg)
 				kind, namespace_search_path);
 	if (!parsing->deparsed && parsing->holder->kind == MLC_BOUND_FILTER)
 		errcontext("filter of a cache rule");
-	if (position <= 0)
-		return;
-	errposition(0);
-	internalerrposition(position);
-	internalerrquery(parsing->sql);
+	mlc_bound_point_into(unconstify(char *, parsing->sql));
 }
 
 /* The one SELECT that the text is, or NULL. */
@@ -268,8 +276,7 @@ complete_filter(const MlcBoundSource *source, const char *sql, RawStmt *raw)
 static void
 narrow_path(void)
 {
-	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET,
-							 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	mlc_guc_pin("search_path", "pg_catalog, pg_temp");
 }
 
 static Query *
@@ -339,6 +346,7 @@ lock_relations(Query *query)
 		LockRelationOid(lfirst_oid(lc), AccessShareLock);
 }
 
+/* Returns NULL if the rule has been detached. */
 static Query *
 query_of(const MlcBoundSource *source)
 {
@@ -358,17 +366,19 @@ query_of(const MlcBoundSource *source)
 		AcquireRewriteLocks(query, true, false);
 		return query;
 	}
-	if (!mlc_rule_exists(holder->rule))
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("cache rule %d has been detached", holder->rule)));
-	return mlc_bound_parse(source);
+	return mlc_rule_exists(holder->rule) ? mlc_bound_parse(source) : NULL;
 }
 
 Query *
 mlc_bound_query(const MlcRule *rule, MlcBoundKind kind)
 {
-	return query_of(mlc_bound_source(rule, kind));
+	Query	   *query = query_of(mlc_bound_source(rule, kind));
+
+	if (query == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("cache rule %d has been detached", rule->id)));
+	return query;
 }
 
 Query *
@@ -377,7 +387,9 @@ mlc_bound_peek(const MlcRule *rule)
 	MlcHolder	holder = {rule->id, rule->relid, MLC_BOUND_LOADER};
 	Query	   *query = NULL;
 
-	return OidIsValid(find(&holder, &query)) ? query : mlc_bound_query(rule, MLC_BOUND_LOADER);
+	if (OidIsValid(find(&holder, &query)))
+		return query;
+	return mlc_rule_exists(rule->id) ? query_of(mlc_bound_source(rule, MLC_BOUND_LOADER)) : NULL;
 }
 
 Node *
@@ -398,12 +410,18 @@ mlc_bound_is_suspended(const MlcRule *rule)
 }
 
 static Node *
-splice_in(ParseState *pstate, const MlcBoundSource *source)
+splice_in(ParseState *pstate, MlcBoundSource *source)
 {
 	Query	   *query = source->read ? source->read(source->holder.relid) : query_of(source);
-	TargetEntry *first = linitial(query->targetList);
+	TargetEntry *first;
 	ParseNamespaceItem *item;
 
+	if (query == NULL)
+	{
+		source->is_detached = true;
+		return makeBoolConst(false, false);
+	}
+	first = linitial(query->targetList);
 	if (source->holder.kind == MLC_BOUND_FILTER)
 		return (Node *) first->expr;
 	item = addRangeTableEntryForSubquery(pstate, query, makeAlias("loader", NIL),
@@ -415,7 +433,7 @@ splice_in(ParseState *pstate, const MlcBoundSource *source)
 static Node *
 resolve_param(ParseState *pstate, ParamRef *ref)
 {
-	const MlcBoundSource *source = pstate->p_ref_hook_state;
+	MlcBoundSource *source = pstate->p_ref_hook_state;
 	Param	   *param;
 
 	if (ref->number == 0)

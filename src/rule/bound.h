@@ -36,6 +36,7 @@ typedef struct MlcBoundSource
 	int			nargs;
 	Oid			types[MLC_KEY_MAX_COLUMNS];
 	Query	   *(*read) (Oid relid);	/* if set, stands in for a holder */
+	bool		is_detached;	/* out: the rule has gone, and $0 is false */
 } MlcBoundSource;
 
 /* The text that attach() was given, or NULL. */
@@ -83,7 +84,7 @@ extern Query *mlc_bound_reparse(const MlcBoundSource *source, const char *text);
  */
 extern Query *mlc_bound_query(const MlcRule *rule, MlcBoundKind kind);
 
-/* The loader in the same way, but without locks once it is bound. */
+/* The loader in the same way, but without locks once it is bound, and NULL if the rule is gone. */
 extern Query *mlc_bound_peek(const MlcRule *rule);
 
 /* The filter as an expression over the rule's table as relation 1. */
@@ -106,5 +107,8 @@ extern void mlc_bound_parser_setup(ParseState *pstate, void *source);
  */
 extern void mlc_bound_close_gate(const MlcRule *rule);
 extern void mlc_bound_pass_gate(const MlcRule *rule);
+
+/* In an error context callback: makes the error point into this text, and not into the call that had it. */
+extern void mlc_bound_point_into(void *text);
 
 #endif							/* MLC_RULE_BOUND_H */

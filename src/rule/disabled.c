@@ -14,7 +14,6 @@
 #include "postgres.h"
 
 #include "base/catalog.h"
-#include "catalog/namespace.h"
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "rule/disabled.h"

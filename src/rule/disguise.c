@@ -31,6 +31,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/formats.h"
+#include "base/guc.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
 #include "catalog/pg_class.h"
@@ -76,7 +77,7 @@ mlc_disguise_pin_formats(void)
 	foreach_format(format)
 	{
 		if (format->pinned)
-			(void) set_config_option(format->name, format->pinned, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+			mlc_guc_pin(format->name, format->pinned);
 	}
 	return nestlevel;
 }
@@ -176,8 +177,7 @@ mlc_disguise_put_on(MlcDisguise *disguise, Oid relid)
 	become(disguise, owner);
 	mlc_disguise_reads(relid);
 	disguise->nestlevel = mlc_disguise_pin_formats();
-	(void) set_config_option("search_path", path, PGC_USERSET, PGC_S_SESSION,
-							 GUC_ACTION_SAVE, true, 0, false);
+	mlc_guc_pin("search_path", path);
 }
 
 void
@@ -329,7 +329,7 @@ mlc_disguise_check_call(Oid function)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("mlcache does not run function %s as role \"%s\"",
 						format_procedure_qualified(function), GetUserNameFromId(GetUserId(), false)),
-				 errdetail("A role with fewer rights can decide what this call does.")));
+				 errdetail("A role with fewer privileges can control what this call does, and could thus act with this role's privileges.")));
 }
 
 /*

@@ -137,7 +137,8 @@ keep_if_swapped(const MlcRule *rule)
 		return;
 	record_owner(rule, "attached_table", psprintf("rule = %d", rule->id));
 	ereport(WARNING,
-			(errmsg("cache rule '%s' is dropped with its table, whose former name another table has", rule->key),
+			(errmsg("cache rule '%s' is dropped with its table", rule->key),
+			 errdetail("Another table now has the dropped table's former name, but does not have this rule."),
 			 errhint("Deploy your rules again, or attach that table.")));
 }
 
@@ -209,9 +210,9 @@ mlc_ended_table(const MlcRule *rule)
 		forget_succeeded(psprintf("a.rule = %d OR (b.rule = %d AND " IS_GONE ")", rule->id, rule->id));
 	}
 	ereport(WARNING,
-			(errmsg("the keys '%s' are no longer deleted for a table that is dropped", rule->key),
-			 rule->document ? errhint("The query follows a table that gets the same name.") :
-			 errhint("If another table takes its place, attach that one.")));
+			(errmsg("dropping a table on which the keys '%s' depend", rule->key),
+			 rule->document ? errhint("Create a table with the same name, and the attached query will use that table.") :
+			 errhint("If another table takes its place, attach that one, or the keys go stale.")));
 }
 
 void
@@ -321,12 +322,40 @@ mlc_ended_attached(const MlcRule *rule)
 	forget_succeeded(psprintf("b.rule = %d AND " IS_GONE, rule->id));
 }
 
+/* Returns the rule that was behind the one with this id, and has come to serve its own rows under the keys.  NULL if none. */
+static const MlcRule *
+find_taker(int32 id, const char *key)
+{
+	MlcKeyError error;
+	const MlcTemplate *template = mlc_key_parse_any(key, &error);
+	List	   *sharers = template ? mlc_match_sharers(key, template) : NIL;
+	const MlcRule *oldest = sharers != NIL ? linitial(sharers) : NULL;
+
+	return oldest && oldest->id > id && oldest->loader == NULL ? oldest : NULL;
+}
+
+static void
+warn_if_taken(const MlcRule *detached)
+{
+	const MlcRule *taker = detached->tag ? NULL : find_taker(detached->id, detached->key);
+
+	if (taker && taker->relid != detached->relid)
+		ereport(WARNING,
+				(errmsg("the keys '%s' show the rows of \"%s\" from now on", detached->key, get_rel_name(taker->relid)),
+				 errdetail("The oldest rule of a key loads it, and a rule that is attached again counts as the newest."),
+				 errhint("If that table should only invalidate the keys, detach its rule too, and attach it last.")));
+}
+
 void
 mlc_ended_detached(List *rules)
 {
-	foreach_ptr(MlcRule, rule, has_table("attached_table") ? rules : NIL)
+	foreach_ptr(MlcRule, rule, rules)
 	{
-		if (!rule->template->verbatim || mlc_rule_exists(rule->id))
+		if (mlc_rule_exists(rule->id))
+			continue;
+		if (!rule->template->verbatim)
+			warn_if_taken(rule);
+		if (!rule->template->verbatim || !has_table("attached_table"))
 			continue;
 		forget_succeeded(psprintf("b.rule = %d", rule->id));
 		forget_rule(rule);
@@ -346,18 +375,6 @@ mlc_ended_prune(void)
 	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM mlcache.attached_table a" WITH_NAMESAKE
 								" WHERE " IS_GONE " AND %s)", is_callers("coalesce(a.owner, pg_get_userbyid(c.relowner))")));
 	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.dropped_query WHERE %s", is_callers("owner")));
-}
-
-/* Has a rule that was behind this one come to serve its own rows under the keys? */
-static bool
-is_taken_over(const MlcEndedRule *rule)
-{
-	MlcKeyError error;
-	const MlcTemplate *template = mlc_key_parse_any(rule->key, &error);
-	List	   *sharers = template ? mlc_match_sharers(rule->key, template) : NIL;
-	const MlcRule *oldest = sharers != NIL ? linitial(sharers) : NULL;
-
-	return oldest && oldest->id > rule->id && oldest->loader == NULL;
 }
 
 List *
@@ -384,7 +401,7 @@ mlc_ended_rules(void)
 		rule->namesake = row[4] ? atooid(row[4]) : InvalidOid;
 		rule->is_gone = row[5][0] == 't';
 		rule->deletes = row[6][0] == 't';
-		if (rule->deletes || OidIsValid(rule->namesake) || is_taken_over(rule))
+		if (rule->deletes || OidIsValid(rule->namesake) || find_taker(rule->id, rule->key))
 			rules = lappend(rules, rule);
 	}
 	return rules;

@@ -17,7 +17,7 @@
 #define MLC_ENDED_BROKEN "Until then, a change whose keys cannot be found deletes all keys of the template."
 
 /* Redis takes such fills, and the document's sources may no longer be what the program reads. */
-#define MLC_ENDED_OWN_LOADS "What a program loads with its own query can go stale."
+#define MLC_ENDED_OWN_LOADS "If a program fills these keys by running its own SQL, their values can go stale."
 
 /* The rule's table is dropped, or has a new name, or the view of its query has been dropped. */
 extern void mlc_ended_table(const MlcRule *rule);

@@ -35,6 +35,9 @@
 #include "utils/memutils.h"
 #include "utils/rls.h"
 
+/* A flood of DDL must not keep a reader building the table for ever. */
+#define MAX_BUILDS 3
+
 /* Rules whose templates begin with the same literal. */
 typedef struct Group
 {
@@ -158,8 +161,20 @@ refresh(void)
 		headless = NIL;
 		return;
 	}
-	if (table_context == NULL || table_changes != mlc_rule_changes)
+
+	/*
+	 * If a deploy commits during a build, the old rule's relation may be gone
+	 * while the new rule is not visible yet.
+	 */
+	for (int i = 0; i < MAX_BUILDS && (table_context == NULL || table_changes != mlc_rule_changes); i++)
 		build(mlc_rule_changes);
+}
+
+void
+mlc_match_forget(void)
+{
+	CHECK_FOR_INTERRUPTS();
+	mlc_rule_invalidated(InvalidOid);
 }
 
 /* Of two rules that match a key, one whose rows could give it wins, and then the older. */
@@ -228,12 +243,6 @@ mlc_match_rules(const char *key)
 	return found;
 }
 
-static int
-by_id(const ListCell *a, const ListCell *b)
-{
-	return ((MlcRule *) lfirst(a))->id - ((MlcRule *) lfirst(b))->id;
-}
-
 List *
 mlc_match_sharers(const char *key, const MlcTemplate *template)
 {
@@ -246,7 +255,7 @@ mlc_match_sharers(const char *key, const MlcTemplate *template)
 		if (mlc_keytype_same_literals(template, rule->template) && mlc_keytype_overlap(template, rule->template))
 			sharers = lappend(sharers, rule);
 	}
-	list_sort(sharers, by_id);
+	mlc_rule_sort(sharers);
 	return sharers;
 }
 
@@ -257,8 +266,8 @@ mlc_match_any_rule(void)
 	return any_rule;
 }
 
-MlcRule *
-mlc_match_relation(Oid relid, int ncolumns)
+static MlcRule *
+match_relation(Oid relid, int ncolumns)
 {
 	MlcRule    *found = NULL;
 
@@ -292,7 +301,7 @@ refuse(MlcRule *rule)
 	ereport(ERROR,
 			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 			 errmsg("permission denied for cache rule '%s'", rule->key),
-			 errdetail("It shows columns of table \"%s\" that this role may not read.",
+			 errdetail("The rule's values show columns of table \"%s\" that this role may not read.",
 					   get_rel_name(rule->relid)),
 			 errhint("GRANT SELECT ON %s TO %s;",
 					 mlc_hint_table(rule->relid),
@@ -322,8 +331,7 @@ check_rights(MlcRule *rule)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied for cache rule '%s'", rule->key),
-				 errdetail("Table \"%s\" has row security, which a shared copy in a cache cannot keep.",
-						   get_rel_name(rule->relid))));
+				 errdetail("Table \"%s\" has row security, and its policies cannot be applied to cached values that all roles share.", get_rel_name(rule->relid))));
 	if (pg_class_aclcheck(rule->relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK)
 		return;
 	if (rule->loader || rule->ncolumns == 0)
@@ -372,8 +380,8 @@ mlc_match_check(int32 id)
 		check_rights(rule);
 	mlc_access_check(rule);
 
-	/* A document that was detached meanwhile may have shown no sources. */
-	if (get_rel_name(rule->relid) == NULL)
+	/* A rule that was detached meanwhile may have shown no query to check. */
+	if (!mlc_rule_exists(id))
 		return false;
 	verdict->rule = id;
 	verdict->role = GetUserId();
@@ -382,21 +390,29 @@ mlc_match_check(int32 id)
 }
 
 MlcRule *
+mlc_match_relation(Oid relid, int ncolumns)
+{
+	MlcRule    *rule;
+
+	while ((rule = match_relation(relid, ncolumns)) != NULL && !mlc_match_check(rule->id))
+		mlc_match_forget();
+	return rule;
+}
+
+MlcRule *
 mlc_match_require(const char *key, uint32 keylen)
 {
 	MlcRule    *rule;
-	uint64		changes;
 
-	do
+	while ((rule = mlc_match_key(key, keylen)) != NULL)
 	{
-		changes = mlc_rule_changes;
-		rule = mlc_match_key(key, keylen);
-		if (rule && mlc_match_check(rule->id))
+		if (mlc_match_check(rule->id))
 			return rule;
-	} while (rule && changes != mlc_rule_changes);
+		mlc_match_forget();
+	}
 	ereport(ERROR,
 			(errcode(ERRCODE_UNDEFINED_OBJECT),
 			 errmsg("no cache rule gives the key \"%s\"",
 					pnstrdup(key, pg_mbcliplen(key, keylen, 100))),
-			 errhint("SELECT mlcache.attach('table', key => 'prefix:{column}'); keys that mlcache.set() wrote are for members of mlcache_reader.")));
+			 errhint("Attach a table with a template that matches the key: SELECT mlcache.attach('table', key => 'prefix:{column}'); To read a key that mlcache.set() has stored, you need the role mlcache_reader.")));
 }

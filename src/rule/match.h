@@ -30,7 +30,8 @@ extern bool mlc_match_any_rule(void);
 
 /*
  * The oldest rule of this relation that caches whole rows by so many key
- * columns; NULL if there is none.  Good until the end of the transaction.
+ * columns, checked by mlc_match_check(); NULL if there is none.  Good until the
+ * end of the transaction.
  */
 extern MlcRule *mlc_match_relation(Oid relid, int ncolumns);
 
@@ -42,6 +43,12 @@ extern MlcRule *mlc_match_relation(Oid relid, int ncolumns);
  * by rule and role, so that asking again costs next to nothing.
  */
 extern bool mlc_match_check(int32 rule);
+
+/*
+ * For a caller that has found its rule gone.  A commit is visible a moment before
+ * its invalidations arrive, so this has the next search read the catalog.
+ */
+extern void mlc_match_forget(void);
 
 /* The rule that loads this key, checked like that.  Raises 42704 if there is none. */
 extern MlcRule *mlc_match_require(const char *key, uint32 keylen);

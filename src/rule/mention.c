@@ -14,7 +14,6 @@
 #include <ctype.h>
 
 #include "base/compat.h"
-#include "base/list.h"
 #include "base/strings.h"
 #include "lib/stringinfo.h"
 #include "mb/pg_wchar.h"

@@ -258,8 +258,7 @@ static bool
 is_harmless_alias(HeapTuple function)
 {
 	Oid			original = fmgr_internal_function(symbol_of(function));
-	HeapTuple	tuple = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(original));
-	Form_pg_proc form = tuple ? (Form_pg_proc) GETSTRUCT(tuple) : NULL;
+	Form_pg_proc form = mlc_catalog_cached_form(PROCOID, original);
 
 	return form && form->provolatile != PROVOLATILE_VOLATILE && mlc_opaque_sees(NameStr(form->proname)) == 0 &&
 		judge_built_in(NameStr(form->proname), form) == MLC_OPAQUE_HARMLESS;

@@ -21,6 +21,7 @@
 #include "access/htup_details.h"
 #include "access/transam.h"
 #include "base/compat.h"
+#include "base/fault.h"
 #include "base/guc.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
@@ -29,7 +30,6 @@
 #include "parser/parse_coerce.h"
 #include "rule/json_size.h"
 #include "rule/payload.h"
-#include "rule/rule.h"
 #include "utils/builtins.h"
 #include "utils/datetime.h"
 #include "utils/fmgrprotos.h"
@@ -355,6 +355,8 @@ mlc_payload_render(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
 		Form_pg_attribute att = TupleDescAttr(desc, at);
 
 		if (is_external(att, values[at], nulls[at]))
+			return false;
+		if (att->attgenerated == ATTRIBUTE_GENERATED_VIRTUAL && !MLC_FAULT_SKIP("virtual-value"))
 			return false;
 		if (HeapTupleHasExternal(tuple) && !nulls[at] &&
 			(att->atttypid == TEXTOID || att->atttypid == BYTEAOID))

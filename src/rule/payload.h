@@ -39,7 +39,8 @@ extern bool mlc_payload_runs_functions(MlcBinding *binding);
 
 /*
  * The row as JSON into out, letter by letter what a loader's row_to_json()
- * gives.  False when a value is not in WAL, or when the JSON would take more
+ * gives.  False when the tuple lacks a value (an unchanged one in TOAST, or that of
+ * a virtual column), or when the JSON would take more
  * bytes than room, unless that is 0.  Allocates in the current context;
  * wants the formats pinned, no snapshot but that of the change.  ERROR 54000 for
  * a row that is plainly too large; rule/render.h catches errors.

@@ -18,6 +18,7 @@
 
 #include "access/table.h"
 #include "base/catalog.h"
+#include "base/hash.h"
 #include "base/interval.h"
 #include "base/list.h"
 #include "catalog/catalog.h"
@@ -33,8 +34,6 @@
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
-#include "utils/hsearch.h"
-#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -164,23 +163,13 @@ mlc_rule_invalidated(Oid relid)
 static void
 init(void)
 {
-	HASHCTL		ctl;
-
 	if (by_relation)
 		return;
 
 	cache_context = AllocSetContextCreate(CacheMemoryContext, "mlcache rules",
 										  ALLOCSET_DEFAULT_SIZES);
-	memset(&ctl, 0, sizeof(ctl));
-	ctl.keysize = sizeof(int32);
-	ctl.entrysize = sizeof(RuleById);
-	ctl.hcxt = cache_context;
-	by_id = hash_create("mlcache rules by id", 64, &ctl,
-						HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	ctl.keysize = sizeof(Oid);
-	ctl.entrysize = sizeof(MlcRelationRules);
-	by_relation = hash_create("mlcache rules by relation", 128, &ctl,
-							  HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	by_id = mlc_hash_create(cache_context, "mlcache rules by id", 64, sizeof(int32), sizeof(RuleById));
+	by_relation = mlc_hash_create(cache_context, "mlcache rules by relation", 128, sizeof(Oid), sizeof(MlcRelationRules));
 }
 
 pg_attribute_hot Oid
@@ -463,36 +452,30 @@ is_chosen(HeapTuple tuple, TupleDesc desc, const RuleChoice *choice)
 	return choice->orphans != SearchSysCacheExists1(RELOID, heap_getattr(tuple, MLC_RULE_RELATION, desc, &isnull));
 }
 
-/*
- * pg_repack gives all rows of mlcache.rule a new xmin, which hides them from the
- * historic snapshots of earlier changes.  So where the table has got another file
- * since, the rules of the present count as well.  To hear of changes from before
- * its time does a rule no harm, since its keys are purged where it begins.
- */
+/* Appends the chosen rules of a scan that the list lacks, and ends the scan. */
 static List *
-add_present(List *rules, Relation relation, ScanKey key, int64 mask, const RuleChoice *choice)
+add_scanned(List *rules, SysScanDesc scan, int64 mask, const RuleChoice *choice)
 {
-	Snapshot	present = RegisterSnapshot(GetNonHistoricCatalogSnapshot(RelationGetRelid(relation)));
-	SysScanDesc scan = systable_beginscan(relation, InvalidOid, false, present, key ? 1 : 0, key);
-	List	   *historic = NIL;
+	TupleDesc	desc = RelationGetDescr(scan->heap_rel);
+	List	   *known = NIL;
 	HeapTuple	tuple;
-	ListCell   *lc;
 
-	foreach(lc, rules)
-		historic = lappend_int(historic, ((MlcRule *) lfirst(lc))->id);
+	foreach_ptr(MlcRule, rule, rules)
+		known = lappend_int(known, rule->id);
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
 		MlcRule    *rule;
 
-		if (choice && !is_chosen(tuple, RelationGetDescr(relation), choice))
+		if (choice && !is_chosen(tuple, desc, choice))
 			continue;
-		rule = mlc_rule_from_tuple(tuple, RelationGetDescr(relation));
+		rule = mlc_rule_from_tuple(tuple, desc);
 		rule->secret ^= mask;
-		if (!list_member_int(historic, rule->id))
+		if (!list_member_int(known, rule->id))
 			rules = lappend(rules, rule);
+		if (choice && choice->first_only)
+			break;
 	}
 	systable_endscan(scan);
-	UnregisterSnapshot(present);
 	return rules;
 }
 
@@ -503,13 +486,12 @@ add_present(List *rules, Relation relation, ScanKey key, int64 mask, const RuleC
 static List *
 scan_some(Oid catalog, int attnum, Datum value, const RuleChoice *choice)
 {
-	List	   *rules = NIL;
+	List	   *rules;
 	int64		mask = secret_mask();
 	Relation	relation = table_open(catalog, AccessShareLock);
 	Oid			index = InvalidOid;
-	SysScanDesc scan;
+	int			nkeys = attnum == 0 ? 0 : 1;
 	ScanKeyData key;
-	HeapTuple	tuple;
 
 	/*
 	 * To hold both locks could deadlock with DROP EXTENSION, so the mask came
@@ -530,25 +512,22 @@ scan_some(Oid catalog, int attnum, Datum value, const RuleChoice *choice)
 
 	if (OidIsValid(index))
 		LockRelationOid(index, AccessShareLock);
-	scan = systable_beginscan(relation, index, has_same_file(index), NULL,
-							  attnum == 0 ? 0 : 1, &key);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
-	{
-		MlcRule    *rule;
+	rules = add_scanned(NIL, systable_beginscan(relation, index, has_same_file(index), NULL, nkeys, &key), mask, choice);
 
-		if (choice && !is_chosen(tuple, RelationGetDescr(relation), choice))
-			continue;
-		rule = mlc_rule_from_tuple(tuple, RelationGetDescr(relation));
-		rule->secret ^= mask;
-		rules = lappend(rules, rule);
-		if (choice && choice->first_only)
-			break;
-	}
-	systable_endscan(scan);
+	/*
+	 * pg_repack gives all rows of mlcache.rule a new xmin, which hides them
+	 * from the historic snapshots of earlier changes.  So where the table has
+	 * got another file since, the rules of the present count as well.  To
+	 * hear of changes from before its time does a rule no harm, since its
+	 * keys are purged where it begins.
+	 */
 	if (!has_same_file(catalog))
 	{
+		Snapshot	present = RegisterSnapshot(GetNonHistoricCatalogSnapshot(catalog));
+
 		key.sk_attno = attnum;	/* an index scan has changed it */
-		rules = add_present(rules, relation, attnum == 0 ? NULL : &key, mask, choice);
+		rules = add_scanned(rules, systable_beginscan(relation, InvalidOid, false, present, nkeys, &key), mask, choice);
+		UnregisterSnapshot(present);
 	}
 	if (OidIsValid(index))
 		UnlockRelationOid(index, AccessShareLock);
@@ -661,6 +640,12 @@ compare_ids(const ListCell *a, const ListCell *b)
 	return ((MlcRule *) lfirst(a))->id - ((MlcRule *) lfirst(b))->id;
 }
 
+void
+mlc_rule_sort(List *rules)
+{
+	list_sort(rules, compare_ids);
+}
+
 /* Sorted by id, since commands that lock their views in different orders can deadlock. */
 static List *
 only_documents(List *rules)
@@ -672,7 +657,7 @@ only_documents(List *rules)
 		if (rule->document == rule->id)
 			documents = lappend(documents, rule);
 	}
-	list_sort(documents, compare_ids);
+	mlc_rule_sort(documents);
 	return documents;
 }
 

@@ -156,4 +156,7 @@ extern int	mlc_rule_action_parse(const char *name);
 /* Has the rule, or the document whose source it is, the action "delete"? */
 extern bool mlc_rule_only_deletes(const MlcRule *rule);
 
+/* Sorts a list of rules by their ids, in place. */
+extern void mlc_rule_sort(List *rules);
+
 #endif							/* MLC_RULE_RULE_H */

@@ -14,6 +14,7 @@
 
 #include "base/compat.h"
 #include "base/formats.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
 #include "common/keywords.h"
@@ -44,8 +45,8 @@ read_set(const char *sql)
 		pg_strcasecmp(set->name, "role") == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("a document cannot have \"%s\"", sql),
-				 errhint("Give a value to a setting that its result depends on: SET TimeZone = 'Asia/Tokyo';")));
+				 errmsg("the query of a document cannot begin with \"%s\"", sql),
+				 errhint("Before the query you can only set a setting that its result depends on, as in: SET TimeZone = 'Asia/Tokyo';")));
 	return psprintf("%s=%s", set->name, ExtractSetVariableArgs(set));
 }
 
@@ -109,18 +110,6 @@ name_of(const char *setting, const char **value)
 	return pnstrdup(setting, length);
 }
 
-static const struct config_generic *
-find(const char *name)
-{
-	int			count;
-	struct config_generic **all = MLC_ALL_SETTINGS(&count);
-
-	for (int i = 0; i < count; i++)
-		if (pg_strcasecmp(name, all[i]->name) == 0)
-			return all[i];
-	return NULL;
-}
-
 void
 mlc_settings_check(List *settings)
 {
@@ -128,7 +117,7 @@ mlc_settings_check(List *settings)
 	{
 		const char *value;
 		char	   *name = name_of(setting, &value);
-		const struct config_generic *known = find(name);
+		const struct config_generic *known = mlc_guc_find(name);
 
 		if (known && known->context != PGC_USERSET)
 			ereport(ERROR,
@@ -203,7 +192,7 @@ database_value(const struct config_generic *setting, List *stored)
 char *
 mlc_settings_of_database(const char *name)
 {
-	const struct config_generic *setting = find(name);
+	const struct config_generic *setting = mlc_guc_find(name);
 
 	return setting ? database_value(setting, stored_settings()) : NULL;
 }

@@ -255,9 +255,8 @@ mlc_subscription_warn_strong(Oid relid)
 {
 	if (mlc_subscription_writes(relid))
 		ereport(WARNING,
-				(errmsg("a subscription writes table \"%s\", and commits on its publisher are not strong",
-						get_rel_name(relid)),
-				 errdetail(MLC_SUBSCRIPTION_STALLS),
+				(errmsg("a strong rule cannot prevent stale reads of table \"%s\"", get_rel_name(relid)),
+				 errdetail("A subscription writes the table, and a commit on the publisher does not wait for this cache. " MLC_SUBSCRIPTION_STALLS),
 				 errhint("Use consistency => 'eventual', and read with min_version.")));
 }
 

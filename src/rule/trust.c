@@ -124,7 +124,7 @@ mlc_trust_check_rule(Oid serverid, const MlcRule *rule)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("the owner of server \"%s\" may not read what cache rule '%s' would send there",
 						server->servername, rule->key),
-				 errdetail("Name other servers with the argument \"servers\", or let the owner read it."),
+				 errdetail("The owner of a server can read all that is cached there. Grant the missing privilege, or name other servers with the argument \"servers\"."),
 				 errhint("%s", grant)));
 }
 
@@ -140,8 +140,8 @@ mlc_trust_check_creator(void)
 		if (grant)
 			ereport(ERROR,
 					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-					 errmsg("permission denied to say where a server of mlcache is"),
-					 errdetail("It would get the entries of a cache rule that this role may not read."),
+					 errmsg("permission denied to create or alter a server of mlcache"),
+					 errdetail("The server would get the entries of a cache rule that this role may not read."),
 					 errhint("%s", grant)));
 	}
 }

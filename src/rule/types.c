@@ -13,6 +13,7 @@
 #include "catalog/pg_authid.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_constraint.h"
+#include "catalog/pg_database.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_operator.h"
 #include "catalog/pg_proc.h"
@@ -35,6 +36,9 @@ static const struct
 	{REGCLASSOID, RelationRelationId},
 	{REGCOLLATIONOID, CollationRelationId},
 	{REGCONFIGOID, TSConfigRelationId},
+#ifdef REGDATABASEOID
+	{REGDATABASEOID, DatabaseRelationId},
+#endif
 	{REGDICTIONARYOID, TSDictionaryRelationId},
 	{REGNAMESPACEOID, NamespaceRelationId},
 	{REGOPERATOROID, OperatorRelationId},

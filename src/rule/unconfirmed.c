@@ -71,6 +71,17 @@ mlc_unconfirmed_on(int32 rule, const char *server)
 	return false;
 }
 
+bool
+mlc_unconfirmed_is_held(const MlcRule *rule)
+{
+	foreach_ptr(char, name, mlc_unconfirmed_servers(rule->id))
+	{
+		if (mlc_rule_names(rule->servers, rule->nservers, name))
+			return true;
+	}
+	return false;
+}
+
 void
 mlc_unconfirmed_set(int32 rule, const char *server, const char *reason)
 {
@@ -87,7 +98,8 @@ mlc_unconfirmed_set(int32 rule, const char *server, const char *reason)
 char *
 mlc_unconfirmed_detail(const char *reason)
 {
-	return psprintf("%s Changed rows lose their keys, but the first purge and that of detach are held back."
+	return psprintf("%s The rule still deletes the key of each changed row."
+					" But the purges at attach and detach, and most purges of the whole server, are held back, so the rule's other keys may be stale."
 					" Any other purge, as after alter_rule, TRUNCATE, a migration or a write to a table with the reach \"all\","
 					" deletes all keys that match.", reason);
 }
@@ -95,6 +107,6 @@ mlc_unconfirmed_detail(const char *reason)
 char *
 mlc_unconfirmed_advice(const char *key)
 {
-	return psprintf("Detach it if these keys are not its own. To delete them all: SELECT mlcache.confirm(%s);",
+	return psprintf("If some matching keys are not cached rows, detach the rule. Otherwise confirm it, which deletes them all: SELECT mlcache.confirm(%s);",
 					quote_literal_cstr(key));
 }

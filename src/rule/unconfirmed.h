@@ -18,6 +18,9 @@ extern bool mlc_unconfirmed_is_stored(void);
 
 /* The names of the servers on which a rule is held now, even under a historic snapshot. */
 extern List *mlc_unconfirmed_servers(int32 rule);
+
+/* Is it held on a server that it goes to?  A hold on another only spares that server the rule's last purge. */
+extern bool mlc_unconfirmed_is_held(const MlcRule *rule);
 extern bool mlc_unconfirmed_on(int32 rule, const char *server);
 
 /* Holds a rule for a reason, which is a sentence.  A NULL reason releases it. */

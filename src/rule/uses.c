@@ -22,6 +22,7 @@
 #include "base/catalog.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/hash.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_aggregate.h"
 #include "catalog/pg_cast.h"
@@ -50,7 +51,6 @@
 #include "utils/builtins.h"
 #include "utils/catcache.h"
 #include "utils/fmgroids.h"
-#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/regproc.h"
 #include "utils/rls.h"
@@ -253,9 +253,7 @@ enter(UseScope *scope, Oid class, Oid object)
 static char *
 read_text(UseScope *scope, int cache, HeapTuple tuple, AttrNumber column)
 {
-	bool		isnull;
-	Datum		value = SysCacheGetAttr(cache, tuple, column, &isnull);
-	char	   *content = isnull ? NULL : TextDatumGetCString(value);
+	char	   *content = mlc_catalog_cached_text(cache, tuple, column);
 
 	if (content)
 		digest(scope, content, strlen(content));
@@ -550,8 +548,8 @@ use_mentioned_types(UseScope *scope, const MlcMention *mention, const MlcMention
 	scope->body->has_text |= mlc_glob_match_any("character current_setting", mention->name);
 }
 
-static List *
-add_relations(List *relids, const MlcUses *uses)
+List *
+mlc_uses_add_relations(List *relids, const MlcUses *uses)
 {
 	foreach_ptr(MlcUse, use, uses->all)
 	{
@@ -575,7 +573,7 @@ mentions_text(const UseScope *scope, List *mentions)
 	foreach(lc, mentions)
 		names[foreach_current_index(lc)] = ((MlcMention *) lfirst(lc))->name;
 	qsort(names, count, sizeof(char *), pg_qsort_strcmp);
-	foreach(lc, add_relations(relids, scope->uses))
+	foreach(lc, mlc_uses_add_relations(relids, scope->uses))
 	{
 		for (int attnum = 1; mlc_catalog_column(lfirst_oid(lc), attnum, &column); attnum++)
 			if (!column.attisdropped && bsearch(&name, names, count, sizeof(char *), pg_qsort_strcmp) && holds_text(column.atttypid))
@@ -1108,10 +1106,9 @@ walk(Node *node, void *arg)
 static UseScope
 begin(const char *path, Oid user)
 {
-	HASHCTL		ctl = {.keysize = 4 * sizeof(uint32),.entrysize = 4 * sizeof(uint32),.hcxt = CurrentMemoryContext};
 	UseScope	scope = {.uses = palloc0(sizeof(MlcUses)),.path = path,.user = user};
 
-	scope.entered = hash_create("mlcache uses", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	scope.entered = mlc_hash_create(CurrentMemoryContext, "mlcache uses", 16, 4 * sizeof(uint32), 4 * sizeof(uint32));
 	return scope;
 }
 
@@ -1181,7 +1178,7 @@ mlc_uses_require_authors(const MlcRule *rule, List *authors)
 		if (!list_member_oid(authors, use->owner) && !has_privs_of_role(use->owner, mlc_catalog_owner(rule->relid)))
 			ereport(ERROR,
 					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-					 errmsg("a name in its query now means an object of role \"%s\"",
+					 errmsg("a name in its query now refers to an object that belongs to role \"%s\"",
 							GetUserNameFromId(use->owner, false))));
 	}
 }
@@ -1255,6 +1252,6 @@ mlc_uses_tell_reads(Oid function, List **relids)
 
 	if (uses->sees != 0 || uses->settings != NIL || uses->scope != NIL || uses->fetches || uses->obstacle)
 		return false;
-	*relids = add_relations(*relids, uses);
+	*relids = mlc_uses_add_relations(*relids, uses);
 	return true;
 }

@@ -76,6 +76,9 @@ extern MlcUses *mlc_uses_of_function(Oid function, const char *path);
  */
 extern bool mlc_uses_tell_reads(Oid function, List **relids);
 
+/* Adds the Oids of the relations among the uses to the list, each once. */
+extern List *mlc_uses_add_relations(List *relids, const MlcUses *uses);
+
 /* Adds what one node of an expression sees by itself, without its operands and calls. */
 extern void mlc_uses_add_node(MlcUses *uses, Node *node);
 

@@ -25,6 +25,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "common/hashfn.h"
 #include "foreign/foreign.h"
@@ -37,10 +38,7 @@
 #include "session/refusal.h"
 #include "shm/delivery.h"
 #include "shm/grants.h"
-#include "utils/hsearch.h"
-#include "utils/inval.h"
 #include "utils/memutils.h"
-#include "utils/syscache.h"
 #include "utils/timestamp.h"
 
 #define FIRST_PAUSE 50			/* ms */
@@ -89,19 +87,6 @@ mlc_link_invalidated(void)
 	hash_seq_init(&status, links);
 	while ((link = hash_seq_search(&status)) != NULL)
 		link->stale = true;
-}
-
-static void
-init(void)
-{
-	HASHCTL		ctl;
-
-	memset(&ctl, 0, sizeof(ctl));
-	ctl.keysize = sizeof(Oid);
-	ctl.entrysize = sizeof(MlcLink);
-	ctl.hcxt = CacheMemoryContext;
-	links = hash_create("mlcache links", 8, &ctl,
-						HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
 /* All servers; the list is good until the next look at a catalog. */
@@ -254,7 +239,7 @@ find(Oid serverid)
 	if (!OidIsValid(serverid))
 		return NULL;
 	if (links == NULL)
-		init();
+		links = mlc_hash_create(CacheMemoryContext, "mlcache links", 8, sizeof(Oid), sizeof(MlcLink));
 	link = hash_search(links, &serverid, HASH_ENTER, &found);
 	if (!found)
 		memset((char *) link + sizeof(link->serverid), 0,
@@ -535,16 +520,12 @@ mlc_link_moved(MlcLink *link)
 MlcLink *
 mlc_link_find(MlcRule *rule, const char *key, uint32 keylen)
 {
-	if (links == NULL)
-		init();
 	return mlc_link_node(find(mlc_link_rule_server(rule)), key, keylen);
 }
 
 MlcLink *
 mlc_link_default(void)
 {
-	if (links == NULL)
-		init();
 	return find(mlc_link_default_server());
 }
 
@@ -554,8 +535,6 @@ mlc_link_all(int nservers, char **servers)
 	List	   *all = NIL;
 	ListCell   *lc;
 
-	if (links == NULL)
-		init();
 	if (nservers == 0)
 		foreach(lc, list_copy(know_all()))
 			all = lappend(all, find(lfirst_oid(lc)));

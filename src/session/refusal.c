@@ -17,7 +17,6 @@
 
 #include "foreign/foreign.h"
 #include "miscadmin.h"
-#include "redis/conn.h"
 #include "session/refusal.h"
 #include "shm/trouble.h"
 #include "utils/builtins.h"
@@ -79,7 +78,7 @@ mlc_refusal_connected(const char *server, const char *label, MlcRedisError kind,
 	}
 	cure = mlc_refusal_hint(server, kind);
 	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CONNECTIONS_FAIL, label,
-							  psprintf("Sessions cannot connect, so they read rows and their strong commits fail or degrade: %s",
+							  psprintf("Sessions cannot connect, so they read the tables, and their strong commits fail or degrade: %s",
 									   error),
 							  cure ? cure : CHECK_SETUP);
 }

@@ -183,25 +183,27 @@ mlc_delivery_await(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn, int time
 	return result;
 }
 
-bool
-mlc_delivery_is_armed(Oid serverid)
+int
+mlc_delivery_states(MlcRelayShared *relay, Oid serverid)
 {
-	MlcRelayShared *relay = mlc_segment_my_relay();
-	int			targets = 0;
-	int			armed = 0;
+	int			states = 0;
 
 	LWLockAcquire(mlc_shared->lock, LW_SHARED);
 	for (int i = 0; relay && i < MLC_MAX_TARGETS; i++)
 	{
 		const MlcTargetStat *stat = &relay->targets[i];
 
-		if (stat->state == MLC_TARGET_UNUSED || stat->serverid != serverid)
-			continue;
-		targets++;
-		armed += stat->state == MLC_TARGET_ARMED;
+		if (stat->state != MLC_TARGET_UNUSED && (serverid == MLC_ALL_SERVERS || stat->serverid == serverid))
+			states |= MLC_IN_STATE(stat->state);
 	}
 	LWLockRelease(mlc_shared->lock);
-	return targets > 0 && armed == targets;
+	return states;
+}
+
+bool
+mlc_delivery_is_armed(Oid serverid)
+{
+	return mlc_delivery_states(mlc_segment_my_relay(), serverid) == MLC_IN_STATE(MLC_TARGET_ARMED);
 }
 
 void

@@ -49,6 +49,13 @@ extern bool mlc_delivery_is_vouched(Oid serverid);
 /* Does the relay run, and get no connection to the server? */
 extern bool mlc_delivery_is_unreachable(Oid serverid);
 
+/*
+ * The states of the server's targets, as a set of MLC_IN_STATE() bits.  It is empty if the
+ * relay, which may be NULL, does not know the server.
+ */
+#define MLC_IN_STATE(state) (1 << (state))
+extern int	mlc_delivery_states(MlcRelayShared *relay, Oid serverid);
+
 /* Has the relay armed the server; of a cluster, every master? */
 extern bool mlc_delivery_is_armed(Oid serverid);
 

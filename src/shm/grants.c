@@ -36,13 +36,6 @@ static struct
 
 static LWLock *lock = NULL;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	table = memory;
-	lock = &locks->lock;
-}
-
 void
 mlc_grants_init(void)
 {
@@ -50,7 +43,8 @@ mlc_grants_init(void)
 		.name = "mlcache grants",
 		.on_demand = sizeof(*table),
 		.tranche = "mlcache grants",
-		.attach = attach
+		.memory = (void **) &table,
+		.lock = &lock
 	};
 
 	mlc_area_want(&area);

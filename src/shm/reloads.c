@@ -16,16 +16,10 @@
 
 static MlcReloads *mailboxes = NULL;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	mailboxes = memory;
-}
-
 void
 mlc_reloads_init(void)
 {
-	static const MlcArea area = {.name = "mlcache reloads",.on_demand = sizeof(MlcReloads) * MLC_MAX_RELAYS,.attach = attach};
+	static const MlcArea area = {.name = "mlcache reloads",.on_demand = sizeof(MlcReloads) * MLC_MAX_RELAYS,.memory = (void **) &mailboxes};
 
 	mlc_area_want(&area);
 }

@@ -134,6 +134,8 @@ typedef struct MlcRelayShared
 	bool		attended;		/* launcher: a worker has been started */
 	bool		lacks_worker;	/* launcher: none is free for the relay */
 	bool		lacks_monitor;	/* launcher: or for what stands beside it */
+	bool		stores_free_keys;	/* any session sets it: set() or fetch()
+									 * has been called */
 	MlcOutage	outage;			/* launcher; lock */
 	MlcOutage	disarmed_for;	/* disarmer: it is done with that; a relay
 								 * that gets ready clears; lock */
@@ -148,7 +150,6 @@ typedef struct MlcRelayShared
 								 * cache and that nobody awaits */
 	pg_atomic_uint64 hurry_lsn; /* the same, but for commits that have done
 								 * themselves what the relay is to do */
-	pg_atomic_uint64 decoded_lsn;	/* relay: visible-waited position */
 	pg_atomic_uint64 applied_lsn;	/* relay: minimum over its targets */
 	pg_atomic_uint64 safe_lsn;	/* relay: every server without exception has
 								 * applied all before; 0: unknown */
@@ -299,6 +300,16 @@ extern void mlc_segment_forget(Oid dbid);
 
 /* The relay of this database, cached; cheap enough for a commit callback. */
 extern MlcRelayShared *mlc_segment_my_relay(void);
+
+/* Lets health() know that this database calls set() or fetch(), which no catalog shows. */
+static inline void
+mlc_segment_note_free_keys(void)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+
+	if (relay && !relay->stores_free_keys)
+		relay->stores_free_keys = true;
+}
 
 /* Wakes the relay if it sleeps.  Never throws; callable at commit. */
 extern void mlc_segment_wake(MlcRelayShared *relay);

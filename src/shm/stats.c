@@ -272,7 +272,7 @@ describe(Histogram *histogram, const uint64 *counts, MlcTiming *timing)
 	timing->p999 = percentile(counts, timing, 0.999);
 }
 
-bool
+void
 mlc_stats_read(MlcRelayShared *relay, MlcOperation operation,
 			   MlcTiming *timing)
 {
@@ -283,14 +283,13 @@ mlc_stats_read(MlcRelayShared *relay, MlcOperation operation,
 	memset(timing, 0, sizeof(*timing));
 	timing->name = names[operation];
 	if (database == NULL)
-		return false;
+		return;
 	histogram = &database->histograms[operation];
 	for (int i = 0; i < BUCKETS; i++)
 		counts[i] = pg_atomic_read_u64(&histogram->buckets[i]);
 	describe(histogram, counts, timing);
 	if (timing->timed > 0)
 		timing->mean = (double) pg_atomic_read_u64(&histogram->sum) / timing->timed;
-	return true;
 }
 
 void

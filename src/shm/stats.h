@@ -125,8 +125,8 @@ typedef struct MlcWindow
 extern void mlc_stats_window(MlcOperation operation, MlcWindow *window,
 							 MlcTiming *timing);
 
-/* Of a database; false: nothing is kept for it. */
-extern bool mlc_stats_read(MlcRelayShared *relay, MlcOperation operation,
+/* Of a database; all counts are 0 if nothing is kept for it. */
+extern void mlc_stats_read(MlcRelayShared *relay, MlcOperation operation,
 						   MlcTiming *timing);
 
 /* When the counters of the database began; 0: never. */

@@ -9,7 +9,9 @@
 
 #include "base/interval.h"
 #include "catalog/pg_type.h"
+#include "funcapi.h"
 #include "read/publisher.h"
+#include "read/read.h"
 #include "sql/arguments.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -17,14 +19,20 @@
 
 #define TTL_MAX (INT64CONST(100) * 365 * 86400 * 1000)
 
-text *
-mlc_arg_text(FunctionCallInfo fcinfo, int n, const char *name)
+Datum
+mlc_arg_datum(FunctionCallInfo fcinfo, int n, const char *name)
 {
 	if (PG_ARGISNULL(n))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("%s must not be null", name)));
-	return PG_GETARG_TEXT_PP(n);
+	return PG_GETARG_DATUM(n);
+}
+
+text *
+mlc_arg_text(FunctionCallInfo fcinfo, int n, const char *name)
+{
+	return DatumGetTextPP(mlc_arg_datum(fcinfo, n, name));
 }
 
 int64
@@ -59,6 +67,24 @@ mlc_arg_params(FunctionCallInfo fcinfo, int n, char ***params)
 	return count;
 }
 
+List *
+mlc_arg_texts(FunctionCallInfo fcinfo, int n, const char *what)
+{
+	List	   *texts = NIL;
+	char	  **elements = NULL;
+	int			count = mlc_arg_params(fcinfo, n, &elements);
+
+	for (int i = 0; i < count; i++)
+	{
+		if (elements[i] == NULL)
+			ereport(ERROR,
+					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+					 errmsg("%s must not contain nulls", what)));
+		texts = lappend(texts, elements[i]);
+	}
+	return texts;
+}
+
 MlcBound *
 mlc_arg_bound(FunctionCallInfo fcinfo, int age, int version, MlcBound *bound)
 {
@@ -88,4 +114,14 @@ mlc_arg_bound(FunctionCallInfo fcinfo, int age, int version, MlcBound *bound)
 	}
 	mlc_publisher_bind(bound, position);
 	return bound->has_age || bound->has_version ? bound : NULL;
+}
+
+TupleDesc
+mlc_result_row(FunctionCallInfo fcinfo)
+{
+	TupleDesc	row;
+
+	if (get_call_result_type(fcinfo, NULL, &row) != TYPEFUNC_COMPOSITE)
+		elog(ERROR, "return type must be a row type");
+	return BlessTupleDesc(row);
 }

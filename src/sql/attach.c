@@ -9,6 +9,7 @@
 
 #include "audit/health/eviction.h"
 #include "audit/health/takeover.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/interval.h"
 #include "catalog/pg_type.h"
@@ -23,6 +24,7 @@
 #include "parser/parse_func.h"
 #include "rule/ended.h"
 #include "rule/rule.h"
+#include "sql/arguments.h"
 #include "sql/attach.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -47,13 +49,7 @@ text_arg(FunctionCallInfo fcinfo, int n)
 char *
 mlc_arg_required(FunctionCallInfo fcinfo, int n, const char *name)
 {
-	char	   *value = text_arg(fcinfo, n);
-
-	if (value == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
-				 errmsg("%s must not be null", name)));
-	return value;
+	return text_to_cstring(mlc_arg_text(fcinfo, n, name));
 }
 
 int
@@ -101,25 +97,10 @@ mlc_arg_ttl(FunctionCallInfo fcinfo, int n, const char *name)
 Oid
 mlc_arg_relation(FunctionCallInfo fcinfo)
 {
-	if (PG_ARGISNULL(0))
-		ereport(ERROR,
-				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
-				 errmsg("relation must not be null")));
-	if (get_rel_name(PG_GETARG_OID(0)) == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_TABLE),
-				 errmsg("relation with OID %u does not exist", PG_GETARG_OID(0))));
-	return PG_GETARG_OID(0);
-}
+	Oid			relid = DatumGetObjectId(mlc_arg_datum(fcinfo, 0, "relation"));
 
-static TupleDesc
-result_row(FunctionCallInfo fcinfo)
-{
-	TupleDesc	row;
-
-	if (get_call_result_type(fcinfo, NULL, &row) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
-	return BlessTupleDesc(row);
+	mlc_catalog_require_relation(relid);
+	return relid;
 }
 
 /* Whoever has been denied the first form of attach() is denied the second, too. */
@@ -173,7 +154,7 @@ mlc_attach(PG_FUNCTION_ARGS)
 	attach.nservers = mlc_arg_names(fcinfo, 12, "servers", &attach.servers);
 	mlc_eviction_survey();
 	doubts = mlc_takeover_sample(&attach, NULL);
-	rule = mlc_attach_rule(&attach, result_row(fcinfo));
+	rule = mlc_attach_rule(&attach, mlc_result_row(fcinfo));
 	mlc_ended_replaced(attach.relid, attach.key ? attach.key : attach.tag);
 	mlc_takeover_check(&attach, doubts);
 	mlc_eviction_warn(&attach);
@@ -225,7 +206,7 @@ mlc_arg_changes(FunctionCallInfo fcinfo, int n, MlcAttach *attach, bool *has_rea
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 					 errmsg("\"%s\" cannot be reset", names[i]),
-					 errhint("These can: ttl, negative_ttl, stale, capture, %s.",
+					 errhint("The options that can be reset are ttl, negative_ttl, stale, capture, %s.",
 							 has_reads ? "reads" : "columns, loader, filter")));
 	}
 	attach->ttl = PG_ARGISNULL(n) ? attach->ttl : mlc_arg_ttl(fcinfo, n, "ttl");
@@ -256,7 +237,7 @@ alter_rule(PG_FUNCTION_ARGS)
 {
 	MlcAttach	attach = altered_rule(fcinfo, true);
 
-	return mlc_attach_rule(&attach, result_row(fcinfo));
+	return mlc_attach_rule(&attach, mlc_result_row(fcinfo));
 }
 
 /* mlcache.alter_rule(relation, key, tag, columns, loader, filter, and the changes) */
@@ -290,7 +271,7 @@ mlc_detach(PG_FUNCTION_ARGS)
 	if (key && tag)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a rule has a key or a tag, not both")));
+				 errmsg("cannot specify both a key and a tag")));
 	removed = mlc_attach_remove(relid, key, tag);
 	if (removed == 0)
 		ereport(ERROR,

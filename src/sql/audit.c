@@ -75,7 +75,7 @@ check_rights(Oid relid, bool repair)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied to audit table \"%s\"",
 						get_rel_name(relid)),
-				 errdetail("An audit shows keys: only the owner of the table and the role mlcache_admin may see them."),
+				 errdetail("An audit shows the table's keys, so only the table's owner and members of mlcache_admin may run it."),
 				 errhint("GRANT mlcache_admin TO %s;",
 						 quote_identifier(GetUserNameFromId(GetUserId(), false)))));
 }
@@ -113,7 +113,7 @@ check_transaction(Oid relid, List *rules, bool has_results)
 		ereport(ERROR,
 				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
 				 errmsg("an audit is not possible on a standby"),
-				 errdetail("What has been applied is known on the primary only."),
+				 errdetail("Only the primary knows which changes have reached Redis."),
 				 errhint("Call the function on the primary.")));
 	mlc_segment_require();
 
@@ -128,7 +128,7 @@ check_transaction(Oid relid, List *rules, bool has_results)
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
 				 errmsg("an audit is not possible in a transaction that has written"),
-				 errdetail("Its own changes have not reached any cache."),
+				 errdetail("The transaction's own changes have not reached any cache, so correct values would look stale."),
 				 errhint("COMMIT;")));
 }
 
@@ -180,9 +180,9 @@ remove_now(const MlcFinding *finding)
 	if (reply == NULL || reply->type == MLC_REPLY_ERROR)
 		ereport(WARNING,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("server \"%s\" may serve the wrong value of \"%.*s\" as stale", finding->server,
-						(int) finding->keylen, finding->key),
-				 errdetail("%s", reply ? reply->str : mlc_link_error(finding->link))));
+				 errmsg("could not remove key \"%.*s\" from server \"%s\"",
+						(int) finding->keylen, finding->key, finding->server),
+				 errdetail("Readers that accept stale values may still get it. The error was: %s", reply ? reply->str : mlc_link_error(finding->link))));
 }
 
 /* One row of the result; the repair takes effect when the transaction commits. */
@@ -303,7 +303,7 @@ say_counts(Report *report)
 					describe_counts(audit))));
 	if (report->doubtful > 0)
 		ereport(NOTICE,
-				(errmsg(INT64_FORMAT " cached values differ from documents that can change although no row does", report->doubtful),
+				(errmsg(INT64_FORMAT " cached documents differ from what their queries return now, but may be correct", report->doubtful),
 				 errdetail("Their queries read the clock or call a volatile function, so they may differ until their ttl ends."),
 				 report->repair ? 0 : errhint("An audit with repair => true removes them.")));
 	if (audit->unsettled > 0)
@@ -311,7 +311,7 @@ say_counts(Report *report)
 				(errcode(ERRCODE_WARNING),
 				 errmsg(INT64_FORMAT " keys differ and could not be judged",
 						audit->unsettled),
-				 errdetail("The relay had not applied what their rows show within %d ms, or a loader gives something else each time.",
+				 errdetail("Either the latest changes of their rows did not reach Redis within %d ms, or a loader returns a different value each time.",
 						   audit->timeout),
 				 errhint("See mlcache.stat_servers, then call the function again.")));
 }
@@ -385,7 +385,7 @@ mlc_sql_audit(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("table \"%s\" has no cache rules", get_rel_name(relid)),
-				 errhint("Attach one, or name the table that it is attached to; see mlcache.rules.")));
+				 errhint("The view mlcache.rules lists the tables that can be audited.")));
 	report.table = get_rel_name(relid);
 	context.callback = tell_findings;
 	context.arg = &report;
@@ -413,11 +413,11 @@ mlc_sql_audit(PG_FUNCTION_ARGS)
 	say_counts(&report);
 	if (has_results)
 		ereport(NOTICE,
-				(errmsg("of the latest entries of the result cache, " INT64_FORMAT " were run again and " INT64_FORMAT " could not be",
+				(errmsg("recent results of the result cache: " INT64_FORMAT " were checked by running their query, and " INT64_FORMAT " could not be checked",
 						of_statements, statements_skipped)));
 	if (watched)
 		ereport(NOTICE,
-				(errmsg("of the latest entries of mlcache.query(), " INT64_FORMAT " were run again and " INT64_FORMAT " could not be",
+				(errmsg("recent results of mlcache.query(): " INT64_FORMAT " were checked by running their query, and " INT64_FORMAT " could not be checked",
 						audit.compared - of_rules, skipped)));
 	return (Datum) 0;
 }

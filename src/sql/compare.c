@@ -36,6 +36,7 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/snapmgr.h"
 
 #define COMPARE_COLUMNS 6
 #define COMPARE_ARGUMENTS 5
@@ -77,7 +78,7 @@ check_readable(Oid relid)
 		ereport(ERROR,
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 				 errmsg("cannot compare values with \"%s\"", get_rel_name(relid)),
-				 errdetail("It must be a table from which no other inherits, a partitioned table or a foreign table.")));
+				 errdetail("Only a table without inheritance children, a partitioned table or a foreign table can be compared.")));
 }
 
 static void
@@ -166,7 +167,7 @@ say_totals(const CompareCall *call)
 			(errmsg("%s", message),
 			 detail ? errdetail("%s", detail) : 0,
 			 total == 0 && call->server && call->walk.audit->sample == 1 ?
-			 errhint("A template has the prefix that keys have in Redis, and columns in braces: 'shop:product:{id}'.") : 0));
+			 errhint("No key matches the template. Write the whole key as Redis has it, with its prefix and with column names in braces, as in 'shop:product:{id}'.") : 0));
 }
 
 Datum
@@ -199,8 +200,8 @@ use_primary(CompareCall *call)
 	if (call->primary == NULL && has_foreign_part(call->walk.rule->relid))
 		ereport(WARNING,
 				(errmsg("foreign rows may be older than the cached values"),
-				 errdetail("Their wrapper may keep one snapshot for the whole call."),
-				 errhint("Name a foreign table of postgres_fdw itself, whose user mapping has a password.")));
+				 errdetail("The foreign data wrapper may read all rows from one old snapshot, so a correct value can be reported as stale."),
+				 errhint("Pass a foreign table of postgres_fdw directly, not its partitioned parent, and give its user mapping a password.")));
 }
 
 /* A value that is newer than a standby's row would count as stale, and an old one as fresh. */
@@ -218,7 +219,7 @@ await_replay(CompareCall *call)
 	if (!catch_up(call))
 		ereport(call->is_sidecar ? ERROR : WARNING,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the standby is far behind, or has lost its primary"),
+				 errmsg("cannot compare reliably, because the standby is far behind or has lost its primary"),
 				 errhint("Try again later, or connect to the primary.")));
 }
 
@@ -291,9 +292,9 @@ mlc_sql_compare(PG_FUNCTION_ARGS)
 	if (!(audit.sample >= 0 && audit.sample <= 1))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("sample must be between 0 and 1")));
 	if (given && !JB_ROOT_IS_OBJECT(given))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("copies must be an object of keys and values")));
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("argument \"copies\" must be a JSON object that maps keys to their cached values")));
 	if (given && attach.nservers > 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("copies and servers cannot be given together")));
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("arguments \"copies\" and \"servers\" cannot be given together")));
 	if (RecoveryInProgress())
 		ereport(WARNING,
 				(errmsg("the rows of a standby may be older than the cached values"),
@@ -305,6 +306,14 @@ mlc_sql_compare(PG_FUNCTION_ARGS)
 	 */
 	relation_close(relation_open(attach.relid, AccessShareLock), NoLock);
 	check_readable(attach.relid);
+
+	/*
+	 * A table that was rewritten while we waited for its lock looks empty to
+	 * the statement's snapshot.  So take a new one, with all partitions
+	 * locked.
+	 */
+	(void) find_all_inheritors(attach.relid, AccessShareLock, NULL);
+	PushActiveSnapshot(GetTransactionSnapshot());
 	rule = call.walk.rule = mlc_check_key(&attach);
 	links = given ? lappend(NIL, NULL) : links_to(&attach, rule);
 	call.comparison.rows = mlc_rows_open_as_caller(rule);
@@ -322,6 +331,7 @@ mlc_sql_compare(PG_FUNCTION_ARGS)
 	foreach_ptr(MlcLink, link, links)
 		compare_on(&call, link);
 	mlc_rows_close(call.comparison.rows);
+	PopActiveSnapshot();
 	say_totals(&call);
 	return (Datum) 0;
 }

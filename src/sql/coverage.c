@@ -82,6 +82,8 @@ put_server(ReturnSetInfo *rsinfo, Oid serverid, int timeout)
 		error->elevel = WARNING;
 		ThrowErrorData(error);
 	}
+	if (covered.is_biased)
+		mlc_keyspace_tell_of_bias(serverid);
 	if (covered.rows != NIL && !mlc_keyspace_shows_names(serverid))
 		ereport(NOTICE,
 				(errmsg("the names of the keys on server \"%s\" are not shown", GetForeignServer(serverid)->servername),

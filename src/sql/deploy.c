@@ -23,6 +23,7 @@
 #include "ddl/deploy_plan.h"
 #include "ddl/file_text.h"
 #include "ddl/locks.h"
+#include "ddl/ready.h"
 #include "ddl/renamed.h"
 #include "funcapi.h"
 #include "miscadmin.h"
@@ -68,7 +69,7 @@ call(const char *function, const char *arguments)
 static bool
 is_argument_of(MlcDeployChange change, MlcEntryField field)
 {
-	if (field == MLC_ENTRY_SEARCH_PATH)
+	if (field == MLC_ENTRY_SEARCH_PATH || field == MLC_ENTRY_CONFIRMED)
 		return false;
 	if (change == MLC_DEPLOY_DETACH)
 		return field == MLC_ENTRY_RELATION || field == MLC_ENTRY_KEY || field == MLC_ENTRY_TAG;
@@ -120,9 +121,16 @@ set_servers(const MlcDeployStep *step)
 static void
 alter(const MlcDeployStep *step, bool is_query)
 {
-	if (bms_is_member(MLC_ENTRY_SERVERS, step->differing))
+	Bitmapset  *options = bms_copy(step->differing);
+
+	/* The word confirms the rule only on the servers that the entry names. */
+	if (bms_is_member(MLC_ENTRY_SERVERS, options))
 		set_servers(step);
-	if (!bms_equal(step->differing, bms_make_singleton(MLC_ENTRY_SERVERS)))
+	if (bms_is_member(MLC_ENTRY_CONFIRMED, options))
+		call("confirm", quote_literal_cstr(mlc_rule_file_name(step->entry)));
+	options = bms_del_member(options, MLC_ENTRY_CONFIRMED);
+	options = bms_del_member(options, MLC_ENTRY_SERVERS);
+	if (!bms_is_empty(options))
 		call(is_query ? "alter_query" : "alter_rule",
 			 psprintf("%s, reset => '{ttl,negative_ttl,stale,capture,%s}'", arguments_of(step),
 					  is_query ? "reads" : "columns,loader,filter"));
@@ -158,6 +166,18 @@ take_step(void *arg)
 		alter(step, is_query);
 	if (step->has_former_names)
 		forget_former_names(step);
+}
+
+/* attach() and its kin warn of another database's keys themselves. */
+static void
+warn_in_test_database(List *steps)
+{
+	foreach_ptr(MlcDeployStep, step, steps)
+	{
+		if (step->change == MLC_DEPLOY_ATTACH && step->entry->values[MLC_ENTRY_KEY])
+			return;
+	}
+	mlc_ready_warn_test_database();
 }
 
 /* The turn is a lock on a part of apply_rules(), which no statement can take. */
@@ -202,10 +222,11 @@ apply_in_turn(Deploy *deploy)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("apply_rules() needs READ COMMITTED"),
-				 errdetail("The transaction's snapshot may lack the rules of another deploy."),
+				 errdetail("At a higher isolation level, the call could miss rules that a concurrent deploy has committed."),
 				 errhint("BEGIN ISOLATION LEVEL READ COMMITTED;")));
 	take_turn(&turn, false);
 	mlc_locks_run(plan_and_apply, deploy);
+	warn_in_test_database(deploy->steps);
 
 	/* A role without rules must not be able to hold up the others. */
 	if (deploy->steps == NIL)
@@ -412,6 +433,7 @@ mlc_sql_deploy_rules(PG_FUNCTION_ARGS)
 	deploy_steps(&deploy);
 	if (deploy.prune)
 		mlc_ended_prune();
+	warn_in_test_database(deploy.steps);
 	commit();
 	(void) LockRelease(&turn, ExclusiveLock, true);
 	SPI_finish();

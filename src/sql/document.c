@@ -9,6 +9,7 @@
 
 #include "audit/health/eviction.h"
 #include "audit/health/takeover.h"
+#include "base/catalog.h"
 #include "base/guc.h"
 #include "catalog/pg_type.h"
 #include "ddl/document.h"
@@ -19,7 +20,6 @@
 #include "sql/attach.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
-#include "utils/lsyscache.h"
 #include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_attach_query);
@@ -41,10 +41,7 @@ read_reads(FunctionCallInfo fcinfo, int position, MlcDeclaration *declaration)
 					  true, TYPALIGN_INT, &elements, NULL, &n);
 	for (int i = 0; i < n; i++)
 	{
-		if (get_rel_name(DatumGetObjectId(elements[i])) == NULL)
-			ereport(ERROR,
-					(errcode(ERRCODE_UNDEFINED_TABLE),
-					 errmsg("relation with OID %u does not exist", DatumGetObjectId(elements[i]))));
+		mlc_catalog_require_relation(DatumGetObjectId(elements[i]));
 		declaration->reads = lappend_oid(declaration->reads, DatumGetObjectId(elements[i]));
 	}
 }
@@ -101,7 +98,8 @@ tell_missing_indexes(const char *key)
 		char	  **row = lfirst(lc);
 
 		ereport(NOTICE,
-				(errmsg("the way back from %s lacks an index", row[0]),
+				(errmsg("looking up the keys of a changed row of %s needs an index", row[0]),
+				 errdetail("Without the index, this lookup (the way back) can delay invalidations."),
 				 errhint("%s", row[1])));
 	}
 }

@@ -76,7 +76,7 @@ need_ms(FunctionCallInfo fcinfo, int n, const char *what, int64 min)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("%s is out of range", what),
-				 errdetail("It must be from %lld ms to one day.",
+				 errdetail("The value must be from %lld ms to one day.",
 						   (long long) min)));
 	return ms;
 }
@@ -214,8 +214,8 @@ require_read_committed(void)
 	if (IsolationUsesXactSnapshot())
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("this lock needs READ COMMITTED"),
-				 errdetail("The transaction's snapshot is older than the lock, and may lack the last holder's commit."),
+				 errmsg("mlcache.lock() and mlcache.get_locked() need READ COMMITTED"),
+				 errdetail("At a higher isolation level, the snapshot is taken before the lock is granted, so it may not show what the previous holder committed."),
 				 errhint("Call mlcache.lock_acquire() before BEGIN, and then mlcache.fence_check().")));
 }
 

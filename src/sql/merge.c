@@ -10,6 +10,7 @@
 #include "access/xact.h"
 #include "base/compat.h"
 #include "funcapi.h"
+#include "sql/arguments.h"
 #include "writeback/merge/flush.h"
 #include "writeback/merge/trigger.h"
 #include "writeback/merge/wait.h"
@@ -35,16 +36,6 @@ PG_FUNCTION_INFO_V1(mlc_sql_stamp_write);
 PG_FUNCTION_INFO_V1(mlc_sql_merge_stored);
 PG_FUNCTION_INFO_V1(mlc_stat_get_writers);
 
-static Datum
-required(FunctionCallInfo fcinfo, int n, const char *name)
-{
-	if (PG_ARGISNULL(n))
-		ereport(ERROR,
-				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
-				 errmsg("%s must not be null", name)));
-	return PG_GETARG_DATUM(n);
-}
-
 /* mlcache.merge(key, changes) */
 Datum
 mlc_sql_merge(PG_FUNCTION_ARGS)
@@ -54,7 +45,7 @@ mlc_sql_merge(PG_FUNCTION_ARGS)
 	PreventCommandIfReadOnly("mlcache.merge()");
 	mlc_segment_require();
 	mlc_outbox_warn();
-	mlc_write_merge(key, DatumGetJsonbP(required(fcinfo, 1, "changes")));
+	mlc_write_merge(key, DatumGetJsonbP(mlc_arg_datum(fcinfo, 1, "changes")));
 	PG_RETURN_VOID();
 }
 
@@ -62,7 +53,7 @@ mlc_sql_merge(PG_FUNCTION_ARGS)
 Datum
 mlc_sql_flush(PG_FUNCTION_ARGS)
 {
-	Datum		relation = required(fcinfo, 0, "relation");
+	Datum		relation = mlc_arg_datum(fcinfo, 0, "relation");
 	MlcMergeTable *table = mlc_merge_table_of_relation(DatumGetObjectId(relation));
 
 	PreventCommandIfReadOnly("mlcache.flush()");
@@ -78,7 +69,7 @@ mlc_sql_flush(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("could not flush all changes of table %s", mlc_merge_table_name(table)),
-				 errdetail("A Redis that may hold some is out of reach, a batch fails, or no flusher runs."),
+				 errdetail("Either a Redis that may hold changes is unreachable, or writing the changes fails, or the worker that writes them is not running."),
 				 errhint("SELECT * FROM mlcache.health();")));
 
 	/* The flusher has left the locked rows, and cannot see our own changes. */
@@ -90,7 +81,7 @@ static void
 retry(void *arg)
 {
 	FunctionCallInfo fcinfo = arg;
-	int64		id = DatumGetInt64(required(fcinfo, 0, "id"));
+	int64		id = DatumGetInt64(mlc_arg_datum(fcinfo, 0, "id"));
 
 	if (!mlc_patch_retry(id, !PG_ARGISNULL(1)))
 		mlc_write_retry(id, PG_ARGISNULL(1) ? NULL : PG_GETARG_JSONB_P(1));
@@ -108,7 +99,7 @@ static void
 undo(void *arg)
 {
 	FunctionCallInfo fcinfo = arg;
-	int64		id = DatumGetInt64(required(fcinfo, 0, "id"));
+	int64		id = DatumGetInt64(mlc_arg_datum(fcinfo, 0, "id"));
 
 	if (!mlc_patch_undo(id))
 		mlc_write_undo(id);

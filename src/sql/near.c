@@ -19,7 +19,6 @@
 #include "redis/calls_near.h"
 #include "rule/match.h"
 #include "session/link.h"
-#include "shm/grants.h"
 #include "utils/builtins.h"
 #include "utils/tuplestore.h"
 
@@ -57,7 +56,7 @@ put_lines_of_server(ReturnSetInfo *rsinfo, MlcLink *whole, const char *key)
 	{
 		ereport(WARNING,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("server \"%s\" does not tell who has the key", whole->label),
+				 errmsg("could not ask server \"%s\" who has copies of the key", whole->label),
 				 errdetail("%s", reply ? reply->str : mlc_link_error(link ? link : whole))));
 		put_line(rsinfo, "redis", "", whole->label, "");
 		return;

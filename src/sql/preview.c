@@ -72,12 +72,14 @@ put_server(ReturnSetInfo *rsinfo, MlcPreview preview, const ForeignServer *serve
 
 	sees_all &= !mlc_access_hides_rows(preview.rule, GetUserId());
 	mlc_preview_sample(&preview, server->serverid);
+	if (preview.is_biased)
+		mlc_keyspace_tell_of_bias(server->serverid);
 	if (sees_all && preview.matches == NIL)
 		mlc_preview_look_around(&preview, server->serverid);
 	if (!sees_all && (preview.matches == NIL || preview.without_row != NIL))
 		ereport(NOTICE,
 				(errmsg("keys without a row are not shown, since they may be secrets"),
-				 errhint("Ask as the owner of server \"%s\", or as a member of mlcache_admin from whom no policy hides rows.",
+				 errhint("To see them, call preview() as the owner of server \"%s\" or as a member of mlcache_admin. Row security must not hide rows from that role.",
 						 server->servername)));
 	values[n++] = DirectFunctionCall1(namein, CStringGetDatum(server->servername));
 	values[n++] = Int64GetDatum(list_length(preview.matches));

@@ -88,14 +88,11 @@ mlc_stat_get_queries(PG_FUNCTION_ARGS)
 Datum
 mlc_stat_get_read_sets(PG_FUNCTION_ARGS)
 {
-	TupleDesc	desc;
 	MlcDirectoryStat stat;
 	Datum		values[8];
 	bool		nulls[lengthof(values)] = {false};
 	int			n = 0;
 
-	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
 	mlc_segment_require();
 	mlc_directory_stat(&stat);
 	values[n++] = Int64GetDatum(stat.budget);
@@ -107,5 +104,5 @@ mlc_stat_get_read_sets(PG_FUNCTION_ARGS)
 	values[n++] = Int64GetDatum(stat.outcomes[MLC_REGISTER_FULL]);
 	values[n++] = Int64GetDatum(stat.evicted);
 	Assert(n == lengthof(values));
-	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), values, nulls)));
+	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(mlc_result_row(fcinfo), values, nulls)));
 }

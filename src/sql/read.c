@@ -168,7 +168,7 @@ prepare_row_call(FunctionCallInfo fcinfo)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("get_row() takes the values of the key one by one"),
-				 errdetail("There can be %d at most.", MLC_KEY_MAX_COLUMNS)));
+				 errdetail("Pass each value as an argument of its own, and at most %d of them.", MLC_KEY_MAX_COLUMNS)));
 	for (int i = 0; i < call->nkeys; i++)
 	{
 		Oid			output;
@@ -202,6 +202,14 @@ key_texts(FunctionCallInfo fcinfo, RowCall *call, char **texts)
 		mlc_disguise_unpin(nestlevel);
 }
 
+static bool
+loads_key(const MlcRule *rule, StringInfo key)
+{
+	const MlcRule *loading = mlc_match_key(key->data, key->len);
+
+	return loading != NULL && loading->id == rule->id;
+}
+
 static Datum
 row_from_table(FunctionCallInfo fcinfo, MlcRule *rule, StringInfo key)
 {
@@ -231,12 +239,12 @@ mlc_sql_get_row(PG_FUNCTION_ARGS)
 		call = prepare_row_call(fcinfo);
 	mlc_inval_catch_up();
 	rule = mlc_match_relation(call->relid, call->nkeys);
-	if (rule == NULL || !mlc_match_check(rule->id))
+	if (rule == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("no cache rule of table \"%s\" caches its rows by %d column(s)",
+				 errmsg("no cache rule of table \"%s\" caches whole rows under a key of %d column(s)",
 						get_rel_name(call->relid), call->nkeys),
-				 errdetail("Rules with a loader or a list of columns do not cache rows.")));
+				 errdetail("get_row() needs a rule that has one key column for each value passed, and has neither a loader nor a list of columns.")));
 	key_texts(fcinfo, call, texts);
 	initStringInfo(&key);
 	if (!mlc_load_render(rule, texts, &key, &isnull))
@@ -249,10 +257,13 @@ mlc_sql_get_row(PG_FUNCTION_ARGS)
 	}
 
 	/* An older rule may cache something else under the same key. */
-	if (!mlc_row_survives_json(call->relid) ||
-		mlc_match_key(key.data, key.len) != rule)
+	if (!mlc_row_survives_json(call->relid) || !loads_key(rule, &key))
 		return row_from_table(fcinfo, rule, &key);
 	value = mlc_get_one(key.data, key.len, NULL);
+
+	/* So may a rule that a deploy has attached during that read. */
+	if (!loads_key(rule, &key))
+		return row_from_table(fcinfo, rule, &key);
 	if (value == NULL)
 		PG_RETURN_NULL();
 
@@ -300,15 +311,12 @@ source_name(MlcSource source)
 Datum
 mlc_sql_last_read(PG_FUNCTION_ARGS)
 {
-	TupleDesc	desc;
 	MlcSource	source;
 	MlcVersion	lo;
 	char		version[MLC_VERSION_LEN + 1];
 	Datum		values[2] = {0};
 	bool		nulls[2];
 
-	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
 	mlc_read_last(&source, &lo);
 	nulls[0] = source_name(source) == NULL;
 	if (!nulls[0])
@@ -317,22 +325,18 @@ mlc_sql_last_read(PG_FUNCTION_ARGS)
 	mlc_version_print(lo, version);
 	if (!nulls[1])
 		values[1] = CStringGetTextDatum(version);
-	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc),
-													  values, nulls)));
+	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(mlc_result_row(fcinfo), values, nulls)));
 }
 
 /* mlcache.stat_get_l1() */
 Datum
 mlc_stat_get_l1(PG_FUNCTION_ARGS)
 {
-	TupleDesc	desc;
 	MlcL1Stat	stat;
 	Datum		values[11];
 	bool		nulls[11] = {false};
 	int			n = 0;
 
-	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
 	mlc_segment_require();
 	mlc_l1_stat(&stat);
 	values[n++] = Int64GetDatum(stat.budget);
@@ -346,6 +350,5 @@ mlc_stat_get_l1(PG_FUNCTION_ARGS)
 	values[n++] = Int64GetDatum(stat.refused);
 	values[n++] = Int64GetDatum(stat.evictions);
 	values[n++] = Int64GetDatum(stat.closed);
-	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc),
-													  values, nulls)));
+	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(mlc_result_row(fcinfo), values, nulls)));
 }

@@ -41,29 +41,6 @@ PG_FUNCTION_INFO_V1(mlc_sql_end_recording);
 
 /* ---- arguments ---- */
 
-/* The elements of a text[] as strings.  NULL counts as empty. */
-static List *
-text_list(FunctionCallInfo fcinfo, int n, const char *what)
-{
-	List	   *texts = NIL;
-	Datum	   *values;
-	bool	   *nulls;
-	int			count;
-
-	if (PG_ARGISNULL(n))
-		return NIL;
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(n), TEXTOID, -1, false, TYPALIGN_INT, &values, &nulls, &count);
-	for (int i = 0; i < count; i++)
-	{
-		if (nulls[i])
-			ereport(ERROR,
-					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
-					 errmsg("%s must not contain nulls", what)));
-		texts = lappend(texts, TextDatumGetCString(values[i]));
-	}
-	return texts;
-}
-
 /* Adds an element "name=value", or "name", to a scope. */
 static List *
 add_to_scope(List *scope, const char *element)
@@ -76,7 +53,7 @@ add_to_scope(List *scope, const char *element)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("invalid name \"%s\" in scope", name),
-				 errdetail("A scope names each setting once, and has the current role already."),
+				 errdetail("A scope may name each setting only once. The current role is always part of it."),
 				 errhint("Write it like '{app.tenant=7}'.")));
 
 	/* This raises for a setting whose value the role may not try to guess. */
@@ -169,7 +146,7 @@ Datum
 mlc_sql_begin_recording(PG_FUNCTION_ARGS)
 {
 	char	   *name = text_to_cstring(mlc_arg_text(fcinfo, 0, "name"));
-	List	   *elements = text_list(fcinfo, 1, "scope");
+	List	   *elements = mlc_arg_texts(fcinfo, 1, "scope");
 	char	   *role = GetUserNameFromId(GetUserId(), false);
 	bool		has_ttl = mlc_arg_call_ttl(fcinfo, 2) > 0;
 	MlcNamedLoad load = {.page = !PG_ARGISNULL(4) && PG_GETARG_BOOL(4)};
@@ -206,17 +183,14 @@ answer(FunctionCallInfo fcinfo, const char *key, bool page, const MlcReason *why
 {
 	Datum		values[] = {BoolGetDatum(why == NULL), 0, 0, 0};
 	bool		nulls[] = {false, why != NULL, why != NULL || !page, why == NULL};
-	TupleDesc	desc;
 
-	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
 	if (why)
 		values[3] = CStringGetTextDatum(why->message);
 	else
 		values[1] = CStringGetTextDatum(mlc_named_flushed_version());
 	if (!nulls[2])
 		values[2] = surrogate_keys(key);
-	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), values, nulls));
+	return HeapTupleGetDatum(heap_form_tuple(mlc_result_row(fcinfo), values, nulls));
 }
 
 /* mlcache.end_recording(key, used, applied, keep): fill, hi, surrogate_keys, reason. */
@@ -224,7 +198,7 @@ Datum
 mlc_sql_end_recording(PG_FUNCTION_ARGS)
 {
 	char	   *key = text_to_cstring(mlc_arg_text(fcinfo, 0, "key"));
-	List	   *used = text_list(fcinfo, 1, "used");
+	List	   *used = mlc_arg_texts(fcinfo, 1, "used");
 	char	   *version = PG_ARGISNULL(2) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(2));
 	MlcVersion	applied = {0};
 	uint8		bytes[MLC_READ_KEY_LEN];
@@ -241,7 +215,7 @@ mlc_sql_end_recording(PG_FUNCTION_ARGS)
 	if (used != NIL && !mlc_version_parse(version, strlen(version), &applied))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("used needs a version as applied"),
+				 errmsg("argument \"applied\" must be a version if \"used\" is given"),
 				 errhint("Pass what mlc_get has answered with the lease.")));
 	recording = find_recording(bytes);
 	if (recording == NULL)

@@ -19,7 +19,6 @@
 #include "queries/resultcache/invalidate/writes.h"
 #include "queries/resultcache/results/verify.h"
 #include "queries/resultcache/stats/shapes.h"
-#include "queries/resultcache/store/miss_reasons.h"
 #include "queries/shared/queries.h"
 #include "rule/spi.h"
 #include "rule/subscription.h"
@@ -65,7 +64,7 @@ mlc_sql_cache_results(PG_FUNCTION_ARGS)
 		if (mlc_l1_size == 0 || !pgstat_track_counts)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("the result cache needs track_counts, and an mlcache.l1_size above 0")));
+					 errmsg("cannot turn on the result cache while track_counts is off or mlcache.l1_size is 0")));
 		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.result_cache "
 									"VALUES (ARRAY(SELECT nspname FROM pg_namespace WHERE oid = ANY (%s)), %s)",
 									oids_argument(fcinfo, 1), oids_argument(fcinfo, 2)));

@@ -60,7 +60,7 @@ check_state(Oid relid, bool repair)
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
 				 errmsg("an audit is not possible in a transaction that has written"),
-				 errdetail("The audit would wait for its locks."),
+				 errdetail("The audit would wait for the locks that this transaction holds."),
 				 errhint("COMMIT;")));
 	if (table == NULL || !mlc_site_exists())
 		ereport(ERROR,

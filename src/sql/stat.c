@@ -18,7 +18,6 @@
 #include "base/patroni.h"
 #include "ddl/capacity.h"
 #include "ddl/ready.h"
-#include "delivery/decode/plugin.h"
 #include "delivery/decode/slot.h"
 #include "fmgr.h"
 #include "foreign/foreign.h"
@@ -42,6 +41,7 @@
 #include "redis/claim.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
+#include "redis/lineage.h"
 #include "redis/script.h"
 #include "redis/server.h"
 #include "rule/rule.h"
@@ -333,7 +333,7 @@ mlc_stat_get_operations(PG_FUNCTION_ARGS)
 		bool		nulls[8] = {false};
 		MlcTiming	timing;
 
-		(void) mlc_stats_read(relay, (MlcOperation) i, &timing);
+		mlc_stats_read(relay, (MlcOperation) i, &timing);
 		values[0] = CStringGetTextDatum(timing.name);
 		values[1] = Int64GetDatum(timing.count);
 		values[2] = Float8GetDatum(timing.p50 / 1e6);
@@ -510,12 +510,11 @@ check_node(ReturnSetInfo *rsinfo, MlcServer *server, MlcNode *node)
 	if (reply && reply->type == MLC_REPLY_ARRAY && reply->nelements == 2)
 	{
 		const char *policy = reply->elements[1]->str;
+		bool		is_unsafe = false;
+		char	   *detail = strncmp(policy, "allkeys-", 8) == 0 ?
+		mlc_health_describe_allkeys(policy, &is_unsafe) : psprintf("It is %s.", policy);
 
-		report(rsinfo, psprintf("maxmemory-policy of %s", server->name),
-			   strncmp(policy, "allkeys-", 8) != 0 || mlc_health_only_deletes(),
-			   psprintf("It is %s.%s", policy,
-						strncmp(policy, "allkeys-", 8) == 0 ?
-						" Redis may evict locks that are held, and the state key, which means a purge." : ""),
+		report(rsinfo, psprintf("maxmemory-policy of %s", server->name), !is_unsafe, detail,
 			   "redis-cli " MLC_HEALTH_POLICY_FIX);
 	}
 	mlc_conn_close(conn);
@@ -639,6 +638,9 @@ mlc_check_setup(PG_FUNCTION_ARGS)
 		   mlc_shared ? "The library was loaded when the server started." :
 		   "The library was not loaded when the server started.",
 		   mlc_patroni_preload_fix());
+	mlc_lineage_load();
+	if (mlc_lineage_is_for_tests())
+		report(rsinfo, "test database", true, MLC_HEALTH_FOR_TESTS " To remove the mark: " MLC_HEALTH_FOR_TESTS_FIX, NULL);
 	if (mlc_config_apply())
 		check_results(rsinfo);
 

@@ -7,12 +7,12 @@
  */
 #include "postgres.h"
 
+#include "base/catalog.h"
 #include "ddl/switch.h"
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "shm/segment.h"
 #include "utils/builtins.h"
-#include "utils/lsyscache.h"
 
 PG_FUNCTION_INFO_V1(mlc_disable);
 PG_FUNCTION_INFO_V1(mlc_enable);
@@ -29,10 +29,7 @@ call_switch(FunctionCallInfo fcinfo, const char *name, int (*action) (Oid, const
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("the relation must not be null"),
 				 errhint("For the whole database: SELECT %s;", name)));
-	if (get_rel_name(PG_GETARG_OID(0)) == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_TABLE),
-				 errmsg("relation with OID %u does not exist", PG_GETARG_OID(0))));
+	mlc_catalog_require_relation(PG_GETARG_OID(0));
 	PG_RETURN_INT32(action(PG_GETARG_OID(0),
 						   PG_ARGISNULL(1) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(1))));
 }

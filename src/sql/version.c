@@ -28,6 +28,7 @@
 #include "shm/delivery.h"
 #include "shm/durable.h"
 #include "shm/segment.h"
+#include "sql/arguments.h"
 #include "storage/ipc.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
@@ -137,7 +138,7 @@ require_relay(MlcRelayShared *relay)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("no relay runs in this database"),
-				 errdetail("A relay runs where tables are attached.")));
+				 errdetail("The relay, which delivers changes, runs only in a database with a cache rule or a watched table.")));
 }
 
 /* closings is the relay's count of them when the wait began. */
@@ -276,17 +277,13 @@ mlc_wait_applied(PG_FUNCTION_ARGS)
 Datum
 mlc_fault_lock(PG_FUNCTION_ARGS)
 {
-	TupleDesc	desc;
 	Datum		values[2];
 	bool		nulls[2] = {false, false};
 	uint32		key1,
 				key2;
 
-	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
 	mlc_fault_lock_key(text_to_cstring(PG_GETARG_TEXT_PP(0)), &key1, &key2);
 	values[0] = Int32GetDatum((int32) key1);
 	values[1] = Int32GetDatum((int32) key2);
-	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc),
-													  values, nulls)));
+	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(mlc_result_row(fcinfo), values, nulls)));
 }

@@ -13,8 +13,8 @@
 #include "miscadmin.h"
 #include "read/warm.h"
 #include "shm/segment.h"
+#include "sql/attach.h"
 #include "utils/builtins.h"
-#include "utils/lsyscache.h"
 #include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_hot_keys);
@@ -57,15 +57,7 @@ mlc_sql_warm(PG_FUNCTION_ARGS)
 	int64		limit = -1;
 
 	mlc_segment_require();
-	if (PG_ARGISNULL(0))
-		ereport(ERROR,
-				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
-				 errmsg("relation must not be null")));
-	relid = PG_GETARG_OID(0);
-	if (get_rel_name(relid) == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_TABLE),
-				 errmsg("relation with OID %u does not exist", relid)));
+	relid = mlc_arg_relation(fcinfo);
 	if (!PG_ARGISNULL(1))
 		filter = text_to_cstring(PG_GETARG_TEXT_PP(1));
 	if (!PG_ARGISNULL(2))

@@ -9,13 +9,11 @@
 #include "postgres.h"
 
 #include "base/compat.h"
-#include "catalog/pg_type.h"
 #include "commit/write.h"
 #include "fmgr.h"
 #include "queries/read/fetch.h"
 #include "shm/segment.h"
 #include "sql/arguments.h"
-#include "utils/array.h"
 #include "utils/builtins.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_fetch);
@@ -42,14 +40,9 @@ check_tag(const char *tag, uint32 len)
 static int
 tags_arg(FunctionCallInfo fcinfo, int n, const char ***tags, uint32 **lens)
 {
-	Datum	   *elems;
-	bool	   *nulls;
-	int			count;
+	List	   *texts = mlc_arg_texts(fcinfo, n, "tags");
+	int			count = list_length(texts);
 
-	if (PG_ARGISNULL(n))
-		return 0;
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(n), TEXTOID, -1, false,
-					  TYPALIGN_INT, &elems, &nulls, &count);
 	if (count > TAGS_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
@@ -58,15 +51,8 @@ tags_arg(FunctionCallInfo fcinfo, int n, const char ***tags, uint32 **lens)
 	*lens = palloc(sizeof(uint32) * Max(count, 1));
 	for (int i = 0; i < count; i++)
 	{
-		text	   *tag;
-
-		if (nulls[i])
-			ereport(ERROR,
-					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
-					 errmsg("tags must not contain nulls")));
-		tag = DatumGetTextPP(elems[i]);
-		(*tags)[i] = VARDATA_ANY(tag);
-		(*lens)[i] = VARSIZE_ANY_EXHDR(tag);
+		(*tags)[i] = list_nth(texts, i);
+		(*lens)[i] = strlen((*tags)[i]);
 		check_tag((*tags)[i], (*lens)[i]);
 	}
 	return count;

@@ -101,22 +101,24 @@ class MlcacheLocal {
     const now = performance.now();
     const { history, last, added } = await this.look();
     if (history === null) throw new Error('flushed, and the relay has not come yet');
-    Object.assign(this, { history, last, told: added });
+    Object.assign(this, { history, last, told: added, end: { last, added } });
     this.extend(now);
   }
 
   async turn() {
     const before = this.told;
     const asked = performance.now(); // an answer may be long on its way
-    const pages = await this.link('XREAD', 'COUNT', PAGE, 'BLOCK', Math.floor(this.silence / 4),
-      'STREAMS', STREAM, this.last);
+    const block = this.end.added > before ? [] : ['BLOCK', Math.floor(this.silence / 4)]; // not if events are due
+    const pages = await this.link('XREAD', 'COUNT', PAGE, ...block, 'STREAMS', STREAM, this.last);
     const events = pages ? pages[0][1] : [];
     for (const [id, fields] of events) {
       this.tell(toObject(fields));
       this.last = id.toString();
     }
     this.told += events.length;
-    const { history, trimmed } = await this.look();
+    if (events.length < PAGE && this.lacksEvents(events, before)) throw new Error('events were deleted');
+    const { history, trimmed, ...end } = await this.look();
+    this.end = end;
     if (this.hasMissed(before, history, trimmed)) throw new Error('events were missed');
     if (events.length < PAGE) this.extend(asked); // else there is more to be read first
   }
@@ -144,6 +146,12 @@ class MlcacheLocal {
   // A Redis that has lost its memory, or another one, begins a new history.
   hasMissed(before, history, trimmed) {
     return history !== this.history || trimmed > before;
+  }
+
+  // A consumer may delete events. If it has not, the count leads to the last known one.
+  lacksEvents(events, before) {
+    const due = this.end.added - before;
+    return due > 0 && events[due - 1]?.[0].toString() !== this.end.last;
   }
 
   tell({ key, tag }) {

@@ -104,6 +104,7 @@ class MlcacheLocal:
             self._empty()
         now = time.monotonic()
         self.history, self.last, self.told, _ = self._look()
+        self.end = self.last, self.told
         if self.history is None:
             raise Missed                # flushed, and the relay has not come yet
         self._extend(now)
@@ -111,13 +112,16 @@ class MlcacheLocal:
     def _turn(self):
         before = self.told
         asked = time.monotonic()        # an answer may be long on its way
-        pages = self.link.xread({STREAM: self.last}, count=PAGE, block=int(self.silence * 250))
+        block = None if self.end[1] > before else int(self.silence * 250)   # not if events are due
+        pages = self.link.xread({STREAM: self.last}, count=PAGE, block=block)
         events = pages[0][1] if pages else []
         for at, event in events:
             self._tell(event)
             self.last = at
         self.told += len(events)
-        history, _, _, trimmed = self._look()
+        if len(events) < PAGE and self._lacks_events(events, before):
+            raise Missed
+        history, *self.end, trimmed = self._look()
         if self._has_missed(before, history, trimmed):
             raise Missed
         if len(events) < PAGE:          # else there is more to be read first
@@ -140,6 +144,12 @@ class MlcacheLocal:
     def _has_missed(self, before, history, trimmed):
         """A Redis that has lost its memory, or another one, begins a new history."""
         return history != self.history or trimmed > before
+
+    def _lacks_events(self, events, before):
+        """A consumer may delete events.  If it has not, the count leads to the last known one."""
+        last, added = self.end
+        due = added - before
+        return due > 0 and (due > len(events) or events[due - 1][0] != last)
 
     def _tell(self, event):
         with self.lock:

@@ -80,7 +80,7 @@ const without = {
   NotEmptied: class extends Watched { empty() {} },
   TicketsKept: class extends Watched { empty() { this.lines.clear(); } },
   NeverSilent: class extends Watched { serves() { return this.servesUntil > 0; } },
-  NothingMissed: class extends Watched { hasMissed() { return false; } },
+  NothingMissed: class extends Watched { hasMissed() { return false; } lacksEvents() { return false; } },
   Deaf: class extends Watched { tell() {} },
   AnyAnswer: class extends Watched { extend() { super.extend(performance.now()); } },
 };

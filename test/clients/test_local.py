@@ -479,6 +479,16 @@ class Python(Rows, unittest.TestCase):
         self.proxy.thaw()
         self.comes("new")
 
+    def test_deleted(self):
+        """A consumer has deleted the events of a change, and older ones stay."""
+        self.long_silence()
+        (end, _), = self.r.xrevrange(STREAM, count=1)
+        self.update()
+        self.r.xdel(STREAM, *dict(self.r.xrange(STREAM, b"(" + end)))
+        self.assertEqual(self.get(), ("old", True))
+        self.proxy.thaw()
+        self.comes("new")
+
     def test_race(self):
         """Readers against a writer, the link cut again and again: what has been told
         is never taken back, and what the cache says at the end is the row."""
@@ -568,6 +578,9 @@ class NothingMissed(MlcacheLocal):
     def _has_missed(self, before, history, trimmed):
         return False
 
+    def _lacks_events(self, events, before):
+        return False
+
 
 class Deaf(MlcacheLocal):
     def _tell(self, event):
@@ -584,7 +597,8 @@ TAKEN_OUT = (
     (NoTicketByTag, "test_tag_told_between_answer_and_fill"),
     (NotEmptied, "test_cut"), (NotEmptied, "test_truncate"), (TicketsKept, "test_read_across_a_cut"),
     (NeverSilent, "test_silent"),
-    (NothingMissed, "test_trimmed"), (AnyAnswer, "test_late_answer"), (Deaf, "test_change"), (Deaf, "test_race"),
+    (NothingMissed, "test_trimmed"), (NothingMissed, "test_deleted"),
+    (AnyAnswer, "test_late_answer"), (Deaf, "test_change"), (Deaf, "test_race"),
 )
 
 

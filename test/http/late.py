@@ -1,8 +1,10 @@
-"""Pages are purged once nothing can make them from old data, and no CDN is emptied for that."""
+"""Pages are purged once nothing can make them from old data, and a known key empties no CDN."""
 import os
 import signal
 import unittest
 from contextlib import closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import psycopg2
 import redis
@@ -64,18 +66,14 @@ class Late(Cdn, unittest.TestCase):
             self.account.calls.clear()
         self.assert_comes("maker:1")
 
-    def test_after_an_older_transaction_that_the_slot_has_not_waited_for(self) -> None:
+    def test_after_an_older_transaction(self) -> None:
         self.prepare("SELECT mlcache.attach('maker', 'maker:{id}', action => 'delete')",
-                     delete_delays="10min", delete_max_lag="10min", slot_max_dead_rows="0")
+                     delete_delays="10min", delete_max_lag="10min")
         with closing(psycopg2.connect("")) as reader:
             reader.cursor().execute("TABLE maker")
             applied(self.change(1))
             configure("mlcache.delete_delays", "'1ms'")
             self.assert_comes("maker:1", times=2)
-            changed = sql("SELECT pg_current_wal_insert_lsn()")
-            sql("CREATE TABLE passing (); DROP TABLE passing")
-            until("the slot to pass it", lambda: sql(
-                "SELECT bool_and(confirmed_flush_lsn > %s) FROM pg_replication_slots", changed))
             applied(change(1))
             self.account.calls.clear()
         self.assert_comes("maker:1")
@@ -126,8 +124,9 @@ class Late(Cdn, unittest.TestCase):
         self.assert_comes("maker:3")
         self.assertEqual(self.account.calls, [["maker:2"], ["maker:1"], ["maker:3"]])
 
-    def add_redis(self, url: str) -> None:
-        sql(f"CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url %s, {TIMEOUTS})", url)
+    def add_redis(self, url: str, options: str = "") -> None:
+        sql("CREATE SERVER second FOREIGN DATA WRAPPER mlcache "
+            f"OPTIONS (url %s, {TIMEOUTS}{options})", url)
         self.addCleanup(sql, "DROP SERVER second")
 
     def test_after_the_return_of_a_redis(self) -> None:
@@ -144,6 +143,30 @@ class Late(Cdn, unittest.TestCase):
         self.account.calls.clear()
         sql("SELECT mlcache.resume('second')")
         self.assert_comes("maker:1")
+
+    def test_all_after_a_copy_takes_the_address_of_a_redis(self) -> None:
+        address = Path(self.enterContext(TemporaryDirectory())) / "socket"
+        old, new = (os.environ[name].removeprefix("unix://")
+                    for name in ("MLC_OTHER_REDIS_URL", "MLC_REDIS_URL"))
+        address.symlink_to(old)
+        self.add_redis(f"unix://{address}?db=3", ", namespace 'copied'")
+        until("the second Redis", lambda: stat("state", "second") == "armed")
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}')")
+        for copied in "mlc:*", "maker:*":
+            applied(change(1), "second")
+            applied(change(1))
+            self.account.calls.clear()
+            with (redis.Redis(unix_socket_path=old, db=3) as source,
+                  redis.Redis(unix_socket_path=new, db=3) as copy):
+                source.set("maker:1", "old")
+                copy.flushdb()
+                for key in source.keys(copied):
+                    copy.restore(key, 0, source.dump(key))
+                address.unlink()
+                address.symlink_to(new)
+                source.client_kill_filter(_type="normal")
+            until(f"all pages after a copy of {copied}", lambda: EVERYTHING in self.purged())
+            old, new = new, old
 
     def test_beside_a_refused_redis(self) -> None:
         self.prepare("SELECT mlcache.attach('maker', 'maker:{id}')")

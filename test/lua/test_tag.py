@@ -73,6 +73,17 @@ class Tag(LibraryTest):
         self.assertEqual(self.set(version=100), [0, 1, 0])
         self.assertEqual(self.dump().keys(), {b"mlc:state:db"})
 
+    def test_set_from_before_a_purge(self):
+        self.fcall("mlc_begin", [], "db", "n1", "sys", V(100), V(130))
+        self.assertEqual(self.set(version=130), [0, 1, 0])
+        self.assertEqual(self.set(version=131), [1, 0, 0])
+
+    def test_disarming_forgets_the_purge(self):
+        self.fcall("mlc_begin", [], "db", "n1", "sys", V(100), V(130))
+        self.fcall("mlc_disarm", [], "db", "n1", "sys")
+        self.fcall("mlc_begin", [], "db", "n1", "sys", V(100))
+        self.assertEqual(self.set(version=120), [1, 0, 0])
+
     def test_set_under_a_mark(self):
         self.quarantine("o1")
         self.assertEqual(self.set(), [0, 0, 1])

@@ -200,6 +200,19 @@ class Compare(unittest.TestCase):
         self.assertEqual(whole_scans(), scans)
         self.assertNotIn("session9f", report + primary.log.read_text())
 
+    def test_small_table_needs_no_index(self):
+        primary.sql(
+            """CREATE TABLE page AS SELECT g AS id, g + 1000 AS code, g AS hits
+                FROM generate_series(1, 2000) g;
+            CREATE VIEW teaser AS TABLE page; GRANT SELECT ON page, teaser TO reader"""
+        )
+        store("page:{code}", "SELECT * FROM page WHERE id <= 200")
+        primary.sql("UPDATE page SET hits = 0 WHERE id = 7")
+        self.assertRegex(
+            compare("page page:{code}\nteaser page:{code}")[1],
+            r"(?s)199 fresh, 1 stale.*page:1007\n.*not compared: no index of public.teaser",
+        )
+
     def test_keys_do_not_count_as_used(self):
         if tuple(map(int, cache.info()["redis_version"].split(".")[:2])) < (7, 2):
             self.skipTest("this Redis has no CLIENT NO-TOUCH")

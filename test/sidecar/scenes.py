@@ -568,7 +568,7 @@ class Scenes(unittest.TestCase):
         table = "CREATE FOREIGN TABLE s.{} SERVER main {};".format
         for statement, words in (
             ("SELECT mlcache.attach('s.t', 'k:x:{id}')", "action => 'delete'"),
-            ("SELECT mlcache.attach('s.t', tag => 'a')", "no tag"),
+            ("SELECT mlcache.attach('s.t', tag => 'a')", 'cannot use "tag"'),
             (
                 (
                     "SELECT mlcache.attach_query('k:x:{id}', 'SELECT * FROM s.t WHERE id = {id}',"
@@ -577,9 +577,9 @@ class Scenes(unittest.TestCase):
                 "subscriber",
             ),
             ("SELECT mlcache.alter_rule('s.t', action => 'invalidate')", "subscriber"),
-            ("SELECT mlcache.alter_rule('s.t', filter => 'n > 0')", "no filter"),
-            (attach("t", "id", ", columns => '{n}'"), "no columns"),
-            (attach("t", "id", ", capture => 'trigger'"), "no trigger"),
+            ("SELECT mlcache.alter_rule('s.t', filter => 'n > 0')", 'cannot use "filter"'),
+            (attach("t", "id", ", columns => '{n}'"), 'cannot use "columns"'),
+            (attach("t", "id", ", capture => 'trigger'"), 'cannot use "trigger"'),
             (attach("t", "id", ", consistency => 'strong'"), "cannot be strong"),
             (
                 table("v (id int)", "OPTIONS (truncatable 'true')") + attach("v", "id", ""),

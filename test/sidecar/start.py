@@ -10,7 +10,8 @@ import unittest
 import urllib.parse
 
 from mlctest import LONG, PATIENCE, main, until
-from world import PASSWORD, WORK, Network, Pooler, Primary, Sidecar, cache, execute, fill
+from world import PASSWORD, WORK, Network, OddNetwork, Pooler, Primary, Sidecar
+from world import cache, execute, fill
 
 RULES = re.search(r"```text\n(# table.*?)```", pathlib.Path("sidecar.md").read_text("utf-8"), re.S)[
     1
@@ -311,6 +312,17 @@ class Start(unittest.TestCase):
 
         until(is_logged, "the finding")
         until(is_covered, "a covered family")
+
+    def test_made_up_process_id_and_refused_setting(self):
+        network = OddNetwork(primary)
+        url = f"postgres://cache@{network.host}:{network.port}/shop?sslmode=disable"
+        sidecar = self.start(network, "product p:{id}", MLCACHE_PRIMARY_URL=url).healthy()
+        self.assertIn('parameter "client_connection_check_interval"', primary.log.read_text())
+        with contextlib.closing(primary.connect()) as writer:
+            execute(writer, "BEGIN; UPDATE product SET price = price")
+            network.cut()
+            words = f"now for process {writer.get_backend_pid()}."
+            until(lambda: words in sidecar.complaint(), "the writer that the new slot waits for")
 
     def test_wrong_database_number_and_growing_pauses(self):
         network = Network(primary)

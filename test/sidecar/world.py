@@ -5,6 +5,7 @@ import contextlib
 import itertools
 import os
 import pathlib
+import re
 import signal
 import socket
 import subprocess
@@ -195,21 +196,25 @@ class Network:
         self.loop.run_until_complete(asyncio.start_server(self.join, sock=listener))
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
 
+    def alter(self, data):
+        return data
+
+    async def open_primary(self):
+        return await asyncio.open_connection(self.primary.host, self.primary.port)
+
     async def carry(self, source, sink):
         self.ends.add(sink)
         with contextlib.suppress(OSError):
             while data := await source.read(1 << 20):
                 await asyncio.sleep(self.delay)
-                sink.write(data)
+                sink.write(self.alter(data))
                 await sink.drain()
         self.ends.discard(sink)
         sink.close()
 
     async def join(self, from_client, to_client):
         with contextlib.suppress(OSError):
-            from_server, to_server = await asyncio.open_connection(
-                self.primary.host, self.primary.port
-            )
+            from_server, to_server = await self.open_primary()
             await asyncio.gather(
                 self.carry(from_client, to_server), self.carry(from_server, to_client)
             )
@@ -221,6 +226,20 @@ class Network:
                 end.transport.abort()
 
         asyncio.run_coroutine_threadsafe(abort(), self.loop).result()
+
+
+class OddNetwork(Network):
+    """It makes up process ids, as Neon's proxy does.  And it spoils the value of
+    client_connection_check_interval, so that the primary refuses it as on Windows."""
+
+    def alter(self, data):
+        data = re.sub(rb"(?s)(K\0\0\0\x0c).{4}", lambda key: key[1] + b"\x7f" * 4, data)
+        return data.replace(b"check_interval', '2s'", b"check_interval', '2?'")
+
+    async def open_primary(self):
+        return await asyncio.open_unix_connection(
+            f"{self.primary.dir}/.s.PGSQL.{self.primary.port}"
+        )
 
 
 class Pooler(Server):

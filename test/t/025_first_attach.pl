@@ -64,7 +64,7 @@ sub attach
 	my ($name, $sql) = @_;
 	my (undef, undef, $err) = $t->node->psql($name, $sql);
 
-	return join ' ', $err =~ /(ERROR: .*|rows are replicated.*|It is made after.*|It waits for.*)/g;
+	return join ' ', $err =~ /(ERROR: .*|rows will not be replicated.*|PostgreSQL can create the slot.*)/g;
 }
 
 # ---------- the rule comes after the slot ----------
@@ -104,8 +104,8 @@ for my $skip (0, 1)
 my $name = make('writes');
 
 is(attach($name, "BEGIN; CREATE TABLE x (); $attach; COMMIT"),
-	'rows are replicated from the moment the replication slot exists'
-	  . ' It is made after this transaction, since that has written already.',
+	'rows will not be replicated until the replication slot exists'
+	  . ' PostgreSQL can create the slot only after this transaction has ended, because it has already written.',
 	'a transaction that has written');
 is(is_replicated($name, 'w'), 1, 'it is attached all the same');
 
@@ -114,8 +114,8 @@ my $writer = $t->node->background_psql($name);
 $writer->query_safe('BEGIN');
 $writer->query_safe('CREATE TABLE x ()');
 is(attach($name, "SET mlctest.deadlines = 'attach-slot'; $attach"),
-	'rows are replicated from the moment the replication slot exists'
-	  . ' It waits for transactions that have begun before.',
+	'rows will not be replicated until the replication slot exists'
+	  . ' PostgreSQL can create the slot only after older transactions have ended.',
 	'somebody else writes, and does not end');
 
 # Without its deadline, one that did wait would never come back.

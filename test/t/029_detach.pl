@@ -1,9 +1,11 @@
 # A rule is detached, and nothing of it stays in Redis: not what a reader is
-# about to fill, nor what a relay that comes later knows nothing of.
+# about to fill, nor what a relay that comes later knows nothing of.  A read
+# whose rule a deploy replaces goes on with the new rule.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use MlcJob;
 use MlcTest;
 use Test::More;
 
@@ -77,6 +79,86 @@ for my $skip (0, 1)
 	is(keys_of('a:*'), $skip ? 'a:4' : '', $skip ? 'or it does, where it does not look' : 'and fills nothing');
 	$t->redis->command('DEL', 'a:4', 'mlc:{a:4}');
 }
+
+# ---------- a reader whose rule is replaced ----------
+
+my $gate = MlcJob->new($t);
+
+# Stops a new session's query at the point, commits the deploy, and returns the query's error or output.
+sub read_across
+{
+	my ($point, $query, $deploy) = @_;
+	my $reader = MlcJob->new($t);
+
+	$gate->run("SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('$point')");
+	$reader->run("SET mlcache.fault_points = '$point=wait'");
+	$reader->submit($query);
+	$t->wait_held($point);
+	$t->sql($deploy);
+	$gate->run('SELECT pg_advisory_unlock_all()');
+	my $answer = $reader->finish || $reader->output;
+
+	$reader->terminate;
+	return $answer;
+}
+
+# The tables old and new.  Only old has a row, and has the rule that the call attaches.
+sub begin_with
+{
+	my ($attach) = @_;
+
+	$t->sql(<<"SQL");
+SET client_min_messages = error;
+SELECT mlcache.detach_query(key) FROM mlcache.documents;
+DROP TABLE IF EXISTS old, new;
+CREATE TABLE old (id text PRIMARY KEY, place text DEFAULT 'old');
+CREATE TABLE new (id text PRIMARY KEY, place text DEFAULT 'new');
+INSERT INTO old VALUES ('a b');
+SELECT mlcache.$attach;
+SQL
+	$t->quiesce;
+	return;
+}
+
+my $key = q{'moved:a%20b'};
+my $plain = q{attach('old', 'moved:{id}')};
+my $loader = q{attach('old', 'moved:{id}', loader => 'SELECT place FROM old WHERE id = $1')};
+my $detach = q{SELECT mlcache.detach('old')};
+my $move = q{INSERT INTO new VALUES ('a b'); SELECT mlcache.attach('new', 'moved:{id}')};
+my $new_row = '{"id":"a b","place":"new"}';
+
+for my $case (
+	[ 'get', $loader, "mlcache.get($key)", $detach ],
+	[ 'mget', $loader, "value FROM mlcache.mget(ARRAY[$key])", $detach ],
+	[ 'get_locked', $loader, "mlcache.get_locked($key)", $detach ],
+	[ 'another spelling', $loader, "mlcache.get('moved:a b')", $detach ],
+	[ 'a filter', q{attach('old', 'moved:{id}', filter => 'place IS NOT NULL')}, "mlcache.get($key)", $detach ],
+	[ 'a row that has moved', $plain, "mlcache.get($key)", "$detach; DELETE FROM old" ],
+	[ 'a dropped column', $plain, "mlcache.get($key)", "$detach; ALTER TABLE old DROP id" ],
+	[ 'a query', q{attach_query('moved:{id}', 'SELECT place FROM old WHERE id = {id}')},
+		"mlcache.get($key)", q{SELECT mlcache.detach_query('moved:{id}')} ])
+{
+	my ($name, $attach, $read, $end) = @$case;
+
+	begin_with($attach);
+	is(read_across('get-snapshot', "SELECT $read", "BEGIN; $end; $move; COMMIT"), $new_row, "the new rule answers: $name");
+}
+
+begin_with($loader);
+like(read_across('get-snapshot', "SELECT mlcache.get($key)", $detach), qr/^no cache rule gives the key/, 'unless there is none');
+
+begin_with($plain);
+is(read_across('get-snapshot', "SELECT mlcache.get_row(NULL::old, 'a b')", "BEGIN; $detach; $move; COMMIT"),
+	'("a b",old)', 'get_row keeps to its table');
+
+begin_with($plain);
+$t->sql('CREATE ROLE clerk IN ROLE mlcache_reader; GRANT SELECT ON old TO clerk');
+like(
+	read_across('get-before-ask', "SET ROLE clerk; SELECT mlcache.get($key)",
+		"BEGIN; $detach; $move; COMMIT; SELECT mlctest.quiesce(); SELECT mlcache.get($key)"),
+	qr/^permission denied for cache rule/, "the new rule's entry needs the privileges on its table");
+$t->sql('DROP TABLE old, new');
+$gate->terminate;
 
 # ---------- the relay is away, and its slot lost ----------
 

@@ -122,7 +122,7 @@ $t->redis->command('FLUSHALL');
 $t->set_conf('mlcache.warm_on_start = on');
 my $position = $t->log_position;
 $node->start;
-$t->wait_log(qr/of \d+ keys that were hot, \d+ have been filled/, $position);
+$t->wait_log(qr/of \d+ keys that were hot before the restart, \d+ have been loaded/, $position);
 is($t->redis->command('EXISTS', 'h:7'), 1, 'what was hot is in Redis');
 is($t->sql("SELECT mlcache.get('h:7'); SELECT source FROM mlcache.last_read()"),
 	qq({"id":7,"v":7}\nL1), 'and in L1');

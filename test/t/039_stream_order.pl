@@ -24,7 +24,9 @@ for my $kind (qw(single cluster))
 	$redis->command('EVAL', "for i = 1, 5000 do redis.call('SET', KEYS[1] .. i, '') end", 1, '{mlc:events}');
 	$redis->command('CONFIG', 'SET', 'slowlog-max-len', 100_000, 'slowlog-log-slower-than', 0);
 	$redis->command('SLOWLOG', 'RESET');
-	$t->sql("SELECT mlcache.invalidate_pattern('a:*')");
+
+	# With its leading star, it needs no second pattern for the results of fetch().
+	$t->sql("SELECT mlcache.invalidate_pattern('*:a')");
 	$t->wait_applied;
 
 	my @commands = map { "@{ $_->[3] }" =~ /^(?:FCALL )?(mlc_purge|XADD) / }

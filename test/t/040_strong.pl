@@ -292,6 +292,37 @@ between_quarantine_and_commit('cancelled');
 	$t->quiesce;
 }
 
+# ---------- Redis has a mark, and misses its release ----------
+
+# Runs the code while a commit has marked the key, and is about to release it.
+sub while_marked
+{
+	my ($id, $code) = @_;
+	my $holder = $t->hold('strong-before-release');
+	my $session = writer('strong-before-release=wait', "UPDATE s SET n = n + 1 WHERE id = $id");
+
+	$t->wait_held('strong-before-release');
+	$code->();
+	$holder->quit;
+	return wait_done($session);
+}
+
+{
+	while_marked(29, sub { $t->redis->command('SAVE') });
+	$t->redis->kill9;
+	$t->redis->start;
+	unlink $t->redis->{dir} . '/dump.rdb' or die "unlink: $!";
+	$t->is_soon(sub { inside('s:29'); number($t->look_up('s:29')) }, in_row('s:29'),
+		'a mark that returns with a snapshot is swept, and its key is cached again');
+
+	$t->redis->command(qw(ACL SETUSER default -function|load));
+	while_marked(30, sub { $t->redis->command(qw(FUNCTION FLUSH)) });
+	$t->wait_state('down');
+	$t->redis->command(qw(ACL SETUSER default +function|load));
+	$t->wait_armed;
+	$t->is_soon(sub { inside('s:30'); number($t->look_up('s:30')) }, in_row('s:30'), '...and so is one that outlives the functions');
+}
+
 # ---------- a backend is killed ----------
 
 for my $point (qw(strong-before-quarantine strong-after-quarantine strong-before-release))

@@ -261,7 +261,7 @@ $standby->init_from_backup($node, 'base', has_streaming => 1);
 $standby->start;
 $node->wait_for_catchup($standby, 'replay');
 my ($status, $o, $error) = $standby->psql('postgres', "SELECT mlcache.lock_acquire('n')");
-like($error, qr/no locks during recovery/, 'a standby gives none');
+like($error, qr/cannot use mlcache locks during recovery/, 'a standby gives none');
 $standby->append_conf('postgresql.conf', "primary_conninfo = ''");
 $standby->restart;
 push @tokens, $t->sql("SELECT mlcache.lock_token() FROM generate_series(1, 100000) g ORDER BY 1 DESC LIMIT 1");

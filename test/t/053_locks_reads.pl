@@ -209,12 +209,15 @@ $t->wait_applied;
 is($t->sql(q{SELECT mlcache.get('count') FROM mlcache.lock_acquire_xact('count')}), 0, 'nor does disable()');
 $t->sql('SELECT mlcache.enable()');
 $t->quiesce;
+
+# The barrier ends with a commit of its own, for which a hasty holder would have no time.
+$t->sql("SELECT mlcache.wait_applied(mlcache.fill_version(), '$PATIENCE s')") eq 't' or die 'the relay is behind';
 $t->redis->command(qw(ACL SETUSER default -mget));
 is($session->ask(q{SELECT mlcache.exists('unset');}), 'f', 'a reader without a lock takes that for a miss');
 for my $mark (q{mlcache.lock_acquire_xact('count')}, q{mlcache.fence_check('count', mlcache.lock_token())},
 	q{set_config('mlcache_client.locked', 'on', true)})
 {
-	like($session->ask("BEGIN; $hasty; SELECT $mark; SELECT mlcache.$_; ROLLBACK;"), qr/Redis does not serve/, "$_ fails after $mark")
+	like($session->ask("BEGIN; $hasty; SELECT $mark; SELECT mlcache.$_; ROLLBACK;"), qr/under a lock while Redis is unavailable/, "$_ fails after $mark")
 	  for q{get('unset')}, q{exists('unset')}, q{mget('{unset}')};
 }
 $session->ask("SET mlcache.synchronous_apply_timeout = '$PATIENCE s'; SELECT mlcache.lock_acquire('count');");

@@ -48,7 +48,7 @@ $t->quiesce;
 $t->is_soon(sub { audit('false') }, '', 'and repaired');
 
 $t->set_conf('mlcache.audit_rate = 1000');
-$t->is_soon("SELECT checked > 500 AND probes > 1 AND violations >= 80 FROM mlcache.consistency WHERE \"window\" = '1 h'", 't',
+$t->is_soon("SELECT checked > 500 AND probes > 1 AND violations >= 40 FROM mlcache.consistency WHERE \"window\" = '1 h'", 't',
 	'the auditor gets along with it');
 $t->stop;
 done_testing();

@@ -127,7 +127,7 @@ my $relay = $t->running_relay;
 kill 'STOP', $relay;
 $t->sql("UPDATE p SET name = 'two'");
 expect('relay stopped: lag', 'lag begin redis');
-like($heard[0]{detail}, qr/Changes of \d+\.\d s ago are not applied/, '...and how much');
+like($heard[0]{detail}, qr/committed \d+\.\d s ago have not reached this server/, '...and how much');
 # The alert is judged after its sample is taken, so only the next one may be past the limit.
 $t->is_soon('SELECT max(lag_ms) > 1500 FROM mlcache.stat_history', 't', 'the history has it');
 kill 'CONT', $relay;

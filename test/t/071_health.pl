@@ -92,20 +92,45 @@ is(join(' ', %{ findings() }), '', 'nothing to say while all is well');
 
 # ---- what Redis says of itself ----
 $redis->command('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru');
+found('any key may be evicted: redis', 'info', qr/maxmemory-policy is allkeys-lru/, qr/^Keep the policy/);
+ok(!findings()->{'unsafe eviction policy: redis'}, 'a plain rule has nothing to lose by it');
+
+# The losses that health() names in a transaction that has run the statement.
+sub losses_after
+{
+	my ($statement) = @_;
+
+	return $t->sql("BEGIN; DO \$\$ BEGIN PERFORM mlcache.$statement; END \$\$;
+		SELECT split_part(detail, 'purge. ', 2) FROM mlcache.health() WHERE finding = 'unsafe eviction policy'; ROLLBACK");
+}
+is(losses_after("alter_rule('p', 'p:{id}', consistency => 'strong')"), "Commits under strong rules fail, unless the rule has on_unreachable => 'degrade'.", 'a strong rule has');
+like(losses_after("attach('p', tag => 'all')"), qr/^Redis stores no values with tags/, '...a rule by tag');
+is(losses_after("watch('p')"), '', '...but not a watched table');
+is(losses_after("invalidate_tag('#p')"), '', '...nor an invalidation, which stores nothing');
+like(losses_after("set('note', 'x')"), qr/none for mlcache.set/, 'set() has');
+like(losses_after("lock('note')"), qr/Locks can be evicted/, '...and a lock');
 follow(found('unsafe eviction policy: redis', 'critical', qr/maxmemory-policy is allkeys-lru/,
 	qr/CONFIG SET maxmemory-policy volatile-lru # only if your own keys expire/));
 gone('unsafe eviction policy: redis');
 
+# ---- the mark of a test database ----
+$t->sql('SELECT mlcache.for_tests()');
+is($t->sql("SELECT ok FROM mlcache.check_setup() WHERE item = 'test database' AND detail ~ 'for_tests'"), 't', 'check_setup() names the mark');
+follow(found('test database: postgres', 'info', qr/for_tests\(\) has marked/, qr/^DELETE FROM mlcache.lineage/));
+gone('test database: postgres');
+$t->quiesce;
+
+# ---- memory ----
 my $used = $redis->info('memory', 'used_memory');
 $redis->command('CONFIG', 'SET', 'maxmemory', int($used * 1.15));
-follow(found('Redis memory: redis', 'warning', qr/It uses \d+ \w+ of \d+ \w+ \(maxmemory\)/,
+follow(found('Redis memory: redis', 'warning', qr/Redis uses \d+ \w+ of \d+ \w+ \(maxmemory\)/,
 	qr/CONFIG SET maxmemory \d+ # if its machine has/));
 gone('Redis memory: redis');
 $redis->command('CONFIG', 'SET', 'maxmemory', 0);
 
 $redis->command('DEBUG', 'POPULATE', 40_000, 'filler', 2500);
 $redis->command('EVAL', q{for i = 0, 39999 do if i % 20 ~= 0 then redis.call('DEL', 'filler:' .. i) end end}, 0);
-my $scattered = found('Redis fragmentation: redis', 'warning', qr/It takes \d+ MB of memory for \d+ \w+ of data/,
+my $scattered = found('Redis fragmentation: redis', 'warning', qr/Redis takes \d+ MB of memory for \d+ \w+ of data/,
 	qr/CONFIG SET activedefrag yes$/);
 like((run_command([ 'sh', '-c', $scattered->[2] ]))[0], qr/^OK|cannot be enabled/, '...which not every build of Redis can do');
 $redis->command('EVAL', q{for i = 0, 39999, 20 do redis.call('DEL', 'filler:' .. i) end}, 0);
@@ -114,7 +139,7 @@ gone('Redis fragmentation: redis');
 
 # ---- delivery ----
 $t->sql("SELECT mlcache.pause('redis')");
-follow(found('server paused: redis', 'warning', qr/not delivered/, qr/^SELECT mlcache\.resume\('redis'\);$/));
+follow(found('server paused: redis', 'warning', qr/has stopped delivery/, qr/^SELECT mlcache\.resume\('redis'\);$/));
 gone('server paused: redis');
 $t->wait_armed;
 
@@ -124,7 +149,7 @@ $redis->kill9;
 $t->wait_state('down');
 $redis->start;
 $t->wait_held('relay-before-arm');
-found('server catching up: redis', 'info', qr/neither hits/, qr/stat_progress/);
+found('server catching up: redis', 'info', qr/reads go to the tables/, qr/stat_progress/);
 $gate->quit;
 set('');
 gone('server catching up: redis');
@@ -139,14 +164,14 @@ set('relay-turn=wait');
 $t->wait_held('relay-turn');
 $t->sql($emit);
 set('relay-turn=wait', "mlcache.slot_max_retained = '22MB'");
-follow(found("slot near its limit: $slot", 'critical', qr/It holds \d+ MB of WAL; past \d+ MB/,
+follow(found("slot near its limit: $slot", 'critical', qr/The slot holds \d+ MB of WAL\. Beyond \d+ MB/,
 	qr/^ALTER SYSTEM SET mlcache\.slot_max_retained = '\d+ MB'; SELECT pg_reload_conf\(\); -- if the disk/));
 gone("slot near its limit: $slot");
 $t->sql('ALTER SYSTEM RESET ALL');
 set('relay-turn=wait', "mlcache.slot_max_retained = '8MB'");
 $t->advice_ends('slot near its limit');
 set('relay-turn=wait', "max_slot_wal_keep_size = '1MB'");
-follow(found("slot near its limit: $slot", 'critical', qr/has lost WAL, or is about to/, qr/max_slot_wal_keep_size = '\d+ MB'/));
+follow(found("slot near its limit: $slot", 'critical', qr/has exceeded max_slot_wal_keep_size/, qr/max_slot_wal_keep_size = '\d+ MB'/));
 gone("slot near its limit: $slot");
 $t->sql('ALTER SYSTEM RESET ALL');
 set('');
@@ -157,7 +182,7 @@ $t->wait_state('down');
 set('', "mlcache.slot_max_retained = '22MB'");
 $t->sql($emit);
 found('server given up: redis', 'critical', qr/purged when it returns/, qr/PING$/);
-my $down = found('server down: redis', 'critical', qr/Readers read rows/, qr/PING$/);
+my $down = found('server down: redis', 'critical', qr/Reads in SQL go to the tables/, qr/PING$/);
 $redis->start;
 follow($down);
 set('');
@@ -170,7 +195,7 @@ my $holder = $t->node->background_psql('postgres');
 $holder->query_safe("SELECT mlcache.lock_acquire('account:1', ttl => '900 ms')");
 my $position = $t->log_position;
 $redis->command('FLUSHALL');
-found('locks lost: locks', 'warning', qr/lost them in Redis, and do not know it yet: 1\.$/, qr/^SELECT \* FROM mlcache\.locks WHERE lost;$/);
+found('locks lost: locks', 'warning', qr/^Redis has lost 1 lock\(s\) that sessions still hold/, qr/^SELECT \* FROM mlcache\.locks WHERE lost;$/);
 is($t->sql('SELECT count(*) FROM mlcache.locks WHERE lost'), '1', '...which shows it');
 $holder->quit;
 gone('locks lost: locks');
@@ -181,7 +206,7 @@ $t->wait_armed;
 $t->sql("SELECT mlcache.get('p:1')");
 $t->redis->command('SET', 'p:1', '{"id":1,"name":"wrong"}', 'KEEPTTL');
 is($t->sql("SELECT key, class FROM mlcache.audit('p')"), 'p:1|stale', 'a copy is wrong');
-follow(found('violations: copies', 'critical', qr/^Of \d+ cached copies compared within the last hour, wrong: 1\./,
+follow(found('violations: copies', 'critical', qr/^Audits have compared \d+ cached values within the last hour, and found 1 wrong\./,
 	qr/^SELECT a\.\* FROM .*audit\(r\.relation, repair => true\) a;$/));
 my $alert = qr/mlcache alert: \{"alert":"violations","state":"begin"/;
 $t->wait_for('the alert', sub { $t->count_log($alert) });
@@ -230,7 +255,7 @@ $t->sql('CREATE DATABASE alone');
 
 # more than L1 holds, again and again
 my $small = found('L1 too small: L1', 'warning',
-	qr/A line lives about [\d.]+ s: it holds \d+ lines, and evicts \d+ a second\. Values take \d+ % of it\./,
+	qr/after about [\d.]+ s\. The cache holds \d+ entries, and evicts \d+ a second\. Values take \d+ % of its memory\./,
 	qr/^ALTER SYSTEM SET mlcache\.l1_size = '4 MB';/, "SELECT count(mlcache.get('p:' || g)) FROM generate_series(1, 5000) g");
 gone('L1 too small: L1');
 
@@ -260,7 +285,7 @@ gone('L1 too small: L1');
 		$t->sql("SELECT count(*) > 12 FROM mlcache.stat_history WHERE at > '$now'") eq 't' });
 	is(findings()->{'clock jumped: clock'}, undefined(), 'a clock that is an hour ahead is none of our business');
 	$set->('3605');
-	found('clock jumped: clock', 'warning', qr/its clock moved by \+(?:4\.[5-9]|5\.[0-5]) s against this server's: leases and ttls ended early/,
+	found('clock jumped: clock', 'warning', qr/the clock of Redis moved by \+(?:4\.[5-9]|5\.[0-5]) s against PostgreSQL's, so entries, locks and leases expired early/,
 		qr/^timedatectl timesync-status$/);
 }
 

@@ -42,6 +42,7 @@ SQL
 		't', 'changes are applied');
 	$t->redis->command('SET', 'p:50', 'wrong', 'KEEPTTL');
 	is($t->sql("SELECT class FROM mlcache.audit('p')"), 'corrupt', 'a copy is wrong');
+	$t->sql("SELECT mlcache.lock('any')");
 	$t->redis->command('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru');
 	$t->wait_for('a history', sub { $t->sql('SELECT count(*) > 3 FROM mlcache.stat_history') eq 't' });
 

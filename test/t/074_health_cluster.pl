@@ -16,6 +16,8 @@ $t->set_conf("mlcache.fault_points = 'monitor-second=skip'");
 $t->sql(<<'SQL');
 CREATE TABLE p (id int PRIMARY KEY, name text);
 SELECT mlcache.attach('p', key => 'p:{id}');
+-- A rule by tag makes an allkeys policy unsafe.
+SELECT mlcache.attach('p', tag => 'all');
 SQL
 $t->wait_armed;
 $t->wait_for('looks', sub { $t->sql('SELECT count(*) > 10 FROM mlcache.stat_history') eq 't' });

@@ -15,6 +15,8 @@ my ($master) = $set->master;
 $t->sql(<<'SQL');
 CREATE TABLE p (id int PRIMARY KEY);
 SELECT mlcache.attach('p', key => 'p:{id}');
+-- A rule by tag makes an allkeys policy unsafe.
+SELECT mlcache.attach('p', tag => 'all');
 SQL
 $t->wait_armed;
 is($t->sql('SELECT count(*) FROM mlcache.health()'), '0', 'nothing to say while all is well');

@@ -171,8 +171,16 @@ my %outs = (
 	'resend-indexes' => sub {
 		$t->wait_listed;
 		$t->set_relay_fault($t->skipping('listing', 'resend-indexes'));
-		$cluster->move_slot($_, other_owner($_)) for map { $cluster->slot($_) } documents();
 	});
+
+# The relay resends only while its map is old, and it may read a new one before the next write.
+sub is_stale_after_move
+{
+	$cluster->move_slot($_, other_owner($_)) for map { $cluster->slot($_) } documents();
+	$load->let_write(2);
+	return $load->violations > 0;
+}
+
 for my $safeguard (MlcTest::LONG ? sort keys %outs : ())
 {
 	# The crash during a move may have left stray keys.  With those, each move purges all masters.
@@ -183,7 +191,7 @@ for my $safeguard (MlcTest::LONG ? sort keys %outs : ())
 	$t->wait_for('documents in Redis', sub { $t->sql('SELECT document(g) FROM generate_series(0, 3) g'); documents() >= 3 });
 	$outs{$safeguard}->();
 	$load->start(qw(reader writer));
-	$t->ok_soon(sub { $load->violations > 0 }, "without $safeguard it fails");
+	$t->ok_soon($safeguard eq 'resend-indexes' ? \&is_stale_after_move : sub { $load->violations > 0 }, "without $safeguard it fails");
 	$load->stop;
 }
 

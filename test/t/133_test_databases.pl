@@ -118,6 +118,9 @@ my @clones = map { "clone$_" } 1 .. (MlcTest::LONG ? 16 : 5);
 
 run('postgres', "CREATE DATABASE $_ TEMPLATE test") for @clones;
 exercise($_) for @clones;
+
+# A session that finds a free slot waits for its relay, so the clones must have taken the last one.
+$t->wait_for('all slots', sub { $t->sql("SELECT count(*) = current_setting('max_replication_slots')::int FROM pg_replication_slots") eq 't' });
 run('postgres', 'CREATE DATABASE late');
 run('late', tables() . $rules);
 exercise('late');

@@ -67,7 +67,7 @@ LUA
 	$t->exit_relay('relay-turn');
 	$finish->();
 	is($count->('list:*'), 2, '...and are removed by the next relay, but for newer and foreign ones');
-	cmp_ok($streamed->('invalidate_pattern') - $begun, '>=', 2, '...which tells the stream once more');
+	cmp_ok($streamed->('invalidate_pattern') - $begun, '>', 2, '...which tells the stream once more, beside the pattern for fetch()');
 
 	$hold->('the purge of a rule with tags', 'TRUNCATE film');
 	is($get->('cast:1', 'list:2'), '-|new', '...whose entries are void');

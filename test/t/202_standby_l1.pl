@@ -141,8 +141,29 @@ $t->redis->command(@$_) for ['MULTI'], [ 'SET', 'e:1', '{"n":"new"}' ],
   [qw(XADD mlc:events * op update key e:1)], [qw(XADD mlc:events MAXLEN 1 * op update key e:2)], ['EXEC'];
 ok($t->comes_true('L1 to be emptied', sub { n('e:1') eq 'new' }), 'or has a gap');
 
+# A consumer deletes the event, while an older one stays.
+for my $others (0, 1)
+{
+	in_l1('e:1');
+	$t->redis->command('EVAL', <<'LUA', 0, $others);
+local function add(key) return redis.call('XADD', 'mlc:events', '*', 'op', 'update', 'key', key) end
+redis.call('SET', 'e:1', '{"n":"deleted ' .. ARGV[1] .. '"}')
+redis.call('XDEL', 'mlc:events', add('e:1'))
+if ARGV[1] == '1' then add('e:2') end
+LUA
+	ok($t->comes_true('L1 to be emptied', sub { n('e:1') eq "deleted $others" }), "or lacks a deleted event before $others others");
+}
+
+in_l1($_) for 'e:1', 'a:1';
+$t->redis->command(qw(ACL SETUSER default -xinfo));
+ok($t->comes_true('a read from Redis', sub { n('e:1'); $s->ask('SELECT source FROM mlcache.last_read()') eq 'L2' }),
+	'it is not kept without the right to count events');
+ok(in_l1('a:1'), '...but a strong key is');
+$t->redis->command(qw(ACL SETUSER default +xinfo));
+ok(in_l1('e:1'), '...and both once the right is granted');
+
 $t->sql("SELECT mlcache.invalidate_pattern('e:*')");
-ok($t->comes_true('the row', sub { n('e:1') eq 1 }), 'or a pattern');
+ok($t->comes_true('the row', sub { n('e:1') eq 1 }), 'a pattern removes it');
 
 $t->redis->command(qw(CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 10000));
 $t->redis->command('MULTI');

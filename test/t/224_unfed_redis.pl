@@ -35,7 +35,7 @@ $t->redis->command('CONFIG', 'SET', 'requirepass', 'secret');
 $t->sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots; SELECT pg_create_physical_replication_slot('other')");
 $t->set_conf('');
 $t->wait_for('a finding', sub { finding() =~ /password/ });
-like(finding(), qr/^redis\|It may give old rows/, 'health() names a Redis that could not be disarmed');
+like(finding(), qr/^redis\|No relay delivers to this Redis/, 'health() names a Redis that could not be disarmed');
 $t->redis->command('CONFIG', 'SET', 'requirepass', '');
 is_disarmed('without a slot it is disarmed once it can be');
 ok($t->comes_true('the end of the finding', sub { finding() eq '' }), 'which ends the finding');

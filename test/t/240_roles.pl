@@ -121,7 +121,7 @@ $own->start;
 my $create = "CREATE SERVER own FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $own->url . "', $TIMEOUTS)";
 my $finding = "SELECT subject, advice FROM mlcache.health() WHERE finding = 'server not trusted'";
 $t->sql('GRANT USAGE ON FOREIGN DATA WRAPPER mlcache TO team; CREATE TABLE pay (id int PRIMARY KEY, n int)');
-like(said("SET ROLE team; $create"), qr/permission denied to say where/, 'a role that may not read a table makes no server');
+like(said("SET ROLE team; $create"), qr/permission denied to create or alter a server/, 'a role that may not read a table makes no server');
 $t->sql("CREATE ROLE readers ROLE team; GRANT SELECT ON film TO readers; SET ROLE team; $create");
 $t->wait_for('the server', sub { $t->sql("SELECT state FROM mlcache.stat_servers WHERE server = 'own'") eq 'armed' });
 $t->apply("INSERT INTO film VALUES (2, 'Desert')");

@@ -214,10 +214,10 @@ depends_on('readsets-once', 'an entry is newer than the last commit that is deco
 });
 $t->sql('DROP SERVER second');
 
-cache_bystander();
 cache(1001, 1200);
 $t->sql('UPDATE item SET v = v + 1 WHERE id BETWEEN 1001 AND 1200');
 $t->quiesce;
+cache_bystander();
 $t->exit_relay('relay-turn');
 $t->quiesce;
 is($t->sql("SELECT source(1, 'bystander')"), 'L2', 'a new relay does not purge for forgotten removals that Redis has had');

@@ -65,7 +65,7 @@ is(findings(), '', 'health() has nothing to say');
 
 sub warnings_of { return join ', ', ($t->node->psql('postgres', "SELECT mlcache.$_[0]"))[2] =~ /(?:WARNING|ERROR):  (.*)/g }
 
-my $not_strong = 'a subscription writes table "product", and commits on its publisher are not strong';
+my $not_strong = 'a strong rule cannot prevent stale reads of table "product"';
 
 is(warnings_of("alter_rule('product', consistency => 'strong')"), $not_strong, 'a rule that becomes strong gets a warning');
 is(findings(), 'strong rule under a subscription', 'and a finding');

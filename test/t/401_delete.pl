@@ -34,10 +34,10 @@ $t->apply("SELECT mlcache.invalidate_pattern('p*[ks}]')");
 is($t->present(@pages, 'pages'), 'page:a,page:/a:b%41,page:}{,pages', 'a pattern takes what a row could give');
 
 like($t->messages("SELECT mlcache.attach('page', 'x:{name}', action => 'delete', $_)"),
-	qr/action "delete" (takes no|cannot be strong)/, "refused: $_")
+	qr/action "delete" (cannot have the option|cannot be strong)/, "refused: $_")
   for "consistency => 'strong'", "ttl => '1 h'", "negative_ttl => '1 h'", "stale => '1 s'",
   "loader => 'SELECT 1'", q(merge => '{"n": "sum"}'::jsonb);
-like($t->messages("SELECT mlcache.attach('page', 'page:by:{n}')"), qr/not by both/, 'refused: a rule within its keys');
+like($t->messages("SELECT mlcache.attach('page', 'page:by:{n}')"), qr/both by the application and by mlcache/, 'refused: a rule within its keys');
 
 # ---------- documents ----------
 

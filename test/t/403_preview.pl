@@ -69,9 +69,9 @@ $redis->command('HSET', 'u:6', 'name', 'Ann Lee', 'active', 'True');
 $redis->command('HSET', 'u:7', 'active', '0');
 $redis->command('RPUSH', 'u:8', 'x');
 is($t->sql("SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlcache.audit('users')"),
-	'u:2 stale, u:7 stale, u:77 orphan, user_Bob orphan', 'the audit finds orphans and fields that differ');
+	'u:77 orphan, user_Bob orphan', 'the audit finds orphans, and has too few values to call one stale');
 like($t->messages("SELECT mlcache.audit('users')"),
-	qr/11 cached keys compared: 2 stale, 2 orphan, 7 not comparable/, '...and counts what it cannot read');
+	qr/WARNING: .* in: active, age.*11 cached keys compared: 2 orphan, 9 not comparable/s, '...but warns of the fields that differ');
 $t->apply("CREATE TABLE pass (token text PRIMARY KEY, who int); INSERT INTO pass VALUES ('sesame', 1);"
 	  . " SELECT mlcache.attach('pass', 'pass:{token}', action => 'delete');"
 	  . " CREATE TABLE part (id int PRIMARY KEY, sku int UNIQUE); INSERT INTO part VALUES (2, 7);"
@@ -79,24 +79,24 @@ $t->apply("CREATE TABLE pass (token text PRIMARY KEY, who int); INSERT INTO pass
 $t->quiesce;
 $redis->command('MSET', 'pass:sesame', '{"who": 2}', 'part:7', '{"id": 1}');
 $t->set_conf('mlcache.audit_rate = 1000');
-$t->wait_log(qr/cached copy "pass:\{token\}" on server "redis" is stale/);
+$t->wait_log(qr/cached copy "pass:\{token\}" on server "redis" is possibly stale/);
 $t->wait_log(qr/cached copy "part:7" on server "redis" is possibly stale/);
-$t->wait_log(qr/cached copy "u:2" on server "redis" is stale/);
+$t->wait_log(qr/cached copy "u:2" on server "redis" is possibly stale/);
 
 # Only a later round can find this, so the first has ended then.
 $redis->command('SET', 'u:1', '{"age": 29}');
-$t->wait_log(qr/cached copy "u:1" on server "redis" is stale/);
+$t->wait_log(qr/cached copy "u:1" on server "redis" is possibly stale/);
 $redis->command('SET', 'u:1', '{"name": "Ann Lee", "active": true, "age": 30}');
 $redis->command('HSET', 'u:6', 'age', 30);
 $redis->command('SET', 'u:4', '{"age": "thirty"}');
 $t->set_conf('mlcache.audit_rate = 0');
 unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/is orphan|pass:sesame/,
-	'...the auditor logs stale values, but no key without a row or with a text');
+	'...the auditor logs values that differ, but no key without a row or with a text');
 is($t->sql("SELECT count(*) FROM mlcache.health() WHERE severity = 'critical'"), 0, '...and none is critical');
 $t->apply("SELECT mlcache.audit('users', repair => true)");
-is($t->present(map { "u:$_" } 1 .. 8, 77), 'u:1,u:3,u:4,u:5,u:6,u:8', 'a repair takes only the findings');
+is($t->present(map { "u:$_" } 1 .. 8, 77), 'u:1,u:3,u:4,u:5,u:6,u:8', 'a repair takes only orphans and values that differ');
 
-like($t->messages('ALTER TABLE users ALTER id TYPE text'), qr/WARNING: .*now takes any text/, 'a wider type warns');
+like($t->messages('ALTER TABLE users ALTER id TYPE text'), qr/WARNING: .*now matches keys with any text/, 'a wider type warns');
 
 $t->sql('CREATE DOMAIN slow AS int CHECK (pg_sleep(20) IS NOT NULL); CREATE TABLE tardy (id slow)');
 $t->put('tardy:1');

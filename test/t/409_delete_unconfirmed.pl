@@ -49,31 +49,19 @@ sub lose_state
 	return $t->sql("INSERT INTO session VALUES ($id)");
 }
 
-sub warns_of_stale_keys
-{
-	return $t->sql("SELECT detail ~ 'may be stale.*invalidate_pattern' FROM mlcache.health() WHERE finding = 'rule not confirmed'");
-}
-
-is(warns_of_stale_keys(), 'f', 'first purges are not reported');
-my $before_loss = $t->log_position;
-
 $t->sql("SELECT mlcache.pause('redis')");
 $t->wait_for('the pause', sub { $t->sql('SELECT state FROM mlcache.stat_servers') eq 'paused' });
 lose_state(2);
 $t->sql("SELECT mlcache.resume('redis')");
 is(logins() . $t->present('session:2'), $all, 'a lost state costs only the keys of changed rows');
-ok($t->count_log(qr/server "redis" may have stale keys/, $before_loss), '...but the log says that the others may be stale');
-is(warns_of_stale_keys(), 't', '...and so does the finding of the rule');
-$t->put('session:2');
-lose_state(20);
-is(logins() . $t->present('session:2'), $all, '...among them those that were delivered within the redelivery window');
 
-# These commits are in the redelivery window too, but their values must not come again.
+# The commits behind a pending deletion come again, but their values must not.
 $t->sql('CREATE TABLE price (id int PRIMARY KEY, n int)');
 $t->apply("SELECT mlcache.attach('price', 'price:{id}', action => 'replicate')");
 my $before_price = $redis->command('HGET', 'mlc:state:' . $t->ns, 'applied');
 
-$t->apply("INSERT INTO price VALUES (1, 1); SELECT mlcache.set('code', 'once')");
+$t->delays('10min');
+$t->apply("INSERT INTO session VALUES (20); INSERT INTO price VALUES (1, 1); SELECT mlcache.set('code', 'once')");
 is($redis->command('GETDEL', 'code'), 'once', 'the application consumes a free key');
 my $refill = $t->hold('refill-loaded');
 
@@ -84,7 +72,7 @@ $t->wait_armed('redis');
 is($t->present('code'), '', '...which the replay after FLUSHALL does not bring back');
 is($t->present('price:1'), '', '...nor a row as it was then');
 $refill->quit;
-$t->clear_fault;
+$t->delays('1ms');
 $t->is_soon(sub { $t->present('price:1', 'price:2') }, 'price:1,price:2', '...but the refill brings all rows');
 
 # As in a replica that takes over after it has got only the beginning of the replay.
@@ -100,10 +88,8 @@ $t->apply('DROP TABLE price');
 $t->put(@logins);
 $t->without_relay(sub { lose_state(3) });
 is(logins() . $t->present('session:3'), $all, '...also under a new relay');
-$before_loss = $t->log_position;
 $t->without_relay(sub { lose_state(4); $t->sql('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots') });
 is(logins() . $t->present('session:4'), '', '...but all if the slot is lost too');
-is($t->count_log(qr/may have stale keys/, $before_loss), 0, '...which leaves nothing to report');
 
 # Changes are lost while Redis has no state and refuses the relay.  Only the next relay reaches it.
 sub lose_changes

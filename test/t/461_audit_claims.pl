@@ -35,6 +35,15 @@ $t->quiesce;
 $t->sql("SELECT mlcache.warm('a'), mlcache.warm('b')");
 $t->wait_for('the copy', sub { $redis->command('EXISTS', 'copied:1') });
 
+# ---------- a guard that Redis has evicted ----------
+
+$redis->command('DEL', 'mlc:{a:1}', 'mlc:{b:1}');
+is($t->sql("SELECT key, class FROM mlcache.audit('$_')"), "$_:1|unguarded", "an audit of $_ lists a true entry without a guard") for qw(a b);
+is(seen('violations') . has('violations'), '00', '...which is no violation');
+spoil('a:1');
+is($t->sql("SELECT key, class FROM mlcache.audit('a')"), 'a:1|unguarded', 'it lists a wrong one alike');
+is(seen('violations') . has('violations'), '11', '...and that is a violation');
+
 # ---------- samples and repairs ----------
 
 spoil(map { "a:$_" } 1 .. 40);

@@ -23,13 +23,6 @@ sub logins
 	return scalar grep { $t->present($_) } @logins;
 }
 
-# Says for each row of the rule's finding whether it tells of spared keys.
-sub warns_of_stale_keys
-{
-	return $t->sql(
-		"SELECT detail ~ 'may be stale.*invalidate_pattern' FROM mlcache.health() WHERE finding = 'rule not confirmed'");
-}
-
 $t->put(@logins);
 $t->sql("CREATE TABLE session (id int PRIMARY KEY); SELECT mlcache.pause('redis')");
 like($t->messages("SELECT mlcache.attach('session', 'session:{id}', action => 'delete')"), qr/held back/, 'the rule is held');
@@ -66,11 +59,9 @@ $t->wait_for_record;
 $t->without_relay(sub { $added = grow($logins[1]) });
 is(logins(), 30, '...also if it came while no relay ran');
 $t->wait_for_record;
-is(warns_of_stale_keys(), 'f', 'first purges are not reported');
 
 $added->command('DEL', states($added));
 is(logins(), 30, 'a master that has only lost its state keeps them');
-$t->is_soon(\&warns_of_stale_keys, 't', '...and the finding of the rule says that they may be stale');
 
 my @codes = map { "code:$_" } 1 .. 30;
 
@@ -78,7 +69,7 @@ $t->apply(join '; ', map { "SELECT mlcache.set('$_', 'once')" } @codes);
 is(scalar(grep { $cluster->command('GETDEL', $_) } @codes), 30, 'the application consumes free keys');
 $t->wait_for_record;
 $_->command('DEL', states($_)) for $cluster->masters;
-is(logins() . $t->present(@codes), 30, '...which a replay for the logins does not bring back');
+is(logins() . $t->present(@codes), 30, '...which a purge that spares the logins does not bring back');
 
 $t->wait_for_record;
 my $position = $t->log_position;
@@ -92,7 +83,6 @@ $t->without_relay(sub {
 $t->wait_for_record;
 is($t->count_log(qr/is purged/, $position), 5, 'two restarts purge all masters');
 is(logins() . $t->present('session:1'), 30, '...which takes only the key of the changed row');
-is($t->count_log(qr/server "redis\/\S+" may have stale keys/, $position), 5, 'the log says of each master that the others may be stale');
 
 # Keys that were out of reach have missed changes, which are not sent again.
 my ($giver, $receiver) = @masters;
@@ -184,6 +174,14 @@ $t->sql('INSERT INTO session VALUES (101), (102)');
 $t->wait_for('the others to get the change', sub { $t->present('session:101') eq '' });
 $successor->command(qw(ACL SETUSER default +fcall));
 is(logins() . $t->present('session:102'), 28, 'its successor gets the changes from before the relay reached it');
+
+# This comes last, since a new relay would go back to the slot, and so to the migration.
+$t->messages('ALTER TABLE session ADD note text');
+is(logins(), 0, 'a migration deletes the logins');
+$t->put(@logins);
+$t->wait_for_record;
+$_->command('DEL', states($_)) for $cluster->masters;
+is(logins(), 30, '...and lost states do not repeat that');
 
 $t->stop;
 done_testing();

@@ -65,6 +65,26 @@ for my $option ('--no-owner', '--schema-only')
 $t->redis->command(qw(CONFIG SET maxmemory-policy allkeys-lru));
 is(severity('evict'), 'info', 'an application may let Redis evict any key');
 
+# Stores 3 MB under the prefix, as far as Redis takes them.
+sub overfill
+{
+	my ($prefix, @options) = @_;
+
+	return grep { !eval { $t->redis->command('SET', "$prefix:$_", 'x' x 10_000, @options) eq 'OK' } } 1 .. 300;
+}
+
+$t->redis->command(qw(CONFIG SET maxmemory), $t->redis->info('memory', 'used_memory') + 2_000_000);
+for my $policy (qw(volatile-ttl allkeys-lru))
+{
+	$t->redis->command(qw(CONFIG SET maxmemory-policy), $policy);
+	is(overfill($policy, EX => 3600) . severity('Redis memory'), '0', "a Redis that is full and evicts by $policy is no finding");
+}
+is($t->sql("BEGIN; CREATE TABLE watched (id int PRIMARY KEY); SELECT FROM mlcache.watch('watched');"
+	  . " SELECT count(*) FROM mlcache.health() WHERE finding = 'Redis memory'; ROLLBACK") =~ s/\s//gr, 0, '...nor beside a watched table');
+$t->redis->command(qw(CONFIG SET maxmemory-policy volatile-ttl));
+$t->ok_soon(sub { overfill('lasting') && severity('Redis memory') eq 'warning' }, '...until it refuses writes');
+$t->redis->command(qw(CONFIG SET maxmemory 0));
+
 # ---------- row security ----------
 
 $t->apply(<<'SQL');
@@ -150,7 +170,7 @@ SELECT mlcache.attach('product', 'sold:{id}', action => 'delete', filter => 'is_
 DROP FUNCTION is_sold CASCADE
 SQL
 like($t->messages('ALTER TABLE users RENAME TO users_old'), qr/WARNING: .*stays with/, 'a table makes room for its copy');
-like($t->messages('DROP TABLE users_old'), qr/WARNING: .*no longer deleted/, '...and is dropped');
+like($t->messages('DROP TABLE users_old'), qr/WARNING: .*dropping a table on which the keys/, '...and is dropped');
 
 $t->stop;
 

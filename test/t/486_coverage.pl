@@ -1,4 +1,4 @@
-# coverage() on one Redis and on a cluster, and right templates that also match their siblings.
+# coverage() on one Redis and on a cluster, right templates that also match their siblings, and the sample of a cluster.
 use strict;
 use warnings;
 use FindBin;
@@ -98,6 +98,19 @@ $t->put("\xac\xedshop:stock/1", "shop:stock/\0", map { "shop:stock/$_" } 20 .. 2
 is(coverage('status, keys', "family ~ 'stock'"), 'covered|10', '...and a confirmed one all that match');
 is(coverage('status, keys, example', "family = '(binary)'"), 'unknown|2|', 'keys that are no text are counted');
 
+# No table gives a part of these keys, so none is known to be a row's.
+$t->put(map { "api:products?page=$_" } '1&sort=id', '2&sort=id', '1&sort=cat');
+like($t->messages("SELECT mlcache.attach_query('api:products?page={rest}', 'SELECT *, {rest}::text FROM product', 'delete')"),
+	qr/WARNING:  most keys .* cannot be traced to a row/, 'a query for any text is not said to lack rows');
+is(coverage('status, sum(keys)', "template ~ '^api:' GROUP BY 1"), 'matched|3', '...and its keys are matched');
+
+# Redis counts replies towards maxmemory, so these calls must not fetch values.
+$t->redis->command('SET', "shop:product/$_", 'x' x 300_000) for 1 .. 20;
+my $sent = $t->redis->info('stats', 'total_net_output_bytes');
+
+$t->sql("SELECT mlcache.preview('product', 'shop:product/{id}'); SELECT mlcache.coverage()");
+cmp_ok($t->redis->info('stats', 'total_net_output_bytes') - $sent, '<', 300_000, 'preview() and coverage() read no value');
+
 $t->redis->command('DEBUG', 'POPULATE', 60_000, 'filler');
 is(coverage('bool_or(complete), string_agg(template, NULL) FILTER (WHERE keys = 0)', "template ~ 'shop:prod'"),
 	'f|shop:prodcut/{id}/price', 'a large Redis is sampled');
@@ -143,6 +156,50 @@ $t->stop;
 
 $t = MlcKeys->new('coverage_cluster', conf => "mlcache.delete_delays = ''", cluster => {});
 fill_shop('a cluster gives the same');
+
+# ---------- the sample of a cluster ----------
+
+# All logins lie on one master, and from Redis 7.4 on its scan comes to them late.
+my $cluster = $t->redis;
+my $tag = $cluster->key_in(16_000);
+my $attach = "SELECT mlcache.attach('page', 'web:{slug}', action => 'delete')";
+
+# Each master sets those of the keys that are its own.
+sub put_many
+{
+	my ($prefix, $count) = @_;
+	my $script = "#!lua flags=allow-cross-slot-keys\nfor i = 1, $count do redis.pcall('SET', ARGV[1] .. i, '') end";
+
+	$_->command('EVAL', $script, 0, $prefix) for $cluster->masters;
+	return;
+}
+
+$t->sql("CREATE TABLE page (slug text PRIMARY KEY, n int UNIQUE); INSERT INTO page SELECT 'about-' || g, g FROM generate_series(1, 4000) g");
+put_many('web:about-', 4000);
+put_many("web:$tag:", 12_000);
+
+like($t->messages($attach), qr/ERROR:  most keys/, 'logins that share a hash tag refuse a template');
+is($t->sql("SELECT matching BETWEEN 4000 AND 10000, round(20.0 * without_row / matching), complete FROM mlcache.preview('page', 'web:{slug}')"),
+	't|15|f', 'preview() finds their share in a bounded sample');
+
+my $biased = qr/NOTICE:  the counts .* only some of its hash slots/;
+my $cut = "SET mlctest.deadlines = 'sample-scan'; SELECT mlcache.";
+
+unlike($t->messages("SELECT mlcache.preview('page', 'web:{slug}')"), $biased, '...that is from all hash slots');
+like($t->messages("${cut}preview('page', 'web:{slug}', timeout => '1 ms')"), $biased, 'it says when it is not');
+like($t->messages("${cut}coverage(timeout => '1 ms')"), $biased, '...and so does coverage()');
+
+# All keys that match this template have rows.
+my $pages = "SELECT mlcache.attach('page', 'web:about-{n}', action => 'delete')";
+
+like($t->messages("SET mlcache.fault_points = 'takeover-scan-time=skip'; $pages"),
+	qr/WARNING:  could not scan all keys.*may not be typical of the cluster/s, 'a scan of a cluster that ends early confirms no rule');
+$t->apply("SELECT mlcache.invalidate('fence')");
+is($t->present('web:about-1'), 'web:about-1', '...so its keys are not purged');
+$t->apply("SELECT mlcache.detach('page')");
+unlike($t->messages($pages), qr/WARNING/, 'a whole scan does');
+$t->is_soon(sub { $t->present('web:about-1') }, '', '...and they are');
+is($t->present("web:$tag:1"), "web:$tag:1", 'the logins have stayed');
 $t->stop;
 
 done_testing();

@@ -28,7 +28,7 @@ SQL
 
 says($server, qr/foreign-data wrapper "mlcache" does not exist/, 'no CREATE EXTENSION');
 $t->sql('CREATE EXTENSION mlcache');
-says("SELECT mlcache.$_", qr/no such Redis server.*CREATE SERVER/s) for "preview('product', 'p:{id}')", 'coverage()';
+says("SELECT mlcache.$_", qr/no Redis server was found.*CREATE SERVER/s) for "preview('product', 'p:{id}')", 'coverage()';
 like($t->messages(attach('shop:product/{id}')), qr/WARNING: .*no Redis server is defined.*CREATE SERVER/s, 'no CREATE SERVER');
 is(findings(), 'rule without its server: shop:product/{id}', '...is a finding');
 is($t->sql("SELECT ok FROM mlcache.check_setup() WHERE item = 'server'"), 'f', '...and fails the check');
@@ -114,13 +114,13 @@ $t->apply("SELECT mlcache.detach('product')");
 # ---------- the other arguments ----------
 
 says(attach('p:{id}', 'products'), qr/relation "products" does not exist/);
-says(attach('p:{id}', 'cheap'), qr/attach the tables they read/);
+says(attach('p:{id}', 'cheap'), qr/Attach the tables that the view reads/);
 says("SELECT mlcache.attach('product', 'p:{id}', 'delete')", qr/unknown consistency "delete".*action => 'delete'/s);
 says("SELECT mlcache.attach('product', 'p:{id}', action => 'del')", qr/unknown action "del".*and delete/s);
-says("SELECT mlcache.attach('product', 'p:{id}', action => 'delete', ttl => '1 h')", qr/takes no ttl/);
+says("SELECT mlcache.attach('product', 'p:{id}', action => 'delete', ttl => '1 h')", qr/cannot have the option "ttl"/);
 says("SELECT mlcache.attach('product', 'p:{id}', 'strong', 'delete')", qr/cannot be strong/);
 says(attach('p:{id}') . '; ' . attach('p:{id}'), qr/already has the cache rule/);
-says("SELECT mlcache.attach('product', 'p:{id}'); " . attach('p:{category_id}'), qr/by the application or by mlcache/);
+says("SELECT mlcache.attach('product', 'p:{id}'); " . attach('p:{category_id}'), qr/by the application and by mlcache/);
 says("SELECT mlcache.detach('product', 'p:1')", qr/has no cache rule 'p:1'/);
 says('SET ROLE app; ' . attach('p:{id}'), qr/must be owner of table product/);
 says('SET ROLE app; ' . attach('p:{id}', 'own'), qr/GRANT USAGE ON FOREIGN SERVER redis TO app/);

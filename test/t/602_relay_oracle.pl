@@ -1,7 +1,8 @@
 # Random transactions overlap, with savepoints, TOAST, vacuum and DDL, while two servers leave,
 # return, or come back from a snapshot.  The oracle is what SELECT shows before and after a round,
 # so it owes nothing to WAL.  No row is written by two steps, since the second would hide the loss
-# of the first.  MLC_SEED chooses other steps.
+# of the first.  The transactions also write the tables of MlcMajors, which get a migration after
+# each round.  MLC_SEED chooses other steps.
 use strict;
 use warnings;
 use FindBin;
@@ -9,6 +10,7 @@ use lib "$FindBin::RealBin/lib";
 use Digest::MD5 qw(md5_hex);
 use JSON::PP;
 use MlcKeys;
+use MlcMajors;
 use MlcSession;
 use MlcTest;
 use Test::More;
@@ -35,6 +37,7 @@ SELECT mlcache.attach('item', 'item:{id}', action => 'delete'), mlcache.attach('
 SQL
 
 my %table_of_rule = split /[|\n]/, $t->sql("SELECT id, split_part(key, ':', 1) FROM mlcache.rules");
+my $majors = MlcMajors->new($t, $seed);
 my @writers = map { { session => $t->node->background_psql('postgres') } } 1 .. 4;
 my $neighbor = MlcSession->new($t);
 my $relay = $t->running_relay;
@@ -82,6 +85,7 @@ sub write_row
 		"DELETE FROM $table WHERE id = $id; INSERT INTO $table VALUES ($id, $body)",
 		"INSERT INTO $table VALUES ($id, $body), (-$id, $body) ON CONFLICT (id) DO UPDATE SET body = excluded.body");
 
+	$sql .= '; ' . $majors->change;
 	return run_in_transaction($writer, pick($sql, $sql, "SAVEPOINT a; $sql", "SAVEPOINT a; $sql; RELEASE a",
 			"SAVEPOINT a; SAVEPOINT b; $sql; RELEASE b; ROLLBACK TO a",
 			"CREATE TABLE scratch$id AS SELECT $body; $sql; DROP TABLE scratch$id"));
@@ -196,6 +200,7 @@ sub differences
 	{
 		my %field = @{ $entry->[1] };
 
+		next if defined $field{rule} && !$table_of_rule{ $field{rule} };
 		$purged{ $table_of_rule{ $field{rule} } } = 1 if $field{op} eq 'truncate';
 		next unless $field{key};
 		push @wrong, "$field{key} has two events" if $event{ $field{key} };
@@ -227,6 +232,7 @@ for my $round (1 .. $rounds)
 	$last_id = $round * $rows;
 	$t->sql("DELETE FROM $_; INSERT INTO $_ SELECT $last_id + g, repeat('o', 1 + g % 2 * 3000) FROM generate_series(1, $rows) g")
 	  for @tables, 'unruled';
+	$majors->cache_all;
 	wait_served(@servers);
 
 	my $before = read_rows();
@@ -253,6 +259,12 @@ for my $round (1 .. $rounds)
 	my $after = read_rows();
 
 	is(join(', ', differences($_, $since{$_}, $before, $after)), '', "round $round: $_ agrees with the tables") for @servers;
+	is($majors->stale_keys, '', "round $round: so do the reads");
+	$majors->cache_all;
+
+	my $migration = $majors->migrate;
+
+	is($majors->stale_keys, '', "...also after $migration");
 }
 is($t->running_relay, $relay, 'one relay has done it all');
 cmp_ok($unpurged{$_}, '>=', $rounds, "purges have excused at most half of the comparisons of $_") for qw(item doc);

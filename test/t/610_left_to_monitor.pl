@@ -51,7 +51,7 @@ INSERT INTO book VALUES (1, 1, 2, 'one'), (2, 2, 1, 'two');
 INSERT INTO review VALUES (1, 'good');
 INSERT INTO shelf VALUES (1), (2);
 CREATE VIEW blurb (id, words) AS SELECT b.id, name FROM book b JOIN author a ON a.id = author;
-SELECT mlcache.attach_query('book:{id}', 'SELECT words FROM blurb JOIN shelf USING (id) WHERE id = {id}', 'delete');
+SELECT mlcache.attach_query('book:{id}', 'SELECT words FROM blurb JOIN shelf USING (id) WHERE id = {id}', 'delete', capture => 'trigger');
 SQL
 
 # ---------- a writer keeps the sources from changing ----------
@@ -90,7 +90,7 @@ is( survivors(
 		}),
 	'', '...which deletes the keys');
 like($t->messages('SET client_min_messages = warning; ' . view('id, title FROM book, draft')),
-	qr/follows only its former tables/, 'a second migration that cannot be followed gives a warning');
+	qr/notices changes only in the tables that it read before/, 'a second migration that cannot be followed gives a warning');
 is(survivors(view('id, subtitle FROM book, draft')), '', '...and a third one deletes the keys');
 $job->run('ROLLBACK');
 

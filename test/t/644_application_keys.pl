@@ -1,4 +1,4 @@
-# An application's keys under a rule that lacks the action "delete", and keys that are hashes.
+# An application's keys under a rule that lacks the action "delete", keys that are hashes, and queries that lack a column.
 use strict;
 use warnings;
 use FindBin;
@@ -94,6 +94,70 @@ for (
 
 	like(warnings_of("attach_query('hash:$key', \$\$SELECT id FROM city $rest\$\$, 'delete')"),
 		qr/WARNING.*\nDETAIL.*the expression for \{h\} .*$cause/, "the cause is named: $rest");
+}
+
+# ---------- the query lacks a column that the application reads ----------
+
+sub is_deleted_by
+{
+	my ($change) = @_;
+
+	$t->quiesce;
+	$t->put('note:1', 'note:2');
+	$t->apply($change);
+	return $t->present('note:1', 'note:2') eq 'note:2' ? 1 : $t->present('note:1', 'note:2') eq 'note:1,note:2' ? 0 : 'purged';
+}
+
+sub restored_columns
+{
+	my ($option) = @_;
+	my ($dump) = PostgreSQL::Test::Utils::run_command([ 'pg_dump', $option, $t->node->connstr('postgres') ]);
+
+	$t->sql('CREATE DATABASE restored');
+	$t->node->safe_psql('restored', $dump);
+	$t->node->safe_psql('restored', 'SELECT mlcache.repair_rules()');
+	my $columns = $t->node->safe_psql('restored', "SELECT coalesce(columns::text, 'all') FROM mlcache.document_sources");
+
+	$t->sql_patiently('DROP DATABASE restored');
+	return $columns;
+}
+
+my $unread = 'UPDATE note SET unread = unread + 1 WHERE id = 1';
+my $copy = q{'note:{id}', 'SELECT body FROM note WHERE id = {id}'};
+my $file = q{'[{"key": "note:{id}", "query": "SELECT body FROM note WHERE id = {id}", "action": "delete"}]'};
+
+$t->sql(<<'SQL');
+CREATE TABLE note (id int PRIMARY KEY, body text, unread int DEFAULT 0, city int DEFAULT 1, is_public bool DEFAULT true);
+INSERT INTO note (id, city) VALUES (1, 1), (2, 2)
+SQL
+for ([ 1, 'by default', "attach_query($copy, 'delete')" ],
+	[ 1, 'from a file', "apply_rules($file)" ],
+	[ 1, 'where the key needs a trigger', q{attach_query('note:{c}', 'SELECT body FROM note WHERE city = {c}', 'delete', capture => 'wal')} ],
+	[ 1, 'in a joined table', q{attach_query('note:{c}', 'SELECT body FROM city JOIN note ON note.id = city.id + 0 WHERE city.id = {c}', 'delete')} ],
+	[ 1, 'after a change of the action', "attach_query($copy); SELECT mlcache.alter_query('note:{id}', action => 'delete')" ],
+	[ 0, 'with the trigger', "attach_query($copy, 'delete', capture => 'trigger')" ],
+	[ 0, 'after a change to the trigger', "attach_query($copy, 'delete'); SELECT mlcache.alter_query('note:{id}', capture => 'trigger')" ],
+	[ 1, 'after a change back', "attach_query($copy, 'delete', capture => 'trigger'); SELECT mlcache.apply_rules($file)" ],
+	[ 0, 'in a row that the query leaves out', q{attach_query('note:{id}', 'SELECT body FROM note WHERE id = {id} AND NOT is_public', 'delete')} ])
+{
+	my ($counts, $name, $call) = @$_;
+
+	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); SELECT mlcache.$call");
+	is(is_deleted_by($unread), $counts, 'an unread column ' . ($counts ? 'counts' : 'does not count') . " $name");
+}
+
+# Without its capture, a query with the trigger is stored as 1.9 stored it by default.
+my $as_in_1_9 = "attach_query($copy, 'delete', capture => 'trigger'); UPDATE mlcache.document SET capture = NULL";
+
+for ([ 1, 'a new query', "attach_query($copy, 'delete')" ], [ 0, 'a query of 1.9', $as_in_1_9 ])
+{
+	my ($counts, $name, $call) = @$_;
+
+	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); SELECT mlcache.$call");
+	is($t->sql("SELECT change FROM mlcache.apply_rules($file)"), 'keep', "an unchanged file keeps $name");
+	$t->sql("ALTER TABLE note ADD added$counts int; SELECT mlcache.repair_rules()");
+	is(is_deleted_by($unread), $counts, '...and a migration does not change which columns count');
+	is(restored_columns($_), $counts ? 'all' : '{id,body}', "...nor does a restore of pg_dump $_") for '--format=plain', '--schema-only';
 }
 
 $t->stop;

@@ -1,4 +1,4 @@
-# The recipes of docs/run/deploy.md with psql, Rails and Django, also for files saved on Windows.
+# The migrations of docs/run/deploy.md, and the hooks that 1.9 had there, also for files saved on Windows.
 use strict;
 use warnings;
 use FindBin;
@@ -13,10 +13,12 @@ use Test::More;
 
 my $t = MlcKeys->new('deploy_tools');
 my $guide = slurp_file("$FindBin::RealBin/../../docs/run/deploy.md");
+my $hooks = slurp_file("$FindBin::RealBin/deploys/hooks_of_1_9.md");
 my $dir = PostgreSQL::Test::Utils::tempdir_short();
 my $table = 'CREATE TABLE fare (id int PRIMARY KEY, price int)';
 my @django = ($ENV{MLC_PYTHON} // '/usr/bin/python3', qw(-m django migrate --settings settings));
-my ($rules) = $guide =~ /rules.json <<'END'\n(.*?)^END/ms;
+my ($rules) = $guide =~ /2.json <<'END'\n(.*?)^END/ms;
+my $rules_file;    # where the tools look for it
 my $output;    # of the last tool
 
 sub save
@@ -33,7 +35,7 @@ sub run_tool
 {
 	my ($command, $file) = @_;
 
-	save('rules.json', $file);
+	save($rules_file, $file);
 	{
 		local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($t->node->host, $t->node->port, 'app', 'postgres');
 		IPC::Run::run($command, '<', \undef, '>&', \$output, init => sub { chdir $dir }) or return $output;
@@ -43,11 +45,9 @@ sub run_tool
 
 save('deploy.sql', $guide =~ /deploy.sql <<'END'\n(.*?)^END/ms);
 
-save('lib/tasks/mlcache.rake', $guide =~ /^```ruby\n(.*?)^```/ms);
 save('config/database.yml', "production: {adapter: postgresql, database: postgres}\n");
 save('config/environment.rb', "Rails.application.initialize!\n");
 save('db/migrate/1_fares.rb', "class Fares < ActiveRecord::Migration[6.1]\n def up() execute('$table') end\nend\n");
-save('db/migrate/3_later.rb', "class Later < ActiveRecord::Migration[6.1]\nend\n");
 save('Rakefile', <<'RUBY');
 ENV["RAILS_ENV"] = "production"
 require "logger"
@@ -61,7 +61,6 @@ end
 Rails.application.load_tasks
 RUBY
 
-save('shop/management/__init__.py', $guide =~ /^```python\n(.*?)^```/ms);
 save("shop/$_.py", '') for qw(__init__ models migrations/__init__);
 save('shop/migrations/0001_initial.py',
 	"from django.db import migrations\nclass Migration(migrations.Migration):\n operations = [migrations.RunSQL('$table')]\n");
@@ -74,6 +73,68 @@ DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "pos
 PYTHON
 
 $t->sql('CREATE ROLE app LOGIN; GRANT CREATE ON SCHEMA public TO app; GRANT USAGE ON FOREIGN SERVER redis TO app');
+
+symlink $ENV{NODE_PATH}, "$dir/node_modules" or die "no Node modules: $!";
+save('knexfile.js', "module.exports = { client: 'pg', connection: {} };\n");
+save('migrations/1_fares.js', "exports.up = (knex) => knex.raw('$table');\nexports.down = () => {};\n");
+
+# Characters that a tool might take for its own.
+$rules =~ s/priced:/pric\xc3\xa9d's%s?:/;
+my $attached = qr/^fare:\{id\} \d+ pric\xc3\xa9d's%s\?:\{p\} \d+ shop:fare\/\{id\} \d+$/;
+my $clean_up = "SELECT mlcache.apply_rules('[]', prune => true); DROP TABLE IF EXISTS fare, schema_migrations, django_migrations";
+
+# ---------- the guide's migrations ----------
+
+my @knex = qw(node node_modules/knex/bin/cli.js);
+my @psql = (qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f deploy.sql -v));
+my %migrations = (ruby => 'db/migrate/2_deploy_rules2.rb', python => 'shop/migrations/0002_rules.py', js => 'migrations/2_rules.js');
+
+$rules_file = 'rules/2.json';
+save('rules/1.json', '[{"relation": "fare", "key": "before:{id}"}]');
+save($migrations{$_}, $guide =~ /^```$_\n(.*?)^```/ms) for keys %migrations;
+for ([ psql => [ @psql, 'file=rules/2.json' ], [ @psql, 'file=rules/1.json' ] ],
+	[ Rails => [qw(rake db:migrate)], [qw(rake db:rollback)] ],
+	[ Django => \@django, [ @django, qw(shop 0001) ] ],
+	[ Knex => [ @knex, 'migrate:latest' ], [ @knex, 'migrate:down' ] ])
+{
+	my ($tool, $up, $down) = @$_;
+
+	like(run_tool($up, $rules =~ s/5 min/soon/r), qr/entry 1.*field "ttl"/, "$tool fails on a bad file");
+	my $first = run_tool($up, "\xef\xbb\xbf" . $rules =~ s/\n/\r\n/gr);
+
+	like($first, $attached, '...and deploys the mended one, with a BOM and CRLF');
+	is(run_tool($up, '[]'), $first, '...but only once') if $tool ne 'psql';
+	like(run_tool($down, $rules), qr/^before:\{id\} \d+$/, '...going down leaves the rules of the file before');
+	like(run_tool($up, $rules), $attached, '...and going up again prunes those');
+	$t->sql($clean_up);
+}
+
+$t->sql("SET ROLE app; $table");
+my ($flyway_up, $flyway_down) = $guide =~ /^```sql\n(CALL .*?)^```/msg;
+
+like(run_tool([ qw(psql -X -c), $flyway_up ], ''), qr/^fare:\{id\} \d+$/, "Flyway's script attaches");
+is(run_tool([ qw(psql -X -c), $flyway_down ], ''), '', '...and the other one detaches');
+
+my ($export) = $guide =~ /`(psql [^`]*export_rules[^`]*)`/;
+
+run_tool([ @psql, 'file=rules/2.json' ], $rules);
+run_tool([ 'sh', '-c', $export ], '');
+$t->sql("SELECT mlcache.apply_rules('[]', prune => true)");
+like(run_tool([ @psql, 'file=rules/1.json' ], ''), $attached, 'the exported file can be deployed');
+
+my ($dump) = $guide =~ /^(pg_dump .*) shop/m;
+my ($schema) = run_command([ 'sh', '-c', qq{$dump "\$0"}, $t->node->connstr('postgres') ]);
+like($schema, qr/CREATE TABLE public.fare/, 'the dump for CI has the table');
+unlike($schema, qr/CREATE VIEW/, '...and no view that would hinder its migrations');
+
+# ---------- the hooks of 1.9 ----------
+
+$t->sql($clean_up);
+unlink map { "$dir/$_" } values %migrations;
+$rules_file = 'rules.json';
+save('lib/tasks/mlcache.rake', $hooks =~ /^```ruby\n(.*?)^```/ms);
+save('db/migrate/3_later.rb', "class Later < ActiveRecord::Migration[6.1]\nend\n");
+save('shop/management/__init__.py', $hooks =~ /^```python\n(.*?)^```/ms);
 
 # A migration that the code lacks: the latest, one of another branch or app, and one that was deleted long ago.
 my %histories = (
@@ -89,22 +150,19 @@ my %histories = (
 	]);
 my $advice = qr/only new keys.*psql -f deploy\.sql/s;
 
-# Characters that a tool might take for its own.
-$rules =~ s/priced:/pric\xc3\xa9d's%s?:/;
-for ([ psql => qw(psql -X -c), $table =~ s/TABLE/TABLE IF NOT EXISTS/r, qw(-f deploy.sql) ],
-	[ Rails => qw(rake db:migrate) ],
-	[ 'Rails with db:prepare' => qw(rake db:prepare) ],
-	[ Django => @django ])
+for ([ Rails => qw(rake db:migrate) ], [ 'Rails with db:prepare' => qw(rake db:prepare) ], [ Django => @django ])
 {
 	my ($tool, @command) = @$_;
 	my $first = run_tool(\@command, $rules);
 
-	like($first, qr/^fare:\{id\} \d+ pric\xc3\xa9d's%s\?:\{p\} \d+$/, "$tool migrates and attaches");
+	like($first, $attached, "the hook for $tool migrates and attaches");
 	is(run_tool(\@command, "\xef\xbb\xbf" . $rules =~ s/\n/\r\n/gr), $first, '...changes nothing for a BOM and CRLF');
 	like(run_tool(\@command, $rules =~ s/5 min/soon/r), qr/entry 1.*field "ttl"/, '...and fails on a bad file');
-	if ($tool ne 'psql')
+
+	# Both tasks of Rails have the same hook.
+	if ($tool !~ /prepare/)
 	{
-		my ($newer, $other, $deleted) = @{ $histories{ $tool =~ s/ .*//r } };
+		my ($newer, $other, $deleted) = @{ $histories{$tool} };
 		my $altered = $rules =~ s/5 min/6 min/r;
 		my $added = ', {"relation": "fare", "key": "new:{id}"}, {"relation": "fare", "tag": "fares"}]';
 
@@ -148,19 +206,8 @@ like(run_tool([ $django[0], qw(-m django shell --settings settings -c), $signal 
 	qr/^fare:\{id\} \d+ pric/, 'Django attaches in a database without migrations');
 
 $signal = "from django.db import transaction\nwith transaction.atomic(): $signal";
-like(run_tool([ $django[0], qw(-m django shell --settings settings -c), $signal ], $rules =~ s/fare:/atomic:/r),
+like(run_tool([ $django[0], qw(-m django shell --settings settings -c), $signal ], $rules =~ s/"fare:/"atomic:/r),
 	qr/ atomic:\{id\} \d+$/, '...and inside a transaction');
-
-my ($export) = $guide =~ /`(psql [^`]*export_rules[^`]*)`/;
-run_tool([ 'sh', '-c', $export ], '');
-my $exported = slurp_file("$dir/rules.json");
-$t->sql("SELECT mlcache.apply_rules('[]', prune => true)");
-like(run_tool([qw(psql -X -f deploy.sql)], $exported), qr/^fare:\{id\} \d+ pric/, 'the exported file can be deployed');
-
-my ($dump) = $guide =~ /^(pg_dump .*) shop/m;
-my ($schema) = run_command([ 'sh', '-c', qq{$dump "\$0"}, $t->node->connstr('postgres') ]);
-like($schema, qr/CREATE TABLE public.fare/, 'the dump for CI has the table');
-unlike($schema, qr/CREATE VIEW/, '...and no view that would hinder its migrations');
 
 $t->stop;
 done_testing();

@@ -143,7 +143,7 @@ like($t->messages(q{SELECT mlcache.compare('car', 's:{seats}', '{"s:4": {"model"
 is($t->sql(qq{SELECT $lines FROM mlcache.compare('car', 'r:{day_rate}', '{"r:2.5": {"id": 2, "seats": 5}, "r:2.50": 1, "r:x": 1}')}),
 	'r:2.5 differs seats 0 1, r:2.50 orphan, r:x orphan', 'a key of one row needs no index');
 like($t->messages("SELECT mlcache.compare($_->[0])"), qr/ERROR: .*$_->[1]/, "refused: $_->[0]")
-  for [ "'car', 'c:{id}', '[]'", 'an object' ], [ "'car', 'c:{id}', sample => 'NaN'", 'between 0 and 1' ], [ "'car', NULL", 'null' ],
+  for [ "'car', 'c:{id}', '[]'", 'a JSON object' ], [ "'car', 'c:{id}', sample => 'NaN'", 'between 0 and 1' ], [ "'car', NULL", 'null' ],
   [ "'car', 'c:{x}'", 'does not exist' ], [ "'car', 'c:{id}', servers => '{x}'", 'does not exist' ], [ "'car_pkey', 'c:{id}'", 'cannot compare' ];
 
 # ---------- privileges ----------
@@ -197,6 +197,17 @@ $t->sql('UPDATE car SET seats = 2 WHERE id = 4');
 $hold->quit;
 is($session->ask(q{SELECT :'string_agg';}), "$stale, car:4 differs seats 17 20", 'what is deleted, stored or written between the looks is not stale');
 $session->quit;
+
+my $migration = MlcSession->new($t);
+
+$session = MlcSession->new($t);
+$t->sql('CREATE TABLE bus AS SELECT 1 AS id, 4 AS seats');
+$migration->ask('BEGIN; ALTER TABLE bus ALTER seats TYPE bigint;');
+$session->begin(q{SET client_min_messages = error; SELECT count(*) FROM mlcache.compare('bus', 'bus:{id}', '{"bus:1": {"id": 1, "seats": 4}}') \gset} . "\n");
+$t->wait_for('the lock', sub { $t->sql("SELECT count(*) FROM pg_locks WHERE relation = 'bus'::regclass AND NOT granted") });
+$migration->ask('COMMIT;');
+like($session->ask('SELECT mlcache.last_comparison();'), qr/1 fresh$/, 'a table that was rewritten during the wait for its lock has its rows');
+$_->quit for $session, $migration;
 
 # A tenth of the keys is wrong, and all are loaded anew before the end.  Those of the scan's last steps are not confirmed.
 $t->sql('CREATE TABLE van AS SELECT g AS id, 4 AS seats FROM generate_series(1, 1500) g WHERE g % 20 > 0');
@@ -289,14 +300,13 @@ for my $case (
 	[ '{"model": "shop.car", "pk": 2, "fields": {"model": "Model 2", "day_rate": 2.5, "seats": 4, "tags": null}}', qr/19 fresh, 1 stale$/ ],
 	[ '{"model": "reply", "seats": 0, "data": {"id": 2, "model": "Model 2", "day_rate": 2.5, "seats": 4}}', qr/in: model, seats\n.*18 fresh, 1 stale, 1 not comparable/s ],
 	[ '{"model": "reply", "seats": 0, "data": {"id": 2, "model": "Model 2", "day_rate": 9, "seats": 4}}', qr/differ from their rows in: day_rate, model, seats\n/ ],
-	[ '{"model": "Old", "seats": 4, "maker": {"id": 3, "model": "Model 2", "seats": 4}}', qr/18 fresh, 2 stale$/ ],
 	map({ [ $_, qr/in: model\n.*18 fresh, 1 stale, 1 not comparable/s ] }
 		'{"model": "Old", "maker": {"day_rate": 2.5, "seats": 4}}',
 		'{"model": "reply", "data": {"model": "Model 2", "day_rate": 2.5, "seats": 4}, "seats": 4}',
 		'{"model": "Old", "seats": 4, "original": {"id": 2, "model": "Model 2", "day_rate": 2.5, "seats": 4}}'),
 	[ '{"model": "MODEL 2", "seats": 4}', qr/18 fresh, 1 stale, 1 not comparable/ ],
-	[ '{"model": "MODEL 2", "seats": 5}', qr/18 fresh, 2 stale$/ ],
-	[ '{"model": "Model 21", "seats": 4}', qr/18 fresh, 2 stale$/ ],
+	[ '{"model": "Model 21", "seats": 4}', qr/in: .*model.*18 fresh, 1 stale, 1 not comparable/s ],
+	[ '{"model": "Old", "seats": 4, "maker": {"id": 3, "model": "Model 2", "seats": 4}}', qr/in: .*model.*18 fresh, 1 stale, 1 not comparable/s ],
 	[ '{"model": "Model 2", "tags": null}', qr/differ from their rows in: day_rate, seats\n.*18 fresh, 1 stale, 1 not comparable/s ],
 	[ '{"model": "Model 2", "day_rate": "$1.00"}', qr/18 fresh, 1 stale, 1 not comparable/ ],
 	[ '{"model": "Model 2", "day_rate": "2.50 EUR", "seats": 4}', qr/never compared: tags\..* in full: day_rate\..*18 fresh, 1 stale, 1 not comparable/s ],
@@ -318,13 +328,11 @@ $t->redis->command('SET', 'car:2', '{"model": "reply", "data": {"id": 2, "model"
 like($t->messages($audit), qr/compared: 1 fresh$/, 'the field of an envelope around few columns is not the column');
 $t->redis->command('SET', 'car:2', '{"model": "reply", "data": {"model": "Model 2", "seats": 4}}');
 like($t->messages($audit), qr/in: model\n.*compared: 1 not comparable$/s, '...but may be, if the object has no id');
-for my $case ([ 'not Model 2', 'car:2|stale' ], [ 'Model -2', 'car:2|stale' ], [ ' MODEL_2', '' ], [ 'Mod...', '' ])
-{
-	$t->redis->command('SET', 'car:2', qq({"model": "$case->[0]", "seats": 4}));
-	is($t->sql($audit), $case->[1], "the audit of '$case->[0]', with no other value to vote");
-}
+$t->redis->command('MSET', map { ("car:$_", qq({"id": $_, "model": "The Model $_", "seats": 4})) } 1 .. 20);
+like($t->messages("$_; $audit"), qr/WARNING:  20 values .* in: model\n.*: 20 not comparable$/s, "a field that is formatted in all values makes none stale: $_")
+  for 'RESET ROLE', 'SET ROLE app';
+$t->redis->command('DEL', map { "car:$_" } 1 .. 20);
 $t->redis->command('MSET', 'car:2', '{"model": "MODEL 2"}', 'car:3', '{"model": "The Model 3"}', 'car:4', '{"model": "Model 4"}');
-is($t->sql("SET ROLE app; $audit"), 'car:3|stale', 'such a role cannot guess a value word by word');
 $t->apply("SELECT mlcache.audit('car', repair => true)");
 is($t->present(qw(car:2 car:3 car:4)), 'car:4', 'a repair removes a text that may only be formatted');
 
@@ -345,7 +353,7 @@ $t->redis->command('MSET', split /[|\n]/, $t->sql("SELECT 'car:' || id, v FROM c
 like($t->messages("SELECT mlcache.audit('trailer')"), qr/\A(?!.*WARNING).*in full: seats\..*: 19 fresh, (1 orphan, )?\d not comparable$/s,
 	"...nor that table's column of the same name");
 $t->sql('ALTER TABLE trailer DROP CONSTRAINT trailer_pkey');
-like($t->messages("SELECT mlcache.audit('trailer')"), qr/older rule are not compared\nHINT: +Index .* 0 cached keys/s, 'without an index, it says that it leaves them out');
+like($t->messages("SELECT mlcache.audit('trailer')"), qr/older rule are not compared\nHINT: +To have them compared, index .* 0 cached keys/s, 'without an index, it says that it leaves them out');
 $t->sql('CREATE INDEX ON trailer (id)');
 like($t->messages("SELECT mlcache.audit('trailer')"), qr/: 20 cached keys/, '...which need not be unique');
 $t->apply("SELECT mlcache.attach_query('car:{n}', 'SELECT model FROM plate WHERE id = {n}', 'delete')");

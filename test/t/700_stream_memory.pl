@@ -4,6 +4,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use MlcListed;
 use MlcTest;
 use Test::More;
 
@@ -44,6 +45,8 @@ sub idle_redis
 	my ($kind) = @_;
 	my $indexes = sub { return scalar @{ $redis->command('KEYS', 'mlc:*tag:*:t:*') } };
 
+	# A cluster is scanned once, soon after the relay has connected.
+	$t->wait_listed if $kind eq 'cluster';
 	$redis->command(qw(CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 10000));
 	$redis->command(qw(SLOWLOG RESET));
 	my @commands;
@@ -66,7 +69,7 @@ sub idle_redis
 for my $kind (qw(cluster single))
 {
 	$t->stop if $t;
-	$t = MlcTest->new("stream_memory_$kind", no_tables => 1, server => "stream '100000'",
+	$t = MlcListed->new("stream_memory_$kind", no_tables => 1, server => "stream '100000'",
 		$kind eq 'cluster' ? (cluster => {}) : ());
 	$redis = $kind eq 'cluster' ? $t->redis->owner($t->redis->slot('mlc:events')) : $t->redis;
 	$t->sql(<<'SQL');

@@ -1,5 +1,5 @@
-# A deletion that waits for a late reader costs neither the slot nor the removal of dead catalog
-# rows.  It goes once, when the reader is done.  A relay that has lost it says so, and purges nothing.
+# The slot keeps a commit while its deletion waits for a late reader, even beside dead catalog rows or
+# much WAL.  So no restart, new connection or new option loses that deletion, and none costs a purge.
 use strict;
 use warnings;
 use FindBin;
@@ -12,38 +12,24 @@ my $t = MlcKeys->new('held', conf => $conf);
 my @pages = @MlcKeys::PAGES;
 my $update = 'UPDATE page SET n = n + 1';
 
-sub found { return $t->sql("SELECT detail FROM mlcache.health() WHERE finding = 'deleted early'") }
-
 sub transaction
 {
-	my ($database) = @_;
-	my $session = $t->node->background_psql($database // 'postgres');
+	my $session = $t->node->background_psql('postgres');
 
 	$session->query_safe('BEGIN');
 	return $session;
 }
 
-# Returns the transaction that the change waits for.  Old pages are stored after its last delay.
-sub held
-{
-	my ($change) = @_;
-	my $reader = transaction();
-
-	$t->apply($change);
-	$t->pass_delays;
-	$t->put(@pages);
-	return $reader;
-}
-
-# Leaves so many dead rows, and a few more, in the catalogs of another database.  Returns the xid.
+# Leaves more dead rows than the slot tolerates in the catalogs of another database.  Returns the xid.
 sub kill_rows
 {
-	my ($rows) = @_;
-	my $columns = join ', ', map { "c$_ int" } 1 .. $rows / 2;
+	my $columns = join ', ', map { "c$_ int" } 1 .. 1100;
 
 	return $t->node->safe_psql('template1',
 		"BEGIN; CREATE TABLE wide ($columns); CREATE TABLE wider (LIKE wide); DROP TABLE wide, wider; SELECT txid_current(); COMMIT");
 }
+
+sub fill_wal { return $t->sql("SELECT FROM pg_logical_emit_message(true, 'filler', repeat('x', 5000000))") }
 
 sub limit
 {
@@ -53,37 +39,34 @@ sub limit
 	return $t->set_relay_fault;
 }
 
-sub filler { return "SELECT pg_logical_emit_message(true, 'filler', repeat('x', $_[0]))" }
-
-sub wait_until_passed
+# Waits until the relay has seen all commits so far, and has moved the slot as far as it will.
+sub let_slot_move
 {
-	my $end = $t->sql('SELECT pg_current_wal_insert_lsn()');
+	for (1, 2)
+	{
+		my $confirmation = $t->hold('relay-before-confirm');
 
-	$t->apply("SELECT mlcache.invalidate('fence')");
-	return $t->wait_for('the slot to pass the change', sub { $t->slot("confirmed_flush_lsn >= '$end'") eq 't' });
+		$t->set_fault('relay-before-confirm=wait');
+		$t->wait_held('relay-before-confirm');
+		$t->clear_fault;
+		$confirmation->quit;
+		$t->pass_delays;
+	}
+	return;
 }
 
-sub is_released
-{
-	my ($reader, $name) = @_;
-
-	wait_until_passed();
-	is($t->present(@pages), join(',', @pages), "$name lets go of the slot, and still waits");
-	$reader->quit;
-	$t->quiesce;
-	return is($t->present(@pages), '', '...until the reader is done');
-}
-
-# The slot passes a held deletion, and then comes the fault, which may end the reader.
-# Returns which of the pages and of one unchanged page are left.
+# A deletion waits for a reader while the slot has a reason to hurry.  Then comes the fault, which
+# may end the reader.  Returns which of the pages and of one unchanged page are left.
 sub left_after
 {
-	my ($change, $fault) = @_;
-	my $reader = held($change);
+	my ($fault, $pressure) = @_;
+	my $reader = transaction();
 
-	kill_rows(2200);
-	wait_until_passed();
-	$t->put('page:unchanged');
+	$t->apply($update);
+	$t->pass_delays;
+	$t->put(@pages, 'page:unchanged');
+	($pressure // \&kill_rows)->();
+	let_slot_move();
 	if (!$fault->($reader))
 	{
 		$t->wait_armed;
@@ -93,6 +76,12 @@ sub left_after
 	}
 	$t->quiesce;
 	return $t->present(@pages, 'page:unchanged');
+}
+
+sub restart_relay
+{
+	$t->without_relay('SELECT');
+	return 0;
 }
 
 sub reset_connections
@@ -116,97 +105,32 @@ sub refuse_last_deletion
 	return 1;
 }
 
-# What earlier cases have left in the slot counts no more after this.
-sub empty_slot
-{
-	my $end = $t->sql('SELECT pg_current_wal_insert_lsn()');
-
-	return $t->wait_for('the slot to move on', sub { $t->sql('CHECKPOINT'); $t->slot("restart_lsn >= '$end'") eq 't' });
-}
-
-# ---------- dead rows ----------
+sub lose_state { return $t->redis->command('DEL', 'mlc:state:' . $t->ns) }
 
 $t->attach_pages;
 $t->quiesce;
 
-my $reader = held($update);
+my $xid;
 
-kill_rows(2200);
-is_released($reader, 'beside dead rows, a held deletion');
-$reader = held('ALTER TABLE page ADD extra int');
-kill_rows(2200);
-is_released($reader, 'a held purge');
-
-$reader = transaction();
-$t->delays('10min');
-$t->apply($update);
-
-# The checkpoint's record takes the slot's one candidate, so the dead rows need a later record.
-$t->sql('CHECKPOINT');
-
-my $xid = kill_rows(2200);
-
-$t->apply($update);
-$t->delays('20ms');
-$t->is_soon(sub { $t->slot("catalog_xmin::text::bigint > $xid") }, 't', 'a deletion from just after the dead rows does not keep them');
-$reader->quit;
-$t->quiesce;
-
-my $earlier = held($update);
-my $between = $t->sql('SELECT pg_current_wal_insert_lsn()');
-
-$t->apply("SELECT mlcache.invalidate('fence')");
-$reader = held($update);
-kill_rows(1200);
-$t->apply("SELECT mlcache.invalidate('fence')");
-$earlier->quit;
-$t->wait_for('the earlier deletion', sub { !$t->present(@pages) && $t->slot("confirmed_flush_lsn >= '$between'") eq 't' });
-$t->put(@pages);
-kill_rows(1200);
-is_released($reader, 'while the slot creeps on behind dead rows, a deletion');
+is(left_after(\&restart_relay, sub { $xid = kill_rows() }), 'page:unchanged',
+	'beside dead catalog rows, a new relay loses no deletion, and purges nothing');
+$t->is_soon(sub { $t->sql('CHECKPOINT'); $t->slot("catalog_xmin::text::bigint > $xid") }, 't', '...and the slot then lets go of those rows');
+is(left_after(sub { reset_connections($t->redis) }), 'page:unchanged', 'nor does a new connection');
+is(left_after(\&refuse_last_deletion), 'page:unchanged', '...even if the deletion itself has failed');
+limit('mlcache.slot_max_retained', 16);
+is(left_after(sub { limit('mlcache.slot_max_retained', 'DEFAULT'); $t->apply("ALTER SERVER redis OPTIONS (ADD stream '0')"); 0 }, \&fill_wal),
+	'page:unchanged', 'nor do new options, beside much WAL');
 
 $t->delays('10min');
 $t->apply($update);
-kill_rows(2200);
+kill_rows();
 $t->put('page:unchanged');
-$t->without_relay('SELECT');
+restart_relay();
 $t->wait_armed;
 $t->put(@pages);
 $t->delays('20ms');
 $t->quiesce;
-is($t->present(@pages, 'page:unchanged'), 'page:unchanged', 'a deletion that waits only for its delay survives the relay');
-
-# ---------- faults after the slot has passed ----------
-
-is(left_after($update, sub { reset_connections($t->redis) }), 'page:unchanged', 'a new connection loses no deletion, and costs no purge');
-is(left_after($update, \&refuse_last_deletion), 'page:unchanged', '...even if the deletion itself has failed');
-
-# ---------- WAL ----------
-
-limit('mlcache.slot_max_retained', 8);
-empty_slot();
-
-my $import = transaction('template1');
-
-$import->query_safe(filler(4_500_000));
-$t->apply("SELECT mlcache.invalidate('fence')");
-$reader = held($update);
-is_released($reader, 'when an import has taken the slot to half of its limit, a deletion');
-$import->quit;
-limit('mlcache.slot_max_retained', 'DEFAULT');
-
-for my $setting ('max_slot_wal_keep_size', 'mlcache.slot_max_retained')
-{
-	limit($setting, 64);
-	empty_slot();
-	$reader = held($update);
-	$t->apply(filler(17_000_000));
-	is_released($reader, "at a quarter of $setting, a deletion");
-	limit($setting, 'DEFAULT');
-}
-is(found(), '', 'none of that is a finding');
-like(left_after($update, sub { $t->apply("ALTER SERVER redis OPTIONS (ADD stream '0')"); 0 }), qr/page:unchanged/, 'new options purge nothing');
-like(found(), qr/have been dropped/, '...and health() tells of the deletions that they have cost');
+is($t->present(@pages, 'page:unchanged'), 'page:unchanged', 'a deletion that waits only for its delay survives the relay too');
 
 # ---------- Redis loses its state as well, beside an unconfirmed rule ----------
 
@@ -215,23 +139,14 @@ my @logins = map { "user:$_" } 1000 .. 1299;
 $t->put(@logins);
 $t->apply("CREATE TABLE member (id int PRIMARY KEY); INSERT INTO member VALUES (1); SELECT mlcache.attach('member', 'user:{id}', action => 'delete')");
 $t->quiesce;
-is(left_after($update, sub { $t->without_relay(sub { $t->redis->command('DEL', 'mlc:state:' . $t->ns) }); 0 }),
-	'', 'a purge that spares the unconfirmed rule waits for the reader too');
+is(left_after(sub { $t->without_relay(\&lose_state); 0 }), '', 'a purge that spares the unconfirmed rule loses no deletion');
 is($t->present(@logins), join(',', @logins), '...and leaves the logins');
-
-limit('mlcache.delete_delays', "'10min'");
-$t->without_relay(sub { $t->redis->command('DEL', 'mlc:state:' . $t->ns) });
-$t->put('page:unchanged');
-
-# The purge settles within the first half of this delay.
-limit('mlcache.delete_delays', "'2s'");
-$t->quiesce;
-is($t->present('page:unchanged'), '', '...and comes again without a late reader, since one may just have ended');
-limit('mlcache.delete_delays', 'DEFAULT');
+is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'deleted early'"), 0, 'none of that is a finding');
 
 # ---------- a hot key ----------
 
-$reader = transaction();
+my $reader = transaction();
+
 for (1 .. 8)
 {
 	$t->apply("$update WHERE name = 'a'");
@@ -251,16 +166,9 @@ $t->stop;
 
 $t = MlcKeys->new('held_cluster', conf => $conf, cluster => { replicas => 0 });
 $t->attach_pages;
-$reader = held($update);
-$xid = kill_rows(2200);
-$t->is_soon(sub { $t->slot("catalog_xmin::text::bigint > $xid") }, 't', 'a cluster does not keep dead rows either');
-$t->put(@pages);
-$reader->quit;
 $t->quiesce;
-is($t->present(@pages), '', '...and gets the last deletion');
-is(left_after($update, sub { reset_connections($t->redis->masters) }), 'page:unchanged', '...also over new connections');
-like(left_after($update, sub { $t->without_relay('SELECT'); 0 }), qr/page:unchanged/, 'a new relay purges nothing');
-like(found(), qr/have been dropped/, '...and tells of the deletions that it lacks');
+is(left_after(sub { reset_connections($t->redis->masters) }), 'page:unchanged', 'a cluster loses no deletion with its connections');
+is(left_after(\&restart_relay), 'page:unchanged', '...or with the relay');
 $t->stop;
 
 done_testing();

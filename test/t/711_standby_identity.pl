@@ -182,16 +182,6 @@ $t->without_relay(
 still_waits('a slot that is made anew does not forget a standby that is away');
 $t->without_relay("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'logical'");
 still_waits('...nor does one that was dropped');
-
-# ---------- Redis loses its state while the relay restarts ----------
-
-my $dropped = "SELECT count(*) FROM mlcache.health() WHERE finding = 'deleted early'";
-
-$t->put(map { "user:$_" } 1000 .. 1299);
-$t->apply("CREATE TABLE member (id int PRIMARY KEY); INSERT INTO member VALUES (1); SELECT mlcache.attach('member', 'user:{id}', action => 'delete')");
-is($t->sql($dropped), 0, 'no deletion has been given up so far');
-$t->without_relay(sub { $t->redis->command('DEL', 'mlc:state:' . $t->ns) });
-$t->is_soon(sub { $t->sql($dropped) }, 1, 'health() tells of those that an unconfirmed rule may have lost');
 $t->stop;
 
 done_testing();

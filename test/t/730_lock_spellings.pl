@@ -114,14 +114,19 @@ for my $name ('int:01', 'int:1')
 is(attempt("get_locked('int:001', lock => 'mine', wait => '0')"), '', 'a named lock is the only one');
 $holder->run('COMMIT');
 
-# The holder asks for the second name while a waiter needs both.
-for my $first ("lock('int:01')", "get_locked('int:1')")
-{
-	$holder->run("BEGIN; SELECT mlcache.$first");
-	ok($other->start("SELECT mlcache.get_locked('int:01', wait => '1 h')"), "a reader waits for $first");
-	$holder->submit("SELECT mlcache.get_locked('int:01', wait => '1 h'); LOCK t_int; COMMIT");
-	is($holder->finish . $other->finish, '', '...and is in the way of neither its next lock nor its DDL');
-}
+# The holder asks for the alias while a waiter needs both names.
+$holder->run("BEGIN; SELECT mlcache.lock('int:01')");
+ok($other->start("SELECT mlcache.get_locked('int:01', wait => '1 h')"), 'a reader waits for lock() of its spelling');
+$holder->submit("SELECT mlcache.get_locked('int:01', wait => '1 h'); LOCK t_int; COMMIT");
+is($holder->finish . $other->finish, '', '...and is in the way of neither its next lock nor its DDL');
+
+# Whoever waits for the alias keeps the name, and so its place before later callers.
+$holder->run("BEGIN; SELECT mlcache.get_locked('int:1')");
+$other->submit("SELECT mlcache.get_locked('int:01', wait => '1 h')");
+$t->wait_for('the wait for the alias', sub { $t->sql('SELECT pg_blocking_pids(' . $other->pid . ')') ne '{}' });
+is($t->sql("SELECT mlcache.lock_acquire_xact('int:01', wait => '1 s')"), '', 'a call that waits for the alias keeps the name');
+$holder->run('COMMIT');
+is($other->finish, '', '...and then gets the row');
 
 for my $keys ([qw(int:1 int:01)], [qw(int:01 int:1)])
 {

@@ -10,6 +10,7 @@ use MIME::Base64;
 use MlcJob;
 use MlcKeys;
 use PostgreSQL::Test::Utils;
+use MlcTest;
 use Test::More;
 
 my $t = MlcKeys->new('deploy_rules', conf => "mlcache.delete_delays = ''\ndeadlock_timeout = 100ms");
@@ -61,7 +62,7 @@ for ([ 'nope', { %table, key => 'x:{nope}' } ],
 	[ 'unknown shape', { %$query, shape => 'round' } ],
 	[ 'cannot be strong', { %$query, query => 'SELECT a.id FROM a JOIN b USING (id) WHERE a.n = {n}', consistency => 'strong' } ],
 	[ 'unknown consistency', { %table, consistency => 'firm' } ],
-	[ 'takes no ttl', { %table, action => 'delete', ttl => 9 } ],
+	[ 'cannot have the option "ttl"', { %table, action => 'delete', ttl => 9 } ],
 	[ 'not unique', { %table, key => 'x:{n}', action => 'update' } ],
 	[ 'cannot evaluate a filter', { %table, filter => 'n > 0', capture => 'wal' } ],
 	[ 'unknown merge rule', { %table, merge => { n => 'most' } } ],
@@ -391,8 +392,8 @@ for my $source ({ relation => 'a' }, { query => 'SELECT name FROM a WHERE name =
 my ($page, $page_v2) = map { +{ relation => 'a', key => "page_$_\{name}", columns => [$_ ? 'n' : 'id'] } } '', 'v2_';
 
 $app->run(deploy([$page], 'prune'));
-like($t->messages(deploy([ { relation => 'a', key => $page_v2->{key} } ])), qr/not in the file.*HINT:  Give the entry/s, 'a longer template gets a hint that works');
-like($app->error_of(deploy($_)), qr/older rule 'page_\{name\}' would load/, '...and is refused beside a listed rule too')
+like($t->messages(deploy([ { relation => 'a', key => $page_v2->{key} } ])), qr/not in the file.*HINT:  Give this entry/s, 'a longer template gets a hint that works');
+like($app->error_of(deploy($_)), qr/older rule 'page_\{name\}' also matches/, '...and is refused beside a listed rule too')
   for [ $page, $page_v2 ], [ $page_v2, $page ];
 $app->run($_) for deploy([], 'prune'), deploy([ $page_v2, $page ]);
 like(read_key('page_v2_y'), qr/"n":1/, '...but works if it is the older one');
@@ -438,6 +439,49 @@ for ([ 'v2:m:{id}', 'old:{id}', 'a merging key passes to an earlier entry' ], [ 
 }
 $app->run('DROP TABLE heir');
 
+# ---------- a key that another role's rule shares ----------
+
+my ($seller, $buyer) = map { MlcJob->new($t) } 1, 2;
+my ($item, $item_page, $cost) = map { +{ relation => $_, key => 'item:{id}' } } qw(item item_page cost);
+my $new_item = "CREATE TABLE item (id int PRIMARY KEY, name text); INSERT INTO item VALUES (1, 'chair')";
+my $handed_over = qr/another role's rule on "cost" would load 'item:/;
+my $only_warns = qr/WARNING:  another role's rule on "cost" loads 'item:\{id\}'(?!.*ERROR)/s;
+
+$app->run($_) for deploy([], 'prune'),
+  'CREATE ROLE seller; CREATE ROLE buyer; GRANT CREATE ON SCHEMA public TO seller, buyer; GRANT USAGE ON FOREIGN SERVER redis TO seller, buyer';
+$seller->run($_) for "SET ROLE seller; $new_item; CREATE TABLE item_page (LIKE item INCLUDING ALL)", deploy([$item]);
+$buyer->run('SET ROLE buyer; CREATE TABLE cost (id int PRIMARY KEY, price int); INSERT INTO cost VALUES (1, 7)');
+unlike($t->messages("SET ROLE buyer;\n" . deploy([$cost])), qr/WARNING|ERROR/, "a role may invalidate another's key");
+$seller->run(deploy([ $item, $item_page ]));
+like($seller->error_of($_->[0]), $handed_over, "a key is not handed to the other role by $_->[1]")
+  for [ deploy([ $item_page, $item ]), 'a new first entry' ],
+  [ deploy([$item_page]), 'an entry that replaces its rule' ],
+  [ deploy([$item_page], 'prune'), 'prune' ],
+  [ deploy([ +{ %$item, key => 'item:{name}' } ], 'prune'), 'another column' ],
+  [ "SELECT mlcache.apply_rules('" . encode_json([ $item_page, $item ]) . "')", 'apply_rules' ];
+like(read_key('item:1'), qr/chair/, '...and still shows its table');
+is($seller->error_of(deploy([ +{ %$item, ttl => 9 } ], 'prune')), '', 'its rule may be altered, and a later one pruned');
+is($buyer->error_of(deploy([], 'prune')) . $seller->error_of(deploy([ $item_page, $item ])) . $buyer->error_of(deploy([$cost])),
+	'', 'the key moves while the other rule is detached');
+like($t->messages("SET ROLE seller;\n" . deploy([], 'prune')), $only_warns, 'a file that gives the key up gets a warning');
+$buyer->run(deploy([], 'prune'));
+$seller->run(deploy([$item]));
+$buyer->run(deploy([$cost]));
+$seller->run("DROP TABLE item; $new_item");
+like($t->messages("SET ROLE seller;\n" . deploy([$item])), $only_warns, '...and so does one whose rule was dropped with its table');
+like($t->messages("SET ROLE buyer; SELECT mlcache.detach('cost')"), qr/WARNING:  the keys 'item:\{id\}' show the rows of "item"/,
+	'detach warns if it hands a key to another table');
+$buyer->run(deploy([$cost]));
+unlike($t->messages("SET ROLE buyer; SELECT mlcache.detach('cost')"), qr/WARNING|ERROR/, '...but not if its rule only invalidated the key');
+$app->run(deploy([], 'prune'));
+
+$t->put(map { "both:$_" } 901 .. 904);
+$seller->run("SELECT mlcache.attach('item', 'both:{id}', action => 'delete')");
+$buyer->run("SELECT mlcache.attach('cost', 'both:{id}', action => 'delete')");
+is($t->sql("SET ROLE $_; SELECT mlcache.confirm('both:{id}'), mlcache.confirm('both:{id}')"), '1|0', "the $_ confirms only her own rule of a shared key")
+  for qw(seller buyer);
+$app->run($_) for deploy([], 'prune'), 'DROP TABLE item, item_page, cost';
+
 # ---------- rules that the file never had ----------
 
 $app->run('CREATE TABLE e (slug int, slug2 int)');
@@ -453,6 +497,68 @@ $app->run('CREATE OR REPLACE VIEW v AS SELECT id, n FROM b');
 is($t->sql("SELECT count(*) FROM mlcache.rule WHERE key = '#'"), 1, 'a query is left to the monitor');
 is($t->sql($rules), 'v:{id}', '...and its temporary source is no rule');
 $writer->run('COMMIT');
+
+# ---------- "confirmed" ----------
+
+my $unconfirmed = "SELECT count(*) FROM mlcache.health() WHERE finding = 'rule not confirmed'";
+my @rowless = map { "shop:$_" } 901 .. 904;
+my $start_over = deploy([$on_b], 'prune');    # one rule keeps the relay running
+
+sub left_after
+{
+	my ($statement) = @_;
+
+	$t->quiesce;
+	$t->put(@rowless);
+	my $said = $t->messages($statement);
+
+	$t->quiesce;
+	return join ' ', ($said =~ /(WARNING|ERROR)/)[0] // 'quiet', $t->present(@rowless) eq '' ? 'purged' : 'kept', $t->sql($unconfirmed);
+}
+
+for my $source ({ relation => 'a' }, { query => 'SELECT n FROM a WHERE id = {id}' })
+{
+	my %plain = (%$source, key => 'shop:{id}', action => 'delete');
+	my %confirmed = (%plain, confirmed => \1);
+	my $dry_run = "SELECT change, options FROM mlcache.apply_rules('" . encode_json([ \%confirmed ]) . "', dry_run => true) WHERE key ~ 'shop'";
+
+	$app->run($start_over);
+	is(left_after(deploy([ +{ %plain, confirmed => \0 } ])), 'WARNING kept 1', join(' ', keys %$source) . ': keys without rows leave it unconfirmed');
+	is($t->sql($dry_run) . $t->sql($unconfirmed), 'alter|{confirmed}1', '...a dry run shows what "confirmed" would do');
+	is(left_after(deploy([ \%confirmed ])), 'quiet purged 0', '...the word confirms the rule that exists');
+	is(left_after(deploy([ \%confirmed ])), 'quiet kept 0', '...and purges only once');
+	is(left_after(deploy([ \%plain ])), 'quiet kept 0', '...leaving it out changes nothing');
+	unlike($t->sql('SELECT mlcache.export_rules()'), qr/confirmed/, '...an export lacks it');
+	$app->run($start_over);
+	is(left_after(deploy([ \%confirmed ])), 'quiet purged 0', '...and a new rule begins confirmed');
+}
+my $by_text = { relation => 'a', key => 'shop:{name}', action => 'delete' };
+my $confirming = encode_json([ +{ %$by_text, confirmed => \1 } ]);
+
+$app->run($start_over);
+is(left_after("BEGIN; SELECT mlcache.apply_rules('$confirming'); SELECT mlcache.detach('a'); SELECT mlcache.attach('a', 'shop:{name}', action => 'delete')"),
+	'ERROR kept 0', 'the word confirms no later call');
+is(left_after(call($confirming)), 'quiet purged 0', 'it lets a template with a text through');
+like($app->error_of(deploy([ +{ %$by_text, confirmed => 'yes' } ])), qr/field "confirmed": true or false/, 'it is a boolean');
+
+$app->run($_) for $start_over, 'CREATE TABLE stock (id int PRIMARY KEY); ALTER TABLE stock OWNER TO seller; REVOKE ALL ON FUNCTION mlcache.confirm FROM PUBLIC';
+my $stock = { relation => 'stock', key => 'shop:{id}', action => 'delete' };
+
+left_after(deploy([$stock]));
+is(left_after("SET ROLE seller;\n" . deploy([ +{ %$stock, confirmed => \1 } ])), 'ERROR kept 1', 'it needs the right to call confirm()');
+$app->run($_) for $start_over, 'GRANT EXECUTE ON FUNCTION mlcache.confirm TO PUBLIC';
+
+my $second = MlcRedis->new('second')->start;
+my %on_both = (relation => 'a', key => 'shop:{id}', action => 'delete');
+my $on_second = deploy([ +{ %on_both, servers => ['second'], confirmed => \1 } ]);
+
+$app->run("CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $second->url ]}', $TIMEOUTS)");
+left_after(deploy([ \%on_both ]));
+is(left_after($on_second), 'quiet kept 0', 'the word does not confirm a rule on a server that it leaves');
+is($t->messages($on_second), '', '...and that file changes nothing the second time');
+$app->run($_) for $start_over, 'DROP SERVER second';
+$t->quiesce;
+$second->stop;
 
 # ---------- a test database ----------
 
@@ -471,7 +577,12 @@ $ci->run("CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlc
 like($ci->error_of(deploy([$hook])), qr/have no row/, "an empty database does not get another's keys");
 like($ci->error_of('SET LOCAL ROLE stranger; SELECT mlcache.for_tests()'), qr/permission denied/, 'for_tests() is not for everybody');
 $ci->run('SET LOCAL ROLE tester; SELECT mlcache.for_tests(), mlcache.for_tests()');
-is($ci->error_of(deploy([$hook])), '', 'a test database takes the rule');
+for my $name ('a test database takes the rule, and warns that the keys are not its own', '...also if the file is unchanged')
+{
+	my $said = ($t->node->psql('ci', deploy([$hook])))[2];
+
+	like($said, qr/^(?!.*ERROR).*WARNING:  [^\n]*used by another database.*HINT:  Give the tests a Redis database number/s, $name);
+}
 $ci->run("INSERT INTO hook VALUES ('a')");
 is($ci->run('SELECT mlcache.wait_applied(timeout => $$60 s$$)'), 't', 'wait_applied() needs no version');
 is($t->present(@cached), join(',', @cached), "...and the other's keys stay");
@@ -481,14 +592,14 @@ is($t->present(@cached), join(',', @cached), "...and the other's keys stay");
 $app->run(deploy([], 'prune'));
 $ci->run($_) for deploy([], 'prune'), 'DELETE FROM hook';
 $t->put(@cached);
-$ci->run(deploy([ +{ %$hook, key => 'early:{path}' } ]));
+$ci->run(deploy([ +{ %$hook, key => 'early:{path}', confirmed => \1 } ])) for 1, 2;
 $t->wait_for('the test database to delete a key', sub {
 	$t->put('early:own');
 	$ci->run($_) for "INSERT INTO hook VALUES ('own'); DELETE FROM hook", 'SELECT mlcache.wait_applied()';
 	return $t->present('early:own') eq '';
 });
 $ci->run($_) for 'TRUNCATE hook', 'SELECT mlcache.wait_applied(timeout => $$60 s$$)';
-is($t->present(@cached), join(',', @cached), 'TRUNCATE in a test database spares the keys of an unconfirmed text template');
+is($t->present(@cached), join(',', @cached), 'a test database ignores "confirmed", and its TRUNCATE spares the keys of a text template');
 $ci->run("SELECT mlcache.confirm('early:{path}')");
 $ci->run('SELECT mlcache.wait_applied(timeout => $$60 s$$)');
 is($t->present(@cached), '', '...until it is confirmed');

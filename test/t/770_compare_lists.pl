@@ -96,6 +96,7 @@ sub threads
 
 my $nested = "jsonb_build_array(a || jsonb_build_object('replies', jsonb_build_array(b)))";
 my $author = "jsonb_build_object('id', post + 1, 'body', 'About Ann', 'likes', -1)";
+my $linked = "b - 'former' || '{\"post\": -1, \"url\": 1}'";
 
 for my $case (
 	[ 'true replies', $nested, '', '20 fresh' ],
@@ -104,6 +105,23 @@ for my $case (
 	[ 'abridged replies', $nested =~ s/\(b\)/(b - 'likes')/r, '', '20 not comparable' ],
 	[ 'a small association', "jsonb_build_array(a || jsonb_build_object('author', $author - 'likes'))", '', '20 fresh' ],
 	[ 'an association that looks like a row', "jsonb_build_array(a || jsonb_build_object('author', $author))", '', '20 not comparable' ],
+	[ '...but names another key, inside a lone row', "a || jsonb_build_object('author', $author || '{\"post\": -1, \"mail\": 1}')", "UPDATE note SET body = '' WHERE id = 1", '19 fresh, 1 stale' ],
+	(map { [ "a row of another key, inside a lone row, after $_", "a || jsonb_build_object('next', $linked)",
+		"UPDATE note SET post = -1 WHERE id BETWEEN 21 AND 40; $_", '1 stale, 19 differs' ] }
+	  "UPDATE note SET body = '' WHERE id = 21", 'UPDATE note SET post = -2 WHERE id = 21', 'DELETE FROM note WHERE id = 21'),
+	[ '...and all of them have changed', "a || jsonb_build_object('next', $linked)",
+		"UPDATE note SET post = -1, body = '' WHERE id BETWEEN 21 AND 40", '20 not comparable' ],
+	(map { [ "...and all of them are $_->[0]", "a || jsonb_build_object('next', $linked)", "$_->[1] WHERE id BETWEEN 21 AND 40", '20 not comparable' ] }
+	  [ 'gone', 'DELETE FROM note' ], [ 'under other keys', 'UPDATE note SET post = -2' ]),
+	(map { [ "a shared row without a $_->[0] has changed", "a || jsonb_build_object('rules', shared - 'former' || '{\"url\": 1, $_->[1]}')",
+		"UPDATE note SET $_->[2] WHERE id = 100", '20 not comparable' ] }
+	  [ 'key', '"post": null', "body = '', likes = 1" ], [ 'text', '"post": -1, "body": null', 'post = -2, body = NULL, likes = 1' ]),
+	(map { [ "a shared row is gone that is cached as $_", "a || jsonb_build_object('rules', $_ || '{\"post\": -1}')", 'DELETE FROM note WHERE id = 100', '20 not comparable' ] }
+	  'shared', "shared - 'former'", "shared || '{\"url\": 1}'"),
+	[ 'an abridged row with a link, inside a row of a list', "jsonb_build_array(a || jsonb_build_object('next', b - 'former' || '{\"url\": 1}'))",
+		"UPDATE note SET body = '' WHERE id = 21", '1 stale, 19 not comparable' ],
+	[ '...and inside a lone row', "a || jsonb_build_object('next', b - 'former' || '{\"url\": 1}')", "UPDATE note SET body = '' WHERE id = 21", '1 stale, 19 differs' ],
+	[ 'a row of another key inside rows by name', "jsonb_build_object('x', a || jsonb_build_object('next', b || '{\"post\": -1}'), 'y', b)", '', '20 differs' ],
 	[ '...beside the only row', "jsonb_build_object('note', a, 'author', $author)", 'DELETE FROM note WHERE id > 20', '20 not comparable' ],
 	[ 'rows by name', "jsonb_build_object('a' || post, a, 'b' || post, b)", 'DELETE FROM note WHERE id IN (1, 22)', '18 fresh, 1 differs, 1 not comparable' ],
 	[ 'a shared row', 'jsonb_build_array(a, shared)', '', '20 fresh' ],
@@ -235,6 +253,14 @@ SELECT pg_stat_get_xact_blocks_fetched(reltoastrelid) = 0 FROM pg_class WHERE oi
 SQL
 like($t->messages("SELECT mlcache.compare('paper', 'b:{box}', jsonb_object_agg(key, l)) FROM boxed"),
 	qr/130 keys: 1 fresh, 1 stale, 128 differs/, '...until one does');
+
+# The same for keys of one row.  Only the last two hold the text, and they are on another page than the stale one.
+my $papers = "SELECT FROM mlcache.compare('paper', 'p:{id}', (SELECT jsonb_object_agg('p:' || (v ->> 'id'), v) FROM boxed, jsonb_array_elements(l) v WHERE %s))";
+
+is($t->sql(sprintf "BEGIN; $papers; SELECT pg_stat_get_xact_blocks_fetched(reltoastrelid) FROM pg_class WHERE oid = 'paper'::regclass", "key <> 'b:229'"),
+	0, "a long column that no key's value holds is not read");
+like($t->messages(sprintf "UPDATE paper SET body = repeat('other ', 600) WHERE id = 259; $papers", 'true'),
+	qr/260 keys: 1 fresh, 1 stale, 258 differs/, '...until one does');
 $t->enlarge;
 $t->sql('CREATE TABLE unindexed AS SELECT * FROM part WHERE id <= 100');
 $t->redis->command('MSET', map { ("few:$_", '') } 1 .. 100);

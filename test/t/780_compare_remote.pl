@@ -48,6 +48,9 @@ like($t->messages("SELECT mlcache.compare('patience', 'patience:{id}')"), qr/1 f
 $t->redis->command('SET', $_, '{"id": 3, "seats": 4}') for 'model:Model 3', "model:\xe2\x82\xac";
 like($t->messages("SELECT mlcache.compare('car', 'model:{model}')"), qr/2 keys: 1 fresh, 1 not comparable/,
 	"a key outside the primary's encoding costs only itself");
+$node->safe_psql('far', "INSERT INTO vehicle VALUES (21, repeat('Long ', 30), 4)");
+$t->redis->command('SET', 'long:21', '{"id": 21, "model": "' . 'Long ' x 30 . '"}');
+like($t->messages("SELECT mlcache.compare('car', 'long:{id}')"), qr/1 fresh/, 'a long column that a value holds is read, under its name on the primary');
 like($t->messages("SET ROLE app; $found"), qr/may be older.*password is required/s, 'a role gets no login by trust');
 
 # On average the index finds few rows, but one garage has a quarter of them.
@@ -89,6 +92,22 @@ sub compare_while_slot_moves
 	return $report;
 }
 
+sub check_cluster_messages
+{
+	my ($cluster) = @_;
+	my ($master) = $cluster->running;
+
+	$t->sql("ALTER SERVER redis OPTIONS (ADD cluster 'true')");
+	unlike($t->messages($found), qr/hash slots/, 'a whole cluster gives no warning');
+	$master->command(qw(CONFIG SET cluster-require-full-coverage no));
+	$master->command(qw(CLUSTER DELSLOTSRANGE 0 9));
+	like($t->messages($found), qr/WARNING: .* from 16374 of its 16384 hash slots/, 'slots without a master do');
+	$master->command(qw(ACL SETUSER default -cluster|slots));
+	like($t->messages($found), qr/DETAIL: .*NOPERM.*\nHINT: .*\+cluster\|slots/, "a cluster's refusal is shown, with the rights that it takes");
+	$t->sql('ALTER SERVER redis OPTIONS (DROP cluster)');
+	return;
+}
+
 # The ACL is that of a login which can only read.
 for my $masters (1, 2)
 {
@@ -104,6 +123,7 @@ for my $masters (1, 2)
 			"$call on one of $masters masters, without the option");
 	}
 	like(compare_while_slot_moves($cluster), qr/1 keys: .*1 without a row/, 'the command begins again after a slot has moved') if $masters > 1;
+	check_cluster_messages($cluster) if $masters == 1;
 	$cluster->stop;
 }
 $t->stop;

@@ -2,7 +2,8 @@
 // Cache.events(): the stream mlc:events as an iterator that says where events may be missing.
 //
 // Each page is read from the last known entry on, that one included. Redis trims the oldest
-// entries and a failover loses the newest, so nothing is missing for as long as that entry is there.
+// entries and a failover loses the newest, so nothing is missing for as long as that entry is there,
+// unless a consumer has deleted a later one. XINFO STREAM names the highest such id.
 // A stream without entries has the position '0-N', where N counts those that are gone.
 const { clearTimeout, setTimeout } = require('node:timers');
 const { setTimeout: sleep } = require('node:timers/promises');
@@ -66,6 +67,14 @@ const isDenied = (error) => messageOf(error).startsWith('NOPERM');
 /** A number that sorts as the id does. @param {string} position */
 const rankOf = (position) => position.split('-').map(BigInt).reduce((time, sequence) => (time << 64n) + sequence);
 
+/**
+ * Is an older entry left, so that trimming has not come here, and no later one deleted?
+ * @param {import('./stream').Extent} extent @param {string} position
+ */
+function hasAllAfter({ added, gone, firstId, deletedId }, position) {
+  return added > gone && rankOf(firstId) <= rankOf(position) && rankOf(deletedId) <= rankOf(position);
+}
+
 /** @type {FinalizationRegistry<Follower>} */
 const dropped = new FinalizationRegistry((follower) => follower.close());
 
@@ -85,6 +94,7 @@ class Follower {
   #nextRead = 0;
   #unarmedChecks = 0;
   #hasFailed = false;
+  #hasReadLast = false; // The entry at lastId has been there.
   #isAtEnd = false;
   #isInLoop = false; // Then it keeps its connection, since Redis may take no new one.
   /** @type {CacheEvent[]} */
@@ -251,8 +261,8 @@ class Follower {
   }
 
   async #findEnd() {
-    const { lastId, added, trimmed } = await readExtent(this.#link);
-    return added > trimmed ? lastId : `0-${trimmed}`;
+    const { lastId, added, gone } = await readExtent(this.#link);
+    return added > gone ? lastId : `0-${gone}`;
   }
 
   /** Goes on from the end, since the oldest entries would be trimmed during a reload. @param {number} since */
@@ -263,7 +273,7 @@ class Follower {
       await sleep(CHECK_EVERY / 2); // Its arming will announce another gap.
       return;
     }
-    [this.#lastId, this.#gapSince, this.#replayEnd] = [end, null, BEGINNING];
+    [this.#lastId, this.#gapSince, this.#replayEnd, this.#hasReadLast] = [end, null, BEGINNING, false];
     this.#ready.push(gapAt(end));
   }
 
@@ -282,8 +292,7 @@ class Follower {
       this.#lastId = end;
     } else {
       const entries = await this.#readPage(start);
-      const [oldest] = await readPage(this.#link, BEGINNING, 0, 1);
-      if (entries.length > 0 && oldest && rankOf(oldest[0]) < rankOf(start)) this.#take(entries);
+      if (entries.length > 0 && hasAllAfter(await readExtent(this.#link), start)) this.#take(entries);
       else this.#noteGap();
     }
   }
@@ -303,8 +312,8 @@ class Follower {
       this.#count = Math.min(this.#count, countThatFits(await readPage(this.#link, BEGINNING)));
     }
     const entries = await this.#readPage(BEGINNING);
-    const { lastId, trimmed } = await readExtent(this.#link);
-    if (position !== `0-${trimmed}`) {
+    const { lastId, gone } = await readExtent(this.#link);
+    if (position !== `0-${gone}`) {
       if (this.#replayEnd || entries.length === 0) {
         this.#noteGap();
         return;
@@ -318,7 +327,12 @@ class Follower {
   /** @param {string} position */
   async #readAfter(position) {
     const entries = await this.#readPage(idBefore(position));
-    if (entries[0]?.[0] === position) this.#take(entries.slice(1));
+    const extent = await readExtent(this.#link);
+    // We may have begun at an end whose entry was deleted before.
+    const mayBeAbsent = !this.#hasReadLast && [extent.lastId, extent.deletedId].includes(position);
+    if (rankOf(extent.deletedId) > rankOf(position)) this.#noteGap();
+    else if (entries[0]?.[0] === position) this.#take(entries.slice(1));
+    else if (mayBeAbsent && hasAllAfter(extent, position)) this.#take(entries);
     else this.#noteGap();
   }
 
@@ -342,7 +356,7 @@ class Follower {
         return;
       }
       this.#ready.push(event);
-      this.#lastId = position;
+      [this.#lastId, this.#hasReadLast] = [position, true];
     }
   }
 }

@@ -22,6 +22,16 @@ const { FIRST_PAGE, countThatFits, fields, limitPage, readExtent, readPage } = r
 
 const MAX_PAGE = 1000; // entries
 
+/**
+ * Does a page that reaches the end lack an event that the stream had just before? A consumer may delete events
+ * anywhere. If none is missing, counting on from those that have been read leads to the event that was the last.
+ * @param {[string, string[]][]} events @param {number} read @param {import('./stream').Extent} before
+ */
+function lacksEvents(events, read, before) {
+  const due = before.added - read;
+  return due > 0 && events[due - 1]?.[0] !== before.lastId;
+}
+
 class Near {
   /** Counts how often the stream was taken up. */
   generation = 0;
@@ -108,7 +118,7 @@ class Near {
     const wait = Math.ceil(Math.min(nearSilence, timeout, 1000) / 4);
     let { lastId, added: read } = start;
     this.#servesUntil = asked + nearSilence;
-    let [count, atEnd] = [FIRST_PAGE, true];
+    let [count, atEnd, before] = [FIRST_PAGE, true, start];
     while (!this.#closed) {
       count = await limitPage(link, this.#namespace, lastId, count);
       const events = await readPage(link, lastId, atEnd ? wait : 0, count);
@@ -120,9 +130,10 @@ class Near {
       atEnd = events.length < count;
       // One more than fits, since only a page that is not full shows the end.
       count = Math.min(MAX_PAGE, Math.max(FIRST_PAGE, 4 * events.length), countThatFits(events) + 1);
+      if (atEnd && lacksEvents(events, read, before)) return;
       const now = await this.#position(link, atEnd ? lastId : null);
-      if (now.nonce !== start.nonce || now.trimmed > read || now.added < read + events.length) return;
-      read += events.length;
+      if (now.nonce !== start.nonce || now.gone > read || now.added < read + events.length) return;
+      [read, before] = [read + events.length, now];
       // Counted from the report before this page: locks since then wait for this process.
       if (atEnd) [this.#servesUntil, asked] = [asked + nearSilence, reported];
     }

@@ -3,6 +3,14 @@
 const { isReply, messageOf } = require('./redis');
 
 /** @import { Redis } from './redis' */
+/**
+ * @typedef {object} Extent What XINFO STREAM says.
+ * @property {string} lastId The last that was given, even if its entry is gone.
+ * @property {number} added How many entries were ever added.
+ * @property {number} gone How many of those were trimmed or deleted.
+ * @property {string} firstId Of the oldest entry, if there is one.
+ * @property {string} deletedId The highest that was deleted by its id.
+ */
 
 const STREAM = 'mlc:events';
 const FIRST_PAGE = 10; // entries, while their size is not known
@@ -45,18 +53,18 @@ async function readPage(redis, lastId, wait = 0, count = FIRST_PAGE) {
   return reply ? reply.flat(reply[0] === STREAM ? 0 : 1)[1] : []; // RESP3 or RESP2
 }
 
-/**
- * The last id that was given, how many entries were ever added, and how many are gone.
- * @param {Pick<Redis, 'send'>} redis @returns {Promise<{lastId: string, added: number, trimmed: number}>}
- */
+/** @param {Pick<Redis, 'send'>} redis @returns {Promise<Extent>} */
 async function readExtent(redis) {
   try {
     const stream = fields(await redis.send(['xinfo', 'STREAM', STREAM], STREAM));
     const added = Number(stream['entries-added']);
-    return { lastId: stream['last-generated-id'], added, trimmed: added - stream.length };
+    return {
+      lastId: stream['last-generated-id'], added, gone: added - stream.length,
+      firstId: stream['recorded-first-entry-id'], deletedId: stream['max-deleted-entry-id'],
+    };
   } catch (error) {
     if (!messageOf(error).includes('no such key')) throw error;
-    return { lastId: BEGINNING, added: 0, trimmed: 0 };
+    return { lastId: BEGINNING, added: 0, gone: 0, firstId: BEGINNING, deletedId: BEGINNING };
   }
 }
 

@@ -1,7 +1,8 @@
 """Follows the stream mlc:events on a connection of its own, and says where events may be missing.
 
 Each page is read from the last known entry on, that one included.  Redis trims the oldest
-entries and a failover loses the newest, so nothing is missing for as long as that entry is there.
+entries and a failover loses the newest, so nothing is missing for as long as that entry is there,
+unless a consumer has deleted a later one.  XINFO STREAM names the highest such id.
 A stream without entries has the position "0-N", where N counts those that are gone.
 """
 import re
@@ -17,8 +18,8 @@ from ._gateway import Gateway
 from ._interrupts import let_through, tolerated
 from ._io import REDIS_ERRORS
 from ._postgres import Server
-from ._stream import (BEGINNING, FIRST_PAGE, STREAM, count_that_fits, limit_page, read_extent,
-                      read_page, size_of)
+from ._stream import (BEGINNING, FIRST_PAGE, STREAM, Extent, count_that_fits, limit_page,
+                      read_extent, read_page, size_of)
 
 MAX_PART = 2 ** 64 - 1      # of an id
 MAX_PAGE = 250              # entries
@@ -50,6 +51,12 @@ def id_before(position: str) -> str:
     return f"{ms}-{sequence - 1}" if sequence else f"{ms - 1}-{MAX_PART}"
 
 
+def has_all_after(extent: Extent, position: str) -> bool:
+    """Is an older entry left, so that trimming has not come here, and no later one deleted?"""
+    newest = max(parts_of(extent.first_id), parts_of(extent.deleted_id))
+    return extent.added > extent.gone and newest <= parts_of(position)
+
+
 class Follower:
     """Its state changes only between awaits, so a cancelled call loses no event."""
 
@@ -68,6 +75,7 @@ class Follower:
         self.next_check = self.next_read = 0.0
         self.unarmed_checks = 0
         self.has_failed = False
+        self.has_read_last = False          # the entry at last_id has been there
         self.is_at_end = False
         self.may_be_off = False             # the last event is a gap, as in a stream that is off
         self.ready: deque[Event] = deque()
@@ -208,8 +216,8 @@ class Follower:
         self.patience = max(self.io.timeout, min(self.patience, 4 * (time.monotonic() - began)))
 
     async def _find_end(self) -> str:
-        last_id, added, trimmed = await read_extent(self.io)
-        return last_id if added > trimmed else f"0-{trimmed}"
+        extent = await read_extent(self.io)
+        return extent.last_id if extent.added > extent.gone else f"0-{extent.gone}"
 
     async def _give_gap(self, since: float) -> None:
         """Goes on from the end, since the oldest entries would be trimmed during a reload."""
@@ -219,7 +227,7 @@ class Follower:
             await self.io.sleep(CHECK_EVERY / 2)    # Its arming will announce another gap.
             return
         self.last_id, self.gap_since, self.may_be_off = end, None, True
-        self.replay_end = BEGINNING
+        self.replay_end, self.has_read_last = BEGINNING, False
         self.ready.append(Event("gap", end))
 
     def _note_gap(self) -> None:
@@ -237,8 +245,7 @@ class Follower:
             self.last_id = end
         else:
             entries = await self._read_page(start)
-            oldest = await read_page(self.io, BEGINNING, count=1)
-            if entries and oldest and parts_of(oldest[0][0]) < parts_of(start):
+            if entries and has_all_after(await read_extent(self.io), start):
                 self._take(entries)
             else:
                 self._note_gap()
@@ -257,19 +264,26 @@ class Follower:
             oldest = await read_page(self.io, BEGINNING, count=FIRST_PAGE)
             self.count = min(self.count, count_that_fits(oldest))
         entries = await self._read_page(BEGINNING)
-        last_id, _, trimmed = await read_extent(self.io)
-        if position != f"0-{trimmed}":
+        extent = await read_extent(self.io)
+        if position != f"0-{extent.gone}":
             if self.replay_end or not entries:
                 self._note_gap()
                 return
             self.ready.append(Event("gap", position))
-        self.replay_end = self.replay_end or last_id
+        self.replay_end = self.replay_end or extent.last_id
         self._take(entries)
 
     async def _read_after(self, position: str) -> None:
         entries = await self._read_page(id_before(position))
-        if entries and entries[0][0] == position:
+        extent = await read_extent(self.io)
+        # We may have begun at an end whose entry was deleted before.
+        may_be_absent = not self.has_read_last and position in (extent.last_id, extent.deleted_id)
+        if parts_of(extent.deleted_id) > parts_of(position):
+            self._note_gap()
+        elif entries and entries[0][0] == position:
             self._take(entries[1:])
+        elif may_be_absent and has_all_after(extent, position):
+            self._take(entries)
         else:
             self._note_gap()
 
@@ -291,4 +305,4 @@ class Follower:
                 self._note_gap()
                 return
             self.ready.append(event)
-            self.last_id = position
+            self.last_id, self.has_read_last = position, True

@@ -6,7 +6,7 @@ since a lock that is taken in SQL waits for that.
 """
 import os
 import secrets
-from typing import NamedTuple, Sequence
+from typing import Any, NamedTuple, Sequence
 
 from redis.exceptions import ResponseError
 
@@ -14,7 +14,8 @@ from . import _clock as time
 from ._io import REDIS_ERRORS, Io, log
 from ._lines import Line, Lines
 from ._options import Options
-from ._stream import FIRST_PAGE, count_that_fits, fields, limit_page, read_extent, read_page
+from ._stream import (FIRST_PAGE, Extent, count_that_fits, fields, limit_page, read_extent,
+                      read_page)
 
 MAX_PAGE = 1000         # entries
 ANY_TAG = ""            # stands for tags whose names the reader does not know
@@ -27,11 +28,14 @@ class Copy(NamedTuple):
     outcome: str = "redis"      # of the read, for the counts
 
 
-class Position(NamedTuple):
-    nonce: str          # of the relay's history; empty while Redis is not armed
-    last_id: str
-    added: int
-    trimmed: int
+def lacks_events(events: list[Any], read: int, before: Extent) -> bool:
+    """Does a page that reaches the end lack an event that the stream had just before?
+
+    A consumer may delete events anywhere.  If none is missing, counting on from those that
+    have been read leads to the event that was the last.
+    """
+    due = before.added - read
+    return due > 0 and (due > len(events) or events[due - 1][0] != before.last_id)
 
 
 class Near:
@@ -92,7 +96,8 @@ class Near:
         self._apply({})
         self.reports = True
         asked = time.monotonic()
-        nonce, last_id, read, _ = await self._position("")
+        nonce, before = await self._position("")
+        last_id, read = before.last_id, before.added
         if not nonce or await self._nonce(last_id) != nonce:
             return
         self.generation += 1
@@ -107,16 +112,21 @@ class Near:
             at_end, reported = len(events) < count and not self.closed, time.monotonic()
             # One more than fits, since only a page that is not full shows the end.
             count = min(MAX_PAGE, max(FIRST_PAGE, 4 * len(events)), count_that_fits(events) + 1)
-            now = await self._position(last_id if at_end else None)
-            if now.nonce != nonce or now.trimmed > read or now.added < read + len(events):
+            if at_end and lacks_events(events, read, before):
                 return
-            read += len(events)
+            new_nonce, now = await self._position(last_id if at_end else None)
+            if new_nonce != nonce or now.gone > read or now.added < read + len(events):
+                return
+            read, before = read + len(events), now
             # Counted from the report before this page: locks since then wait for this process.
             if at_end:
                 self.serves_until, asked = asked + silence, reported
 
     async def _nonce(self, last_id: str | None) -> str:
-        """Also reports the last event that was applied, or with "" that no copy is served."""
+        """The nonce of the relay's history, which is empty while Redis is not armed.
+
+        Also reports the last event that was applied, or with "" that no copy is served.
+        """
         report = (self.name, last_id) if self.reports and last_id is not None else ()
         try:
             state = await self.io.redis("FCALL", "mlc_state", 0, self.namespace, *report)
@@ -127,5 +137,5 @@ class Near:
             return await self._nonce(None)
         return str(state[3]) if state[4] == 1 else ""
 
-    async def _position(self, last_id: str | None) -> Position:
-        return Position(await self._nonce(last_id), *await read_extent(self.io))
+    async def _position(self, last_id: str | None) -> tuple[str, Extent]:
+        return await self._nonce(last_id), await read_extent(self.io)

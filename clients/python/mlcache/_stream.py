@@ -1,5 +1,5 @@
 """The commands that read the stream mlc:events, for the near cache and for events()."""
-from typing import Any
+from typing import Any, NamedTuple
 
 from redis.exceptions import ResponseError
 
@@ -10,6 +10,15 @@ STREAM = "mlc:events"
 FIRST_PAGE = 10             # entries, while their size is not known
 PAGE_BYTES = 1_000_000      # Redis evicts keys for a large reply
 BEGINNING = "0-0"
+
+
+class Extent(NamedTuple):
+    """What XINFO STREAM says."""
+    last_id: str = BEGINNING        # the last that was given, even if its entry is gone
+    added: int = 0                  # how many entries were ever added
+    gone: int = 0                   # how many of those were trimmed or deleted
+    first_id: str = BEGINNING       # of the oldest entry, if there is one
+    deleted_id: str = BEGINNING     # the highest that was deleted by its id
 
 
 def fields(pairs: list[Any]) -> dict[str, Any]:
@@ -46,13 +55,13 @@ async def read_page(io: Io, last_id: str, wait: float = 0, *, count: int) -> Any
     return reply[1] if reply[0] == STREAM else reply[0][1]      # RESP3 or RESP2
 
 
-async def read_extent(io: Io) -> tuple[str, int, int]:
-    """The last id that was given, how many entries were ever added, and how many are gone."""
+async def read_extent(io: Io) -> Extent:
     try:
         stream = fields(await io.redis("XINFO", "STREAM", STREAM))
     except ResponseError as error:
         if "no such key" not in str(error):
             raise
-        return BEGINNING, 0, 0
+        return Extent()
     added = stream["entries-added"]
-    return stream["last-generated-id"], added, added - stream["length"]
+    return Extent(stream["last-generated-id"], added, added - stream["length"],
+                  stream["recorded-first-entry-id"], stream["max-deleted-entry-id"])

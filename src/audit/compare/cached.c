@@ -136,6 +136,7 @@ mlc_cached_walk(MlcWalk *walk)
 	/* a loader may read through mlcache itself, over the same connection */
 	bool		overlap = walk->rule->loader == NULL;
 
+	mlc_remote_forget_sizes(walk->remote);
 	memset(pages, 0, sizeof(pages));
 	for (int i = 0; i < 2; i++)
 		pages[i].context = AllocSetContextCreate(CurrentMemoryContext,
@@ -158,8 +159,8 @@ mlc_cached_walk(MlcWalk *walk)
 
 		/* Redis looks for the next page while we sort this one, */
 		sort_names(walk, page, names.names, names.n);
-		mlc_remote_ask_copies(walk->remote, page->guards, page->nguards);
 		mlc_remote_ask_guards(walk->remote, page->entries, page->nentries);
+		mlc_remote_ask_copies(walk->remote, page->guards, page->nguards);
 		mlc_remote_flush(walk->remote);
 
 		/* and works on this one while we compare the last */
@@ -173,9 +174,9 @@ mlc_cached_walk(MlcWalk *walk)
 			mlc_remote_page(walk->remote, &cursor, &names);
 			MemoryContextSwitchTo(page->context);
 		}
+		nguards = mlc_remote_guards(walk->remote, page->nentries);
 		mlc_remote_copies(walk->remote, page->guards, page->nguards);
 		mlc_copy_parse_guards(page->guards, page->nguards);
-		nguards = mlc_remote_guards(walk->remote, page->nentries);
 		adapt(walk, page);
 		find_unguarded(walk, page, nguards);
 		if (!overlap)
@@ -203,11 +204,11 @@ mlc_cached_names(MlcWalk *walk, MlcReply **names, size_t n)
 	int64		nguards;
 
 	sort_names(walk, &page, names, n);
-	mlc_remote_ask_copies(walk->remote, page.guards, page.nguards);
 	mlc_remote_ask_guards(walk->remote, page.entries, page.nentries);
+	mlc_remote_ask_copies(walk->remote, page.guards, page.nguards);
+	nguards = mlc_remote_guards(walk->remote, page.nentries);
 	mlc_remote_copies(walk->remote, page.guards, page.nguards);
 	mlc_copy_parse_guards(page.guards, page.nguards);
-	nguards = mlc_remote_guards(walk->remote, page.nentries);
 	find_unguarded(walk, &page, nguards);
 	finish_page(walk, &page);
 }

@@ -15,7 +15,6 @@
 #include "audit/compare/columns.h"
 #include "audit/compare/nested.h"
 #include "base/list.h"
-#include "rule/rule.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"

@@ -48,8 +48,8 @@ typedef struct ValueSuspect
 	bool		is_confirmed;
 	bool		is_incomplete;
 	bool		may_be_empty;
-	MlcVerdict	plain;
-	const char *stale_field;
+	bool		is_plain_equal;
+	const MlcRowColumn *stale_field;
 	TransactionId xmin;
 	uint64		place;
 	int			nmatches;
@@ -82,7 +82,7 @@ mlc_comparison_end(MlcComparison *comparison)
 	MemoryContextDelete(comparison->key_context);
 }
 
-/* Given values meet the rows of the caller's statement, and those of Redis the latest commits. */
+/* Given values meet the rows of the caller's snapshot, and those of Redis the latest commits. */
 static void
 read_page(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copies, int n)
 {
@@ -93,7 +93,9 @@ read_page(MlcComparison *comparison, MlcRemote *remote, MlcCopy *copies, int n)
 			mlc_decoder_run(comparison->decoder, copies, n);
 		mlc_copy_push_snapshot();
 	}
-	mlc_rows_load(comparison->rows, copies, n);
+	do
+		mlc_rows_load(comparison->rows, copies, n);
+	while (mlc_verdict_want_columns(comparison, copies, n));
 	if (remote)
 		PopActiveSnapshot();
 	if (comparison->review_rows)
@@ -266,7 +268,7 @@ confirmed_note(ValueSuspect *before, const MlcValueLook *look)
 	note->is_confirmed = true;
 	note->is_incomplete = look->object.is_incomplete;
 	note->may_be_empty = look->may_be_empty;
-	note->plain = look->plain;
+	note->is_plain_equal = look->is_plain_equal;
 	note->stale_field = look->plain_field;
 	note->xmin = look->outcome.copy->row.xmin;
 	note->place = look->object.place;
@@ -292,7 +294,7 @@ static void
 settle_confirmed(MlcComparison *comparison, ValueSuspect *note)
 {
 	MlcCopy		copy = {.key = note->key,.keylen = note->keylen,.row.xmin = note->xmin};
-	MlcValueLook look = {.outcome.copy = &copy,.plain = note->plain,.plain_field = note->stale_field};
+	MlcValueLook look = {.outcome.copy = &copy,.is_plain_equal = note->is_plain_equal,.plain_field = note->stale_field};
 	size_t		size = sizeof(MlcFieldMatch) * note->nmatches;
 	MlcFieldMatch *matches = memcpy(palloc(size), (char *) note + VARSIZE(note) - size, size);
 

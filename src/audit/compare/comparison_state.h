@@ -32,8 +32,8 @@ typedef struct MlcOutcome
 	MlcValueClass class;
 	bool		is_empty_list;	/* fresh, but no field was compared */
 	List	   *differences;	/* of MlcFieldMatch, one for each column */
-	const char *stale_field;	/* under DIFFERS, a plain one that may be
-								 * stale */
+	const MlcRowColumn *stale_field;	/* under DIFFERS, a plain one that may
+										 * be stale */
 } MlcOutcome;
 
 typedef struct MlcComparison
@@ -46,7 +46,7 @@ typedef struct MlcComparison
 								 * are in Redis */
 	MlcDecoder *decoder;		/* of the values in Redis, or NULL */
 	bool		by_vote;		/* use object.c and vote.c */
-	List	   *plain_fields;	/* for fields.c, which needs no vote; or NIL */
+	bool		by_plain_fields;	/* use fields.c, which needs no vote */
 	List	   *sharing;		/* rules of other tables, whose rows some
 								 * values may be */
 

@@ -15,6 +15,7 @@
 
 #include "audit/compare/decoder.h"
 #include "audit/compare/nested.h"
+#include "audit/compare/remote.h"
 #include "base/list.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
@@ -124,19 +125,11 @@ question_about(const MlcDecoder *decoder, const List *copies)
 	return question;
 }
 
-void
-mlc_decoder_run(const MlcDecoder *decoder, MlcCopy *copies, int n)
+static void
+decode(const MlcDecoder *decoder, List *encoded)
 {
-	List	   *encoded = NIL;
 	JsonbValue *values;
 
-	for (int i = 0; i < n; i++)
-	{
-		if (needs_decoder(&copies[i]))
-			encoded = lappend(encoded, &copies[i]);
-	}
-	if (encoded == NIL)
-		return;
 	values = getKeyJsonValueFromContainer(&ask(decoder, question_about(decoder, encoded))->root, "copies", strlen("copies"), NULL);
 	if (values->type != jbvBinary || !JsonContainerIsObject(values->val.binary.data))
 		fail("has given an answer whose \"copies\" is no object");
@@ -145,5 +138,28 @@ mlc_decoder_run(const MlcDecoder *decoder, MlcCopy *copies, int n)
 		copy->decoded = getKeyJsonValueFromContainer(values->val.binary.data, copy->key, (int) copy->keylen, NULL);
 		if (copy->decoded == NULL)
 			copy->type = "none";
+	}
+}
+
+/* The program may fetch all values of a question at once, so a question is limited like our own pipelines. */
+void
+mlc_decoder_run(const MlcDecoder *decoder, MlcCopy *copies, int n)
+{
+	List	   *encoded = NIL;
+	size_t		bytes = 0;
+
+	for (int i = 0; i < n; i++)
+	{
+		if (needs_decoder(&copies[i]))
+		{
+			encoded = lappend(encoded, &copies[i]);
+			bytes += copies[i].entrylen;
+		}
+		if (encoded != NIL && (bytes >= MLC_REMOTE_PORTION_BYTES || i == n - 1))
+		{
+			decode(decoder, encoded);
+			encoded = NIL;
+			bytes = 0;
+		}
 	}
 }

@@ -10,25 +10,12 @@
 
 #include "postgres.h"
 
-#include "audit/copy.h"
-#include "nodes/pg_list.h"
-
-typedef struct MlcField
-{
-	const char *name;
-	Oid			type;			/* INT8OID, BOOLOID, TEXTOID; or none */
-	bool		is_id;			/* an integer, text or UUID of the primary key */
-} MlcField;
-
-/* The MlcField of the rule's table, which is locked.  Those of the key tell nothing. */
-extern List *mlc_fields_of(const MlcRule *rule);
+#include "audit/compare/columns.h"
 
 /*
- * Compares the top level of a value with a row.  Returns FRESH, STALE with the
- * name of a field in *differs, or NOTHING unless it has fields and all could be compared.
- * A text that may only be cut or recased is named too, but is not STALE.  Nor is a value with
- * another id, which may be the key's old row or another table's; the id is named then.
+ * Compares the top level of a value with a row, but not the key's columns.  Returns true if the value has
+ * such fields, and all could be compared and are equal.  *differs gets the first column that differs, or NULL.
  */
-extern MlcVerdict mlc_fields_compare(List *fields, Jsonb *value, Jsonb *row, const char **differs);
+extern bool mlc_fields_compare(const MlcRowColumns *columns, Jsonb *value, Jsonb *row, const MlcRowColumn **differs);
 
 #endif							/* MLC_AUDIT_FIELDS_H */

@@ -13,12 +13,14 @@
 
 #include "audit/compare/members.h"
 #include "audit/compare/nested.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
 #define MEMBERS_AT_ONCE 128
+#define LEAST_UNEQUAL 3			/* fields, of an object of another table */
 #define EXACT_DIGITS 15			/* of a number that may have been a double */
 
 struct MlcMembers
@@ -78,6 +80,12 @@ mlc_members_open(const MlcRule *rule, MlcRows *rows, MlcRowColumns *columns)
 
 /* ---- the search ---- */
 
+static bool
+has_text(const MlcNamedField *field)
+{
+	return field->value.type != jbvNull && field->value.type != jbvBinary;
+}
+
 /* Returns NULL if the part is no member. */
 static ListMember *
 member_of(const MlcMembers *members, MlcValuePart *part, List *fields)
@@ -94,7 +102,7 @@ member_of(const MlcMembers *members, MlcValuePart *part, List *fields)
 		{
 			bool		may_be_rounded;
 
-			if (field->column != members->primary[i] || field->value.type == jbvNull || field->value.type == jbvBinary)
+			if (field->column != members->primary[i] || !has_text(field))
 				continue;
 			member.id[i] = pstrdup(mlc_scalar_text(&field->value));
 			may_be_rounded = field->value.type == jbvNumeric && strlen(member.id[i]) > EXACT_DIGITS;
@@ -188,8 +196,7 @@ is_child(const MlcMembers *members, const ListMember *member, const ListMember *
 MlcMemberList *
 mlc_members_of_value(const MlcMembers *members, const MlcCopy *copy, MlcValuePart *root)
 {
-	HASHCTL		control = {.keysize = sizeof(uint64),.entrysize = sizeof(MetMember),.hcxt = CurrentMemoryContext};
-	HTAB	   *met = hash_create("mlcache members", MEMBERS_AT_ONCE, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	HTAB	   *met = mlc_hash_create(CurrentMemoryContext, "mlcache members", MEMBERS_AT_ONCE, sizeof(uint64), sizeof(MetMember));
 	MlcMemberList *list = palloc0(sizeof(MlcMemberList));
 	List	   *queue = list_make1(root);
 
@@ -282,6 +289,31 @@ forget_shape(const MlcRowColumns *columns, MlcRowObject *object, MlcLikeness lik
 	}
 }
 
+/*
+ * May an object inside a lone row be of another table with similar columns?  It must have fewer
+ * of them than that row, and a field of its own.  And it must differ from the row of its id in
+ * the key and in every other value, which an old copy hardly does.  The vote then decides.
+ */
+static bool
+looks_foreign(const ListMember *member, const MlcRowObject *compared)
+{
+	List	   *outer_fields = ((ListMember *) linitial(member->list->found))->fields;
+	int			count = list_length(member->fields);
+	int			nunequal = 0;
+
+	if (member->list->has_several || !member->part->in_member || member->part->in_list || member->part->in_list_member)
+		return false;
+	if (count >= list_length(outer_fields) || JsonContainerSize(member->part->container) == (uint32) count)
+		return false;
+	foreach_ptr(MlcFieldMatch, match, compared->matches)
+	{
+		if (match->is_equal && (match->column->in_template || (!match->is_null && !match->column->identifies)))
+			return false;
+		nunequal += !match->is_equal;
+	}
+	return nunequal >= LEAST_UNEQUAL && count_key_fields(member->fields) > 0;
+}
+
 /* An object outside any list whose id leads back to its key is that row, however much it differs. */
 static bool
 stands_for_key(const MlcMembers *members, const ListMember *member, Jsonb *row)
@@ -299,9 +331,10 @@ compare_member(const MlcMembers *members, const ListMember *member, const MlcRow
 {
 	const MlcRowColumns *columns = members->columns;
 	uint64		list = mlc_vote_list_ballot(member->part->place);
-	Jsonb	   *row = found->state == MLC_ROW_FOUND ? mlc_nested_parse(found->payload, found->len) : NULL;
+	Jsonb	   *row = mlc_nested_parse_row(found);
 	MlcFieldMatch *has_row = mlc_object_new_match(members->primary[0], list);
 	MlcRowObject object = mlc_object_begin(columns);
+	bool		may_be_foreign = false;
 	MlcLikeness likeness;
 
 	if (row == NULL && found->state != MLC_ROW_NONE)
@@ -312,6 +345,7 @@ compare_member(const MlcMembers *members, const ListMember *member, const MlcRow
 	if (row)
 	{
 		object = mlc_object_compare_member(columns, member->part, member->fields, row, &likeness);
+		may_be_foreign = looks_foreign(member, &object);
 		if (likeness == MLC_LIKENESS_NONE && stands_for_key(members, member, row))
 			likeness = MLC_LIKENESS_SOME;
 		if (likeness == MLC_LIKENESS_NONE || member->part->in_list_member)
@@ -328,7 +362,10 @@ compare_member(const MlcMembers *members, const ListMember *member, const MlcRow
 	has_row->may_be_rounded = row == NULL && member->may_be_rounded;
 	object.matches = lappend(object.matches, has_row);
 	foreach_ptr(MlcFieldMatch, match, object.matches)
+	{
 		match->list = list;
+		match->may_be_foreign = may_be_foreign;
+	}
 	return object;
 }
 
@@ -349,7 +386,7 @@ wanted_columns(const MlcMembers *members, List *found)
 static uint64
 digest_of(const ListMember *member, const MlcRow *found)
 {
-	Jsonb	   *row = found->state == MLC_ROW_FOUND ? mlc_nested_parse(found->payload, found->len) : NULL;
+	Jsonb	   *row = mlc_nested_parse_row(found);
 	uint64		digest = found->xmin;
 
 	if (row == NULL)
@@ -375,7 +412,7 @@ mlc_members_compare(MlcMembers *members, List *lists, HTAB *votes)
 	foreach_ptr(MlcMemberList, list, lists)
 		found = list_concat(found, list->found);
 	if (found != NIL)
-		mlc_rows_want(members->rows, wanted_columns(members, found));
+		(void) mlc_rows_want(members->rows, wanted_columns(members, found));
 	for (int from = 0; from < list_length(found); from += MEMBERS_AT_ONCE)
 	{
 		int			n = Min(MEMBERS_AT_ONCE, list_length(found) - from);

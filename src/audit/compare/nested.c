@@ -11,9 +11,9 @@
 #include "postgres.h"
 
 #include "audit/compare/nested.h"
-#include "audit/copy.h"
 #include "base/subxact.h"
 #include "catalog/pg_type.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -35,7 +35,7 @@ parse_json(void *arg)
 {
 	ParsedText *parsed = arg;
 
-	if (mlc_copy_is_json(parsed->text, parsed->len))
+	if (pg_verifymbstr(parsed->text, (int) parsed->len, true))
 		parsed->json = mlc_copy_parse_json(parsed->text, parsed->len);
 }
 
@@ -81,6 +81,14 @@ mlc_nested_parse(const char *text, size_t len)
 	if (first == len || strchr("{[\"", text[first]) == NULL)
 		return NULL;
 	return try_parser(parse_json, text, len);
+}
+
+Jsonb *
+mlc_nested_parse_row(const MlcRow *row)
+{
+	if (row->state != MLC_ROW_FOUND)
+		return NULL;
+	return row->parsed ? row->parsed : mlc_nested_parse(row->payload, row->len);
 }
 
 /* Replaces a string by the JSON in it, however often that was encoded. */

@@ -11,12 +11,16 @@
 #include "postgres.h"
 
 #include "audit/compare/scalar.h"
+#include "audit/copy.h"
 
 /* Is it json, jsonb or an array? */
 extern bool mlc_nested_is_type(Oid type);
 
 /* Returns the JSON object, array or string in a text, or NULL if there is none or jsonb refuses it. */
 extern Jsonb *mlc_nested_parse(const char *text, size_t len);
+
+/* The same for the payload of a row.  NULL also if the row was not found. */
+extern Jsonb *mlc_nested_parse_row(const MlcRow *row);
 
 /* Is it an array or object without members, as JSON or as text? */
 extern bool mlc_nested_is_empty(JsonbValue value);

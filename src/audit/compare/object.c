@@ -189,6 +189,7 @@ match_field(const MlcRowColumns *columns, const MlcValuePart *part, const MlcNam
 
 	/* Programs fill in defaults, so rows with a null vote apart. */
 	match->ballot += is_null;
+	match->is_null = is_null;
 	match->is_equal = agreement == MLC_AGREE_EQUAL || agreement == MLC_AGREE_IN_PART;
 	match->may_be_stale = may_be_stale && agreement == MLC_AGREE_UNEQUAL;
 	found->matches = lappend(found->matches, match);

@@ -22,8 +22,10 @@ typedef struct MlcFieldMatch
 	uint64		ballot;			/* the same for this field in other values */
 	uint64		list;			/* a member's ballot (see vote.h), or 0 */
 	bool		is_equal;
+	bool		is_null;		/* the column */
 	bool		may_be_stale;	/* stale if the vote trusts the field */
 	bool		may_be_rounded; /* an id that has no row */
+	bool		may_be_foreign; /* of another table, unless the vote denies it */
 } MlcFieldMatch;
 
 /* What a value, or one of its objects, has of rows. */

@@ -45,7 +45,7 @@ keep_own(MlcWalk *walk, MlcCopy *copies, int n)
 	return kept;
 }
 
-/* Rows in order, page by page; asks for their copies. */
+/* Reads the next page of rows, in order. */
 static void
 next_rows(MlcWalk *walk, MlcWalkPage *page, bool *more)
 {
@@ -58,9 +58,17 @@ next_rows(MlcWalk *walk, MlcWalkPage *page, bool *more)
 	page->nguards = mlc_rows_next(walk->rows, copies, MLC_WALK_ROWS, more);
 	mlc_progress_add(page->nguards);
 	page->nguards = keep_own(walk, copies, page->nguards);
-	mlc_remote_ask_copies(walk->remote, copies, page->nguards);
+}
+
+static void
+ask_for_copies(MlcWalk *walk, MlcWalkPage *page)
+{
+	MemoryContextSwitchTo(page->context);
+	for (int i = 0; i < page->nguards; i++)
+		page->guards[i].expected_len = page->guards[i].row.len;
+	mlc_remote_ask_copies(walk->remote, page->guards, page->nguards);
 	mlc_remote_flush(walk->remote);
-	page->asked = true;
+	page->asked = page->nguards > 0;
 }
 
 static void
@@ -109,7 +117,7 @@ compare_rows(MlcWalk *walk, MlcWalkPage *page, bool keep)
 {
 	XLogRecPtr	position;
 
-	receive_copies(walk, page);
+	MemoryContextSwitchTo(page->context);
 	position = mlc_wal_insert_end();
 	for (int i = 0; i < page->nguards; i++)
 		mlc_seen_expect(&walk->seen, page->guards[i].hash);
@@ -148,6 +156,8 @@ mlc_ordered_walk(MlcWalk *walk, bool keep)
 		page->nguards = 0;
 		if (more)
 			next_rows(walk, page, &more);
+		receive_copies(walk, last);
+		ask_for_copies(walk, page);
 
 		/* Redis works on this page while we compare the last one */
 		if (last->nguards > 0)

@@ -31,7 +31,9 @@
  * it has been there all the time; and the relay must have had nothing left to load
  * again, which it does after it has called a change applied.
  *
- * An entry without a guard needs no proof, since both are read at once.
+ * That an entry has no valid guard needs no proof, since both are read at once.
+ * But Redis may evict a guard alone, so an entry without any is a violation only
+ * if its value is wrong too, and that takes the proof above.
  *
  *-------------------------------------------------------------------------
  */
@@ -43,8 +45,9 @@
 #include "audit/compare/recheck.h"
 #include "base/fault.h"
 #include "base/grow.h"
+#include "base/hash.h"
+#include "base/process.h"
 #include "base/wal.h"
-#include "common/hashfn.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "rule/access.h"
@@ -52,8 +55,6 @@
 #include "shm/segment.h"
 #include "storage/condition_variable.h"
 #include "storage/ipc.h"
-#include "storage/latch.h"
-#include "utils/hsearch.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -72,6 +73,7 @@ typedef struct Suspect
 	bool		kept;
 	uint64		reloaded;		/* as of the first round; max: before it */
 	uint64		digest;			/* of entry and guard */
+	size_t		entrylen;
 	uint64		row_digest;
 	MlcRow		row;			/* which tuple; the payload is gone */
 } Suspect;
@@ -117,13 +119,6 @@ mlc_recheck_count(MlcSuspects *suspects)
 	return suspects->n;
 }
 
-static uint64
-row_digest(const MlcRow *row)
-{
-	return row->state != MLC_ROW_FOUND ? 0 :
-		hash_bytes_extended((const unsigned char *) row->payload, row->len, 3);
-}
-
 static void
 add(MlcSuspects *suspects, const MlcCopy *copy, MlcVerdict verdict, int round,
 	XLogRecPtr position)
@@ -141,8 +136,9 @@ add(MlcSuspects *suspects, const MlcCopy *copy, MlcVerdict verdict, int round,
 	suspect->kept = copy->kept;
 	suspect->reloaded = PG_UINT64_MAX;
 	suspect->digest = mlc_copy_digest(copy);
+	suspect->entrylen = copy->entrylen;
 	suspect->row = copy->row;
-	suspect->row_digest = copy->row.payload ? row_digest(&copy->row) : 0;
+	suspect->row_digest = mlc_row_digest(&copy->row);
 	suspects->position = Max(suspects->position, position);
 	MemoryContextSwitchTo(old);
 }
@@ -273,27 +269,31 @@ is_allowed_by_ttl(const MlcRule *rule, const MlcCopy *copy, MlcVerdict verdict)
 	return (verdict == MLC_VERDICT_STALE || row_is_gone) && mlc_access_changes_by_itself(rule);
 }
 
+/* Does the entry lack a guard, but would be no finding if it had one? */
+static bool
+lacks_only_guard(const MlcSuspects *suspects, const MlcCopy *copy)
+{
+	MlcCopy		guarded = *copy;
+	MlcVerdict	verdict;
+
+	if (copy->entry == NULL || copy->kind != MLC_GUARD_NONE)
+		return false;
+	guarded.kind = MLC_GUARD_ENTRY;
+	verdict = mlc_copy_judge(&guarded, mlc_rows_are_comparable(suspects->rows));
+	return verdict == MLC_VERDICT_FRESH || verdict == MLC_VERDICT_UNKNOWN || is_allowed_by_ttl(suspects->rule, copy, verdict);
+}
+
 static void
 report(MlcSuspects *suspects, const MlcCopy *copy, MlcVerdict verdict,
 	   XLogRecPtr position)
 {
 	MlcFinding	finding;
-	uint64		hash = hash_bytes_extended((const unsigned char *) copy->key,
-										   copy->keylen, 0);
 	bool		found;
 
 	/* a scan may meet a key twice */
 	if (suspects->reported == NULL)
-	{
-		HASHCTL		ctl;
-
-		memset(&ctl, 0, sizeof(ctl));
-		ctl.keysize = ctl.entrysize = sizeof(uint64);
-		ctl.hcxt = suspects->owner;
-		suspects->reported = hash_create("mlcache audit findings", 256, &ctl,
-										 HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	}
-	(void) hash_search(suspects->reported, &hash, HASH_ENTER, &found);
+		suspects->reported = mlc_hash_create(suspects->owner, "mlcache audit findings", 256, sizeof(uint64), sizeof(uint64));
+	(void) hash_search(suspects->reported, &copy->hash, HASH_ENTER, &found);
 	if (found)
 		return;
 
@@ -308,7 +308,8 @@ report(MlcSuspects *suspects, const MlcCopy *copy, MlcVerdict verdict,
 		copy->kind == MLC_GUARD_ABSENT;
 	finding.lo = copy->lo;
 	finding.hi = copy->hi;
-	if (copy->row.state == MLC_ROW_FOUND)
+	finding.is_harmless = lacks_only_guard(suspects, copy);
+	if (copy->row.state == MLC_ROW_FOUND && verdict != MLC_VERDICT_UNGUARDED)
 	{
 		finding.has_row = true;
 		finding.row.tli = GetWALInsertionTimeLine();
@@ -323,6 +324,9 @@ report(MlcSuspects *suspects, const MlcCopy *copy, MlcVerdict verdict,
 		suspects->audit->incomparable++;
 	else
 		suspects->audit->counts[verdict]++;
+
+	/* This keeps mlc_walk_publish() from counting a violation. */
+	suspects->audit->told_violations += finding.is_harmless;
 	suspects->audit->report(suspects->audit->arg, &finding);
 }
 
@@ -350,7 +354,9 @@ static bool
 is_proven(MlcSuspects *suspects, const Suspect *suspect, const MlcCopy *copy,
 		  MlcVerdict verdict)
 {
-	if (verdict == MLC_VERDICT_UNGUARDED || copy->type)
+	if (copy->type)
+		return true;
+	if (verdict == MLC_VERDICT_UNGUARDED && (copy->kind != MLC_GUARD_NONE || lacks_only_guard(suspects, copy)))
 		return true;
 	if (verdict == MLC_VERDICT_MISSING)
 		return suspect->verdict == MLC_VERDICT_MISSING &&
@@ -360,7 +366,7 @@ is_proven(MlcSuspects *suspects, const Suspect *suspect, const MlcCopy *copy,
 		!MLC_FAULT_SKIP("audit-same-entry"))
 		return false;
 	return suspects->rule->loader == NULL ||
-		suspect->row_digest == row_digest(&copy->row);
+		suspect->row_digest == mlc_row_digest(&copy->row);
 }
 
 static void
@@ -415,6 +421,7 @@ settle_once(MlcSuspects *suspects)
 	{
 		mlc_copy_key(&copies[i], list[i].key, list[i].keylen);
 		copies[i].kept = list[i].kept;
+		copies[i].expected_len = list[i].entrylen;
 	}
 	MLC_FAULT("audit-before-recheck");
 	outages = suspects->remote->outages;
@@ -449,11 +456,7 @@ settle_once(MlcSuspects *suspects)
 
 			audit->has_unloaded |= copies[i].row.state == MLC_ROW_UNKNOWN;
 			if (verdict == MLC_VERDICT_FRESH || verdict == MLC_VERDICT_NOTHING)
-			{
-				audit->explained++;
-				if (verdict == MLC_VERDICT_FRESH && !list[i].kept)
-					audit->counts[MLC_VERDICT_FRESH]++;
-			}
+				audit->counts[MLC_VERDICT_FRESH] += verdict == MLC_VERDICT_FRESH && !list[i].kept;
 			else if (verdict == MLC_VERDICT_UNKNOWN)
 				audit->incomparable++;
 			else if (is_proven(suspects, &list[i], &copies[i], verdict))
@@ -472,22 +475,11 @@ settle_once(MlcSuspects *suspects)
 				 * set anew between any two looks: alive, if never caught
 				 * equal
 				 */
-				audit->explained++;
 				audit->incomparable++;
 			}
 		}
 	MemoryContextSwitchTo(suspects->owner);
 	MemoryContextDelete(round);
-}
-
-/* Lets the relay get on. */
-static void
-wait_a_little(void)
-{
-	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-					 PAUSE, PG_WAIT_EXTENSION);
-	ResetLatch(MyLatch);
-	CHECK_FOR_INTERRUPTS();
 }
 
 void
@@ -512,7 +504,7 @@ mlc_recheck_settle(MlcSuspects *suspects)
 		}
 		settle_once(suspects);
 		if (suspects->n > 0 && suspects->list[0].kept)
-			wait_a_little();
+			mlc_process_nap(PAUSE); /* lets the relay get on */
 	}
 	MemoryContextSwitchTo(old);
 }

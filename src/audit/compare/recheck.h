@@ -26,6 +26,7 @@ typedef struct MlcFinding
 	const char *key;
 	uint32		keylen;
 	MlcVerdict	verdict;
+	bool		is_harmless;	/* only its guard is missing */
 	bool		has_cached;		/* lo and hi are known */
 	MlcVersion	lo;				/* what is cached is no older, */
 	MlcVersion	hi;				/* and no newer */
@@ -40,7 +41,7 @@ typedef struct MlcFinding
 static inline bool
 mlc_finding_is_violation(const MlcFinding *finding)
 {
-	if (finding->verdict == MLC_VERDICT_UNKNOWN)
+	if (finding->verdict == MLC_VERDICT_UNKNOWN || finding->is_harmless)
 		return false;
 	return finding->verdict != MLC_VERDICT_MISSING && !(finding->rule && finding->rule->template->verbatim);
 }
@@ -60,7 +61,6 @@ typedef struct MlcAudit
 	int64		counts[MLC_VERDICTS];
 	int64		incomparable;	/* in the format of an application, or without
 								 * a row to compare with */
-	int64		explained;		/* differed at first, rightly */
 	int64		unsettled;		/* nobody can say: the relay was too far
 								 * behind */
 

@@ -273,8 +273,8 @@ mlc_remote_nodes(MlcLink *server, int patience)
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
 				 errmsg("could not reach the Redis Cluster \"%s\"",
 						GetForeignServer(server->serverid)->servername),
-				 errdetail("None of its nodes says which masters it has."),
-				 errhint("See mlcache.check_setup().")));
+				 errdetail("No node has said which masters the cluster has: %s", mlc_link_error(server)),
+				 errhint("Check the address and the password. In a cluster, the Redis user also needs the rights +cluster|slots and +cluster|info.")));
 	return nodes;
 }
 
@@ -332,10 +332,45 @@ mlc_remote_page(MlcRemote *remote, MlcCursor *cursor, MlcRemotePage *page)
 
 /* ---- copies ---- */
 
+/*
+ * Redis counts unsent replies towards maxmemory, so a large pipeline makes a full Redis evict keys.
+ * A value's size is often unknown, so we expect at least the mean size so far.  The mean begins with
+ * one imaginary value that fills a portion.  So the first portions are small, and double each time.
+ */
+int
+mlc_remote_portion(const MlcRemote *remote, const MlcCopy *copies, int n)
+{
+	size_t		mean = (remote->value_bytes + MLC_REMOTE_PORTION_BYTES) / (remote->nvalues + 1);
+	size_t		bytes = 0;
+
+	for (int i = 0; i < n; i++)
+	{
+		bytes += Max(copies[i].expected_len, mean);
+		if (bytes > MLC_REMOTE_PORTION_BYTES)
+			return Max(i, 1);
+	}
+	return n;
+}
+
+void
+mlc_remote_note_sizes(MlcRemote *remote, const MlcCopy *copies, int n)
+{
+	remote->nvalues += n;
+	for (int i = 0; i < n; i++)
+		remote->value_bytes += (int64) copies[i].entrylen;
+}
+
+void
+mlc_remote_forget_sizes(MlcRemote *remote)
+{
+	remote->nvalues = remote->value_bytes = 0;
+}
+
+/* Asks for the first portion.  mlc_remote_copies() asks for the others. */
 void
 mlc_remote_ask_copies(MlcRemote *remote, MlcCopy *copies, int n)
 {
-	MlcQuestion question = {.kind = MLC_ASK_COPIES,.copies = copies,.n = n};
+	MlcQuestion question = {.kind = MLC_ASK_COPIES,.copies = copies,.n = mlc_remote_portion(remote, copies, n)};
 
 	if (n > 0)
 		ask(remote, question);
@@ -373,11 +408,19 @@ void
 mlc_remote_copies(MlcRemote *remote, MlcCopy *copies, int n)
 {
 	MLC_FAULT("audit-before-copies");
-	if (n == 0)
-		return;
-	while (!take_copies(remote, copies, n))
-		reconnect(remote);
-	answered(remote);
+	while (n > 0)
+	{
+		int			count = remote->asked[0].n;
+
+		Assert(remote->nasked == 1 && remote->asked[0].copies == copies);
+		while (!take_copies(remote, copies, count))
+			reconnect(remote);
+		answered(remote);
+		mlc_remote_note_sizes(remote, copies, count);
+		copies += count;
+		n -= count;
+		mlc_remote_ask_copies(remote, copies, n);
+	}
 }
 
 void
@@ -422,40 +465,25 @@ mlc_remote_guards(MlcRemote *remote, int n)
 	return there;
 }
 
-/* False: lost. */
-static bool
-look_at_types(MlcRemote *remote, MlcCopy **copies, int n, const char **types)
-{
-	MlcCommand	cmd;
-
-	begin_asking(remote);
-	mlc_command_init(&cmd);
-	for (int i = 0; i < n; i++)
-	{
-		mlc_command_reset(&cmd);
-		mlc_command_add_cstr(&cmd, "TYPE");
-		mlc_command_add(&cmd, copies[i]->key, copies[i]->keylen);
-		mlc_command_append(&cmd, remote->link->conn);
-	}
-	for (int i = 0; i < n; i++)
-	{
-		MlcReply   *reply = mlc_conn_reply(remote->link->conn);
-
-		if (reply == NULL)
-			return false;
-		if (reply->type != MLC_REPLY_STATUS)
-			unexpected(remote, reply);
-		types[i] = reply->str;
-	}
-	return true;
-}
-
 void
 mlc_remote_types(MlcRemote *remote, MlcCopy **copies, int n,
 				 const char **types)
 {
-	while (!look_at_types(remote, copies, n, types))
-		reconnect(remote);
+	List	   *commands = NIL;
+
+	for (int i = 0; i < n; i++)
+	{
+		MlcCommand *cmd = mlc_call_args("TYPE", strlen("TYPE"));
+
+		mlc_command_add(cmd, copies[i]->key, copies[i]->keylen);
+		commands = lappend(commands, cmd);
+	}
+	foreach_ptr(MlcReply, reply, mlc_remote_commands(remote, commands))
+	{
+		if (reply->type != MLC_REPLY_STATUS)
+			unexpected(remote, reply);
+		*types++ = reply->str;
+	}
 }
 
 List *

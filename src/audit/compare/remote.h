@@ -17,6 +17,7 @@
 #include "session/link.h"
 
 #define MLC_REMOTE_PAGE 512		/* names a step of a scan looks at */
+#define MLC_REMOTE_PORTION_BYTES (256 * 1024)	/* of values in one pipeline */
 #define MLC_REMOTE_ASKED 4		/* questions under way at most */
 
 typedef enum MlcQuestionKind
@@ -43,6 +44,10 @@ typedef struct MlcRemote
 	const char *server;			/* its name */
 	int64		compared;		/* so far, for the error message */
 	bool		refuses_no_touch;	/* CLIENT NO-TOUCH */
+
+	/* the values that were read so far, for the size of the next portion */
+	int64		nvalues;
+	int64		value_bytes;
 
 	/* where a server that is lost is waited for */
 	int			patience;		/* ms; 0: it is not */
@@ -83,7 +88,8 @@ extern int64 mlc_remote_size(MlcRemote *remote);
 
 /*
  * Asks; the answers are read in the order of the questions.  What is appended
- * is on its way after mlc_remote_flush().
+ * is on its way after mlc_remote_flush().  Copies are asked for in portions, so
+ * ask nothing else between mlc_remote_ask_copies() and mlc_remote_copies().
  */
 extern void mlc_remote_ask_page(MlcRemote *remote, const MlcCursor *cursor,
 								const char *pattern, int count);
@@ -93,6 +99,15 @@ extern void mlc_remote_copies(MlcRemote *remote, MlcCopy *copies, int n);
 extern void mlc_remote_ask_guards(MlcRemote *remote, MlcCopy *copies, int n);
 extern int64 mlc_remote_guards(MlcRemote *remote, int n);	/* that exist */
 extern void mlc_remote_flush(MlcRemote *remote);
+
+/* For how many of these values may one pipeline ask?  At least for one, if there is any. */
+extern int	mlc_remote_portion(const MlcRemote *remote, const MlcCopy *copies, int n);
+
+/* Notes the sizes of values that have been read. */
+extern void mlc_remote_note_sizes(MlcRemote *remote, const MlcCopy *copies, int n);
+
+/* Call this before other keys are read, whose values may be much larger. */
+extern void mlc_remote_forget_sizes(MlcRemote *remote);
 
 /* The types of keys, "none" for what is not there. */
 extern void mlc_remote_types(MlcRemote *remote, MlcCopy **copies, int n,

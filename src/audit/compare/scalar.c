@@ -153,9 +153,9 @@ compare_boolean(const char *cached, const char *stored)
 
 /* ---- texts ---- */
 
-/* The text in lower case, without blanks and underscores. */
+/* The text in lower case, without blanks and punctuation. */
 static char *
-letters_of(const char *text, bool with_punctuation)
+letters_of(const char *text)
 {
 	char	   *letters = str_tolower(text, strlen(text), DEFAULT_COLLATION_OID);
 	char	   *to = letters;
@@ -164,29 +164,23 @@ letters_of(const char *text, bool with_punctuation)
 	{
 		if (strncmp(at, ELLIPSIS, strlen(ELLIPSIS)) == 0)
 			at += strlen(ELLIPSIS) - 1;
-		else if (IS_HIGHBIT_SET(*at) || isalnum((unsigned char) *at) || (with_punctuation && *at != '_' && ispunct((unsigned char) *at)))
+		else if (IS_HIGHBIT_SET(*at) || isalnum((unsigned char) *at))
 			*to++ = *at;
 	}
 	*to = '\0';
 	return letters;
 }
 
-/* A text that may be cut need only be the beginning, and its punctuation never counts. */
+/* A text that may be cut need only be the beginning. */
 static bool
-letters_match(const char *cached, const char *stored, bool with_punctuation)
+letters_match(const char *cached, const char *stored)
 {
 	char	   *letters;
 
 	if (pg_mbstrlen(cached) < SHORTEST_CUT && !strstr(cached, "...") && !strstr(cached, ELLIPSIS))
-		return strcmp(letters_of(cached, with_punctuation), letters_of(stored, with_punctuation)) == 0;
-	letters = letters_of(cached, false);
-	return strncmp(letters, letters_of(stored, false), strlen(letters)) == 0;
-}
-
-bool
-mlc_scalar_is_cut_or_recased(const char *cached, const char *stored)
-{
-	return letters_match(cached, stored, true);
+		return strcmp(letters_of(cached), letters_of(stored)) == 0;
+	letters = letters_of(cached);
+	return strncmp(letters, letters_of(stored), strlen(letters)) == 0;
 }
 
 static MlcAgreement
@@ -194,7 +188,7 @@ compare_text(const char *cached, const char *stored)
 {
 	if (strcmp(cached, stored) == 0)
 		return MLC_AGREE_EQUAL;
-	return letters_match(cached, stored, false) ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
+	return letters_match(cached, stored) ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
 }
 
 static MlcAgreement
@@ -207,9 +201,9 @@ compare_padded(const char *cached, const char *stored)
 static MlcAgreement
 compare_uuid(const char *cached, const char *stored)
 {
-	char	   *digits = letters_of(cached, false);
+	char	   *digits = letters_of(cached);
 
-	return strlen(digits) == UUID_DIGITS ? agreement(strcmp(digits, letters_of(stored, false)) == 0) : MLC_AGREE_UNKNOWN;
+	return strlen(digits) == UUID_DIGITS ? agreement(strcmp(digits, letters_of(stored)) == 0) : MLC_AGREE_UNKNOWN;
 }
 
 /* ---- dates and times ---- */

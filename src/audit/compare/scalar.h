@@ -33,9 +33,6 @@ extern MlcComparator mlc_scalar_comparator(Oid type);
  */
 extern MlcAgreement mlc_scalar_compare(MlcComparator comparator, int32 typmod, const JsonbValue *cached, const JsonbValue *stored);
 
-/* Of two texts.  Blanks and underscores do not count. */
-extern bool mlc_scalar_is_cut_or_recased(const char *cached, const char *stored);
-
 /* Is it that of dates and times? */
 extern bool mlc_scalar_is_moment(MlcComparator comparator);
 

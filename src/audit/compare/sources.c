@@ -13,6 +13,7 @@
 #include "base/list.h"
 #include "ddl/ready.h"
 #include "miscadmin.h"
+#include "redis/cluster.h"
 #include "shm/progress.h"
 #include "utils/memutils.h"
 
@@ -107,6 +108,25 @@ refuse_cut_off_replica(MlcRemote *remote)
 				 errhint("Compare with the master.")));
 }
 
+/* With cluster-require-full-coverage off, the other masters answer as if nothing were missing. */
+static void
+warn_of_missing_slots(const MlcServer *server)
+{
+	char	   *error;
+	MlcClusterMap *map = mlc_cluster_ask(&server->options, NULL, NULL, &error, NULL);
+	int			served = 0;
+
+	/* mlc_remote_nodes() reports a cluster that does not answer. */
+	if (map == NULL)
+		return;
+	for (int slot = 0; slot < MLC_SLOTS; slot++)
+		served += map->owner[slot] != MLC_NO_NODE;
+	if (served < MLC_SLOTS)
+		ereport(WARNING,
+				(errmsg("the counts for Redis Cluster \"%s\" are from %d of its %d hash slots", server->name, served, MLC_SLOTS),
+				 errdetail("The other hash slots have no master.")));
+}
+
 void
 mlc_sources_scan(MlcComparison *comparison, MlcWalk *walk, MlcLink *server, const char *activity)
 {
@@ -115,6 +135,12 @@ mlc_sources_scan(MlcComparison *comparison, MlcWalk *walk, MlcLink *server, cons
 	int64		total = 0;
 	int64		done = 0;
 
+	if (mlc_link_is_cluster(server))
+	{
+		/* The session's map may lack a master that has joined since. */
+		mlc_link_moved(server);
+		warn_of_missing_slots(mlc_server_load(server->serverid));
+	}
 	foreach_ptr(MlcLink, node, mlc_remote_nodes(server, walk->audit->timeout))
 	{
 		MlcRemote  *remote = palloc(sizeof(MlcRemote));

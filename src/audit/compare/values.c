@@ -11,7 +11,6 @@
 #include "postgres.h"
 
 #include "audit/compare/values.h"
-#include "base/list.h"
 #include "mb/pg_wchar.h"
 #include "utils/json.h"
 
@@ -20,10 +19,13 @@
 /* The next command for a key. */
 typedef enum ValueStep
 {
+	/* These ask for a size. */
 	STEP_STRLEN,
-	STEP_GET,
 	STEP_HLEN,
 	STEP_MEMORY,
+
+	/* These fetch the value. */
+	STEP_GET,
 	STEP_HGETALL,
 	STEP_HMGET,
 	STEP_DONE
@@ -32,7 +34,7 @@ typedef enum ValueStep
 static MlcCommand *
 command_for(ValueStep step, const MlcCopy *copy, const MlcRowColumns *columns)
 {
-	static const char *const names[] = {"STRLEN", "GET", "HLEN", "MEMORY", "HGETALL", "HMGET"};
+	static const char *const names[] = {"STRLEN", "HLEN", "MEMORY", "GET", "HGETALL", "HMGET"};
 	MlcCommand *cmd = mlc_call_args(names[step], strlen(names[step]));
 
 	if (step == STEP_MEMORY)
@@ -93,6 +95,8 @@ take_reply(ValueStep step, MlcCopy *copy, const MlcRowColumns *columns, const Ml
 		return has_size && reply->integer <= MOST_HASH_FIELDS ? STEP_MEMORY : STEP_HMGET;
 	if (has_size && reply->integer > MLC_VALUE_MAX_BYTES)
 		return STEP_DONE;
+	if (has_size)
+		copy->expected_len = reply->integer;
 	if (step == STEP_STRLEN)
 		return STEP_GET;
 	if (step == STEP_MEMORY)
@@ -133,16 +137,16 @@ send_untouching(MlcRemote *remote, List *commands)
 	return list_delete_last(list_delete_first(replies));
 }
 
-/* Takes the next step for all keys in one pipeline.  Returns false if none has one. */
+/* Takes the next step, if that comes before end, for all keys in one pipeline.  Returns false if none has one. */
 static bool
-advance(MlcRemote *remote, const MlcRowColumns *columns, MlcCopy *copies, ValueStep *steps, int n)
+advance(MlcRemote *remote, const MlcRowColumns *columns, MlcCopy *copies, ValueStep *steps, int n, ValueStep end)
 {
 	List	   *commands = NIL;
 	List	   *replies;
 
 	for (int i = 0; i < n; i++)
 	{
-		if (steps[i] != STEP_DONE)
+		if (steps[i] < end)
 			commands = lappend(commands, command_for(steps[i], &copies[i], columns));
 	}
 	if (commands == NIL)
@@ -150,7 +154,7 @@ advance(MlcRemote *remote, const MlcRowColumns *columns, MlcCopy *copies, ValueS
 	replies = send_untouching(remote, commands);
 	for (int i = 0, next = 0; i < n; i++)
 	{
-		if (steps[i] != STEP_DONE)
+		if (steps[i] < end)
 			steps[i] = take_reply(steps[i], &copies[i], columns, list_nth(replies, next++));
 	}
 	return true;
@@ -171,6 +175,12 @@ mlc_values_read(MlcRemote *remote, const MlcRowColumns *columns, MlcCopy *copies
 		copies[i].type = types[i];
 		steps[i] = strcmp(types[i], "string") == 0 ? STEP_STRLEN : strcmp(types[i], "hash") == 0 ? STEP_HLEN : STEP_DONE;
 	}
-	while (advance(remote, columns, copies, steps, n))
+	while (advance(remote, columns, copies, steps, n, STEP_GET))
 		continue;
+	for (int from = 0, count; from < n; from += count)
+	{
+		count = mlc_remote_portion(remote, copies + from, n - from);
+		(void) advance(remote, columns, copies + from, steps + from, count, STEP_DONE);
+		mlc_remote_note_sizes(remote, copies + from, count);
+	}
 }

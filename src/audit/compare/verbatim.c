@@ -11,7 +11,6 @@
  */
 #include "postgres.h"
 
-#include "audit/compare/fields.h"
 #include "audit/compare/sources.h"
 #include "audit/compare/verbatim.h"
 #include "audit/keys/keyspace.h"
@@ -43,15 +42,16 @@ typedef struct VerbatimAudit
 	bool	   *differs;		/* for each column, in some of those keys */
 } VerbatimAudit;
 
+/* The auditor has too few values for a vote, so it can only say that a key may be stale. */
 static void
-report_other_id(const VerbatimAudit *self, const MlcOutcome *outcome)
+report_doubt(const VerbatimAudit *self, const MlcOutcome *outcome)
 {
 	MlcAudit   *audit = self->walk->audit;
 	MlcFinding	finding = {.rule = self->walk->rule,.server = self->server->servername,.verdict = MLC_VERDICT_UNKNOWN};
 
 	finding.key = outcome->copy->key;
 	finding.keylen = outcome->copy->keylen;
-	finding.detail = psprintf("By its field \"%s\" it is a former row, or another table's.", outcome->stale_field);
+	finding.detail = psprintf("Its field \"%s\" differs from the column, but may only be formatted.", outcome->stale_field->name);
 	audit->report(audit->arg, &finding);
 }
 
@@ -64,14 +64,10 @@ take_differing(VerbatimAudit *self, const MlcOutcome *outcome)
 	self->ndiffering++;
 	foreach_ptr(MlcFieldMatch, match, outcome->differences)
 		self->differs[match->column - columns->sorted] = true;
-	for (int i = 0; i < columns->count && outcome->stale_field; i++)
-	{
-		if (strcmp(columns->sorted[i].name, outcome->stale_field) != 0)
-			continue;
-		self->differs[i] = true;
-		if (self->is_background && columns->sorted[i].identifies)
-			report_other_id(self, outcome);
-	}
+	if (outcome->stale_field)
+		self->differs[outcome->stale_field - columns->sorted] = true;
+	if (self->is_background && outcome->stale_field)
+		report_doubt(self, outcome);
 	if (self->walk->audit->repair)
 		mlc_xact_add(self->walk->rule, MLC_OP_INVALIDATE, outcome->copy->key, outcome->copy->keylen, NULL, 0);
 }
@@ -103,7 +99,7 @@ report(void *arg, const MlcOutcome *outcome)
 	else if (outcome->class == MLC_VALUE_STALE)
 	{
 		finding.verdict = MLC_VERDICT_STALE;
-		finding.detail = psprintf("Its field \"%s\" differs from the column.", outcome->stale_field);
+		finding.detail = psprintf("Its field \"%s\" differs from the column.", outcome->stale_field->name);
 		finding.xmin = outcome->copy->row.xmin;
 	}
 	audit->counts[finding.verdict]++;
@@ -176,7 +172,7 @@ begin(MlcWalk *walk, Oid serverid)
 	self->comparison.rows = walk->rows;
 	self->comparison.columns = mlc_columns_of(walk->rule, walk->rows);
 	self->differs = palloc0(sizeof(bool) * self->comparison.columns->count);
-	self->comparison.plain_fields = mlc_fields_of(walk->rule);
+	self->comparison.by_plain_fields = true;
 	self->comparison.review_rows = leave_to_other_rules;
 	self->comparison.catch_up = catch_up;
 	self->comparison.report = report;
@@ -218,7 +214,7 @@ tell_missing_rights(const MlcRule *rule, Oid serverid)
 {
 	ereport(NOTICE,
 			(errmsg("only top-level integers, booleans and texts were compared for '%s'", rule->key),
-			 errdetail("For more you must own the table, and own the server or have the role mlcache_admin."),
+			 errdetail("To compare all fields, you must own the table, and own the server or have the role mlcache_admin."),
 			 mlc_keyspace_shows_names(serverid) ? 0 :
 			 errhint("GRANT mlcache_admin TO %s;", quote_identifier(GetUserNameFromId(GetUserId(), false)))));
 }
@@ -295,7 +291,7 @@ divide_keys(VerbatimAudit *self, List *older)
 	ereport(NOTICE,
 			(errmsg("keys that '%s' shares with an older rule are not compared", walk->rule->key),
 			 kind == RELKIND_FOREIGN_TABLE ? 0 :
-			 errhint("Index the template's columns in \"%s\".", get_rel_name(walk->rule->relid))));
+			 errhint("To have them compared, index the template's columns in \"%s\".", get_rel_name(walk->rule->relid))));
 	error_context_stack = context;
 }
 

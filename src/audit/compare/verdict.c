@@ -36,6 +36,33 @@ value_of(const MlcComparison *comparison, const MlcCopy *copy)
 	return value.type == jbvBinary && value.val.binary.len <= MLC_VALUE_MAX_BYTES ? JsonbValueToJsonb(&value) : NULL;
 }
 
+bool
+mlc_verdict_want_columns(const MlcComparison *comparison, const MlcCopy *copies, int n)
+{
+	MemoryContext old = MemoryContextSwitchTo(comparison->key_context);
+	bool		wants_more = false;
+
+	for (int i = 0; i < n; i++)
+	{
+		Jsonb	   *value = copies[i].row.state == MLC_ROW_FOUND && copies[i].row.is_abridged ? value_of(comparison, &copies[i]) : NULL;
+		List	   *queue = value ? list_make1(mlc_parts_root(value, false)) : NIL;
+		Bitmapset  *named = NULL;
+
+		for (int j = 0; j < list_length(queue); j++)
+		{
+			MlcValuePart *part = list_nth(queue, j);
+
+			named = mlc_columns_add_attnums(named, mlc_columns_fields(comparison->columns, part->container));
+			queue = mlc_parts_append_inner(queue, part);
+		}
+		if (named != NULL)
+			wants_more |= mlc_rows_want(comparison->rows, named);
+		MemoryContextReset(comparison->key_context);
+	}
+	MemoryContextSwitchTo(old);
+	return wants_more;
+}
+
 static bool
 is_hash(const MlcCopy *copy)
 {
@@ -66,7 +93,7 @@ is_of_this_table(const MlcRowColumns *columns, const MlcRowObject *object)
 static MlcValueLook
 begin_look(const MlcComparison *comparison, const MlcCopy *copy)
 {
-	MlcValueLook look = {.outcome.copy = copy,.plain = MLC_VERDICT_NOTHING};
+	MlcValueLook look = {.outcome.copy = copy};
 	bool		seeks_members = may_be_list(comparison, &copy->row);
 	MlcValuePart *root;
 
@@ -75,7 +102,7 @@ begin_look(const MlcComparison *comparison, const MlcCopy *copy)
 	look.value = copy->row.state == MLC_ROW_FOUND || seeks_members ? value_of(comparison, copy) : NULL;
 	if (look.value == NULL)
 		return look;
-	look.row = copy->row.state == MLC_ROW_FOUND ? mlc_nested_parse(copy->row.payload, copy->row.len) : NULL;
+	look.row = mlc_nested_parse_row(&copy->row);
 	if (look.row && !JB_ROOT_IS_OBJECT(look.row))
 		look.row = NULL;
 	root = mlc_parts_root(look.value, seeks_members && is_hash(copy));
@@ -191,12 +218,12 @@ finish_look(const MlcComparison *comparison, MlcValueLook *look)
 		return;
 
 	/* The "status" of an envelope proves nothing without a vote. */
-	if (look->row == NULL || comparison->plain_fields == NIL || look->object.is_wrapped)
+	if (look->row == NULL || !comparison->by_plain_fields || look->object.is_wrapped)
 		return;
-	look->plain = mlc_fields_compare(comparison->plain_fields, look->value, look->row, &look->plain_field);
+	look->is_plain_equal = mlc_fields_compare(comparison->columns, look->value, look->row, &look->plain_field);
 	if (look->object.matches == NIL)
 	{
-		MlcRowObject top = mlc_object_mark_top_level(comparison->columns, look->value, look->row, look->plain == MLC_VERDICT_FRESH);
+		MlcRowObject top = mlc_object_mark_top_level(comparison->columns, look->value, look->row, look->is_plain_equal);
 
 		mlc_object_merge(comparison->columns, &look->object, &top);
 	}
@@ -243,7 +270,7 @@ mlc_verdict_class(const MlcComparison *comparison, MlcValueLook *look, bool is_f
 	MlcOutcome *outcome = &look->outcome;
 	const MlcFieldMatch *proof = is_first ? NULL : mlc_vote_stale_field(comparison->votes, look->object.matches);
 	bool		is_complete = !look->object.is_incomplete;
-	bool		was_found = look->plain == MLC_VERDICT_FRESH;
+	bool		was_found = look->is_plain_equal;
 
 	outcome->stale_field = look->plain_field;
 	if (proof)
@@ -252,7 +279,7 @@ mlc_verdict_class(const MlcComparison *comparison, MlcValueLook *look, bool is_f
 	{
 		if (!is_first && mlc_vote_says_nothing(comparison->votes, match))
 		{
-			is_complete = false;
+			is_complete &= match->may_be_foreign;
 			continue;
 		}
 		was_found = true;
@@ -266,11 +293,9 @@ mlc_verdict_class(const MlcComparison *comparison, MlcValueLook *look, bool is_f
 		if (mlc_columns_is_missed(&columns->sorted[i], look->object.marks[i]))
 			add_difference(outcome, mlc_object_new_match(&columns->sorted[i], look->object.place));
 	}
-	if (look->plain == MLC_VERDICT_STALE)
-		return MLC_VALUE_STALE;
 	if (proof)
 	{
-		outcome->stale_field = proof->column->name;
+		outcome->stale_field = proof->column;
 		return MLC_VALUE_STALE;
 	}
 	if (outcome->differences != NIL || outcome->stale_field)

@@ -20,12 +20,18 @@ typedef struct MlcValueLook
 	Jsonb	   *row;			/* the key's only one, or NULL */
 	MlcMemberList *list;		/* NULL: the value is not taken for one */
 	MlcRowObject object;
-	MlcVerdict	plain;			/* by fields.c */
-	const char *plain_field;	/* the one that differs there */
+	bool		is_plain_equal; /* by fields.c */
+	const MlcRowColumn *plain_field;	/* the one that differs there */
 	uint64		row_digest;
 	bool		is_shared;		/* it may be the row of another table */
 	bool		may_be_empty;	/* an orphan, unless other values are lists */
 } MlcValueLook;
+
+/*
+ * A long column is not read until some value has a field of its name.  Call this when the rows of
+ * a page have been loaded.  If it returns true, they must be loaded again.  It resets key_context.
+ */
+extern bool mlc_verdict_want_columns(const MlcComparison *comparison, const MlcCopy *copies, int n);
 
 /*
  * A query costs as much as its table has partitions, so the members of several keys share theirs.

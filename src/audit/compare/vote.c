@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include "audit/compare/vote.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "common/hashfn.h"
 
@@ -26,9 +27,7 @@
 HTAB *
 mlc_vote_begin(void)
 {
-	HASHCTL		control = {.keysize = sizeof(uint64),.entrysize = sizeof(MlcVote),.hcxt = CurrentMemoryContext};
-
-	return hash_create("mlcache votes", FIRST_BALLOTS, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	return mlc_hash_create(CurrentMemoryContext, "mlcache votes", FIRST_BALLOTS, sizeof(uint64), sizeof(MlcVote));
 }
 
 static void

@@ -26,6 +26,7 @@ mlc_walk_begin(MlcWalk *walk, MlcAudit *audit, MlcRule *rule, MlcRemote *remote)
 	walk->audit = audit;
 	walk->rule = rule;
 	walk->remote = remote;
+	mlc_remote_forget_sizes(remote);
 	walk->page = MLC_REMOTE_PAGE / 4;
 	walk->rows = mlc_rows_open(rule);
 	MemoryContextSwitchTo(context);

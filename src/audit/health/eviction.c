@@ -180,7 +180,7 @@ mlc_eviction_warn(const MlcAttach *attach)
 		if (memory->policy[0] != '\0')
 			ereport(WARNING,
 					(errmsg("entries of '%s' never expire, and can fill server \"%s\"", attach->key, server->servername),
-					 errdetail("It has a maxmemory, and its policy %s evicts no key without a ttl. A full Redis refuses everybody's writes.",
+					 errdetail("That Redis has a maxmemory, and its policy %s evicts no key without a ttl. A full Redis refuses everybody's writes.",
 							   memory->policy),
 					 errhint("%s", make_hint(attach))));
 	}

@@ -34,6 +34,7 @@
 #include "l1/l1.h"
 #include "lock/registry.h"
 #include "miscadmin.h"
+#include "redis/lineage.h"
 #include "redis/server.h"
 #include "delivery/remote/upstream.h"
 #include "rule/disabled.h"
@@ -51,10 +52,11 @@
 #define ENOUGH_READS 1000		/* before a ratio means anything */
 #define WASTE (64 * 1024 * 1024)	/* bytes lost to fragmentation that matter */
 #define CLOCK_MEMORY 600		/* s for which a jump is told */
+#define REFUSAL_MEMORY 600		/* s for which a refused command counts */
 #define ENOUGH_SEEDS 2			/* nodes that may not both go at once */
 #define FIRST_TRY 5000			/* ms until a server is reached, or is down */
 #define REPEAT_GRACE 2000		/* ms that a repeated deletion may be late */
-#define DISABLED_DETAIL "Sessions read rows and commit without Redis. What programs read in Redis is eventual at best."
+#define DISABLED_DETAIL "mlcache.disable() has been called, so sessions read the tables and commit without waiting for Redis. Programs that read Redis directly can get old values, even under a strong rule."
 #define MB ((double) (1024 * 1024))
 
 /* ---- one check under way ---- */
@@ -134,29 +136,29 @@ check_server(Check *check, MlcTargetStat *stat, MlcServer *server)
 		return;
 	if (down)
 		add(check, MLC_FINDING_SERVER_DOWN, server->name,
-			psprintf("Readers read rows, strong commits fail or degrade (mlcache.disable() lets them through). %s%s",
+			psprintf("The relay cannot use this Redis, so its keys are not invalidated. Reads in SQL go to the tables. Until you call mlcache.disable(), commits under strong rules fail, unless the rule has on_unreachable => 'degrade'. %s%s",
 					 stat->error[0] ? "The last error: " : "It has not been reached yet.",
 					 stat->error),
 			cure ? cure : mlc_look_ping(check->relay, server));
 	if (stat->state == MLC_TARGET_GIVEN_UP)
 		add(check, MLC_FINDING_GIVEN_UP, server->name,
-			pstrdup("WAL is no longer held for it (mlcache.slot_max_retained). It is purged when it returns."),
+			pstrdup("While this Redis was unreachable, the WAL kept for it exceeded mlcache.slot_max_retained, so mlcache has stopped keeping its changes. Its cached entries are purged when it returns."),
 			mlc_look_ping(check->relay, server));
 	if (stat->state == MLC_TARGET_PAUSED)
 		add(check, MLC_FINDING_PAUSED, server->name,
-			pstrdup("Changes are not delivered to it; WAL is held."),
+			pstrdup("mlcache.pause() has stopped delivery to this server. The replication slot keeps its changes in WAL meanwhile."),
 			psprintf("SELECT mlcache.resume(%s);",
 					 quote_literal_cstr(server->name)));
 	if (down || stat->state == MLC_TARGET_PAUSED)
 		return;
 	if (stat->state == MLC_TARGET_CATCHUP)
 		add(check, MLC_FINDING_CATCH_UP, server->name,
-			pstrdup("It gives neither hits nor permission to fill until it has been caught up, and the lock keeper has told it of all locks. After a strong commit with too many keys this holds for the rules of that commit only."),
+			pstrdup("This Redis is receiving the changes and locks that it has missed. Until it has them all, reads go to the tables. If the cause was a commit that changed too many keys of strong rules, only the reads of those rules go to the tables."),
 			pstrdup("SELECT * FROM mlcache.stat_progress;"));
 	behind = stat->repeat_due != 0 ? mlc_clock_ms() - stat->repeat_due : 0;
 	if (exceeds(check, MLC_FINDING_OVERDUE, server->name, behind, Min(mlc_alert_lag, REPEAT_GRACE)))
 		add(check, MLC_FINDING_OVERDUE, server->name,
-			psprintf("A repeated deletion is %.1f s late, so an application's key may hold an old row. The relay is held up, or a hash slot is half moved to a new master.",
+			psprintf("The action \"delete\" deletes each key again after a delay. Such a repeated deletion is %.1f s late, so a key may hold an old row. Either the relay is held up, or a hash slot is still moving to a new master.",
 					 behind / 1000),
 			pstrdup("SELECT wait_event_type, wait_event FROM pg_stat_activity WHERE backend_type = 'mlcache relay';"));
 	if (check->history == NULL)
@@ -164,7 +166,7 @@ check_server(Check *check, MlcTargetStat *stat, MlcServer *server)
 	behind = mlc_history_behind(check->history, stat->applied_lsn, check->now);
 	if (exceeds(check, MLC_FINDING_LAG, server->name, behind, mlc_alert_lag))
 		add(check, MLC_FINDING_LAG, server->name,
-			psprintf("Changes of %.1f s ago are not applied (mlcache.alert_lag is %.1f s).",
+			psprintf("Changes that were committed %.1f s ago have not reached this server yet (mlcache.alert_lag is %.1f s).",
 					 behind / 1000, mlc_alert_lag / 1000.0),
 			pstrdup("SELECT * FROM mlcache.stat_servers;"));
 }
@@ -194,7 +196,7 @@ check_relay(Check *check)
 
 	if (wanted && pid == 0)
 		add(check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),
-			psprintf("Nobody delivers changes. %s",
+			psprintf("The relay is not running, so no changes reach the caches. %s",
 					 mlc_relay_enabled ? "The server log tells why." :
 					 "mlcache.relay_enabled is off."),
 			pstrdup(mlc_relay_enabled ? "SELECT * FROM mlcache.check_setup();" :
@@ -202,7 +204,7 @@ check_relay(Check *check)
 	if (wanted && pid != 0 && !ready &&
 		TimestampDifferenceExceeds(check->began_at, check->now, FIRST_TRY))
 		add(check, MLC_FINDING_NO_SLOT, get_database_name(MyDatabaseId),
-			pstrdup("No change is delivered until the relay has its replication slot, and Redis is disarmed unless another finding says otherwise. PostgreSQL makes one only after the transactions that were writing have ended, in all databases and including prepared ones."),
+			pstrdup("No change reaches Redis until the relay has its replication slot. PostgreSQL creates a slot only after the transactions that were writing have ended, in all databases and including prepared ones. Meanwhile reads through mlcache go to the tables, unless another finding says that Redis still serves hits."),
 			pstrdup("SELECT pid, datname, xact_start FROM pg_stat_activity WHERE backend_xid IS NOT NULL UNION ALL SELECT NULL, database, prepared FROM pg_prepared_xacts ORDER BY 3;"));
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 	{
@@ -227,14 +229,15 @@ mlc_health_look_at_slot(MlcSlotLook *look)
 	Datum		arg = NameGetDatum(&name);
 
 	look->retained = look->left = -1;
-	look->lost = false;
+	look->lost = look->was_idle = false;
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "could not connect to SPI");
 	plan = mlc_spi_plan("SELECT pg_catalog.pg_wal_lsn_diff("
 						"pg_catalog.pg_current_wal_lsn(), restart_lsn)::pg_catalog.int8,"
 						" safe_wal_size,"
-						" wal_status OPERATOR(pg_catalog.=) ANY ('{lost,unreserved}')"
-						" FROM pg_catalog.pg_get_replication_slots()"
+						" wal_status OPERATOR(pg_catalog.=) ANY ('{lost,unreserved}'),"
+						" pg_catalog.to_jsonb(s) OPERATOR(pg_catalog.@>) '{\"invalidation_reason\": \"idle_timeout\"}'"
+						" FROM pg_catalog.pg_get_replication_slots() s"
 						" WHERE slot_name OPERATOR(pg_catalog.=) $1",
 						1, &type);
 	memset(&name, 0, sizeof(name));
@@ -243,15 +246,16 @@ mlc_health_look_at_slot(MlcSlotLook *look)
 		elog(ERROR, "could not look at the replication slots");
 	if (SPI_processed > 0)
 	{
-		Datum		values[3];
-		bool		nulls[3];
+		Datum		values[4];
+		bool		nulls[4];
 
-		for (int i = 0; i < 3; i++)
+		for (int i = 0; i < 4; i++)
 			values[i] = SPI_getbinval(SPI_tuptable->vals[0],
 									  SPI_tuptable->tupdesc, i + 1, &nulls[i]);
 		look->retained = nulls[0] ? -1 : DatumGetInt64(values[0]);
 		look->left = nulls[1] ? -1 : DatumGetInt64(values[1]);
 		look->lost = !nulls[2] && DatumGetBool(values[2]);
+		look->was_idle = DatumGetBool(values[3]);
 	}
 	SPI_finish();
 }
@@ -272,47 +276,102 @@ check_slot(Check *check)
 	double		limit = mlc_slot_max_retained * MB;
 
 	mlc_health_look_at_slot(&look);
-	if (look.lost)
+	if (look.was_idle)
 		add(check, MLC_FINDING_SLOT, slot,
-			pstrdup("It has lost WAL, or is about to (max_slot_wal_keep_size); every cache is then purged."),
+			pstrdup("PostgreSQL has invalidated the slot, because no relay used it within idle_replication_slot_timeout. Every cache is purged when the relay returns."),
+			pstrdup("ALTER SYSTEM SET idle_replication_slot_timeout = 0; SELECT pg_reload_conf(); -- or raise it"));
+	else if (look.lost)
+		add(check, MLC_FINDING_SLOT, slot,
+			pstrdup("The replication slot has exceeded max_slot_wal_keep_size, so PostgreSQL has removed WAL that it needs, or will at the next checkpoint. Every cache is then purged."),
 			max_slot_wal_keep_size_mb < 0 ? pstrdup("SELECT * FROM mlcache.stat_servers;") :
 			advise_more_wal("max_slot_wal_keep_size", Max(max_slot_wal_keep_size_mb * MB, look.retained)));
 	else if (look.left >= 0 &&
 			 exceeds(check, MLC_FINDING_SLOT, slot, look.retained,
 					 (look.retained + look.left) * 0.8))
 		add(check, MLC_FINDING_SLOT, slot,
-			psprintf("It holds %s of WAL, and is lost in another %s (max_slot_wal_keep_size).",
+			psprintf("The slot holds %s of WAL. After another %s it exceeds max_slot_wal_keep_size, and every cache is purged.",
 					 bytes(look.retained), bytes(look.left)),
 			advise_more_wal("max_slot_wal_keep_size", look.retained + look.left));
 	else if (exceeds(check, MLC_FINDING_SLOT, slot, look.retained, limit * 0.8))
 		add(check, MLC_FINDING_SLOT, slot,
-			psprintf("It holds %s of WAL; past %s (mlcache.slot_max_retained) servers that are away are given up.",
+			psprintf("The slot holds %s of WAL. Beyond %s (mlcache.slot_max_retained), mlcache stops keeping changes for servers that are away, and purges them when they return.",
 					 bytes(look.retained), bytes(limit)),
 			advise_more_wal("mlcache.slot_max_retained", Max(limit, look.retained)));
 	if (exceeds(check, MLC_FINDING_RETAINED, slot, look.retained,
 				mlc_alert_retained * MB))
 		add(check, MLC_FINDING_RETAINED, slot,
-			psprintf("It holds %s of WAL (mlcache.alert_retained is %s).",
+			psprintf("The slot holds %s of WAL (mlcache.alert_retained is %s).",
 					 bytes(look.retained), bytes(mlc_alert_retained * MB)),
 			pstrdup("SELECT * FROM mlcache.stat_servers;"));
 }
 
 /* ---- Redis ---- */
 
-bool
-mlc_health_only_deletes(void)
+/* What the rules of this database ask of Redis. */
+struct RedisUses
 {
-	static bool answer = false;
+	bool		only_deletes;	/* watched tables do no more than that */
+	bool		strong;
+	bool		tags;
+	bool		merges;
+};
+
+/* This waits for no lock.  While the rules are locked, it returns its last answer. */
+static struct RedisUses
+redis_uses(void)
+{
+	static struct RedisUses uses;
 	List	   *rules;
 
 	if (!OidIsValid(mlc_rule_relid()) || !ConditionalLockRelationOid(mlc_rule_relid(), AccessShareLock))
-		return answer;
+		return uses;
 	rules = mlc_rule_every();
-	answer = rules != NIL && !mlc_extras_any_watched();
+	uses.merges = mlc_extras_any_merges();
+	uses.only_deletes = rules != NIL || mlc_extras_any_watched();
+	uses.strong = uses.tags = false;
 	foreach_ptr(MlcRule, rule, rules)
-		answer &= rule->template->verbatim || mlc_rule_is_source(rule);
+	{
+		uses.only_deletes &= rule->template->verbatim || mlc_rule_is_source(rule);
+		uses.strong |= rule->consistency == MLC_STRONG;
+		uses.tags |= rule->tag != NULL;
+	}
 	UnlockRelationOid(mlc_rule_relid(), AccessShareLock);
-	return answer;
+	return uses;
+}
+
+char *
+mlc_health_describe_allkeys(const char *policy, bool *is_unsafe)
+{
+	struct RedisUses uses = redis_uses();
+	MlcRelayShared *relay = mlc_shared ? mlc_segment_my_relay() : NULL;
+	MlcKeeper  *keeper = mlc_shared ? mlc_registry_find_keeper() : NULL;
+	StringInfo	losses = makeStringInfo();
+
+	if (uses.strong)
+		appendStringInfoString(losses, " Commits under strong rules fail, unless the rule has on_unreachable => 'degrade'.");
+	if (uses.tags || (relay && relay->stores_free_keys))
+		appendStringInfoString(losses, " Redis stores no values with tags, and none for mlcache.set() or mlcache.fetch().");
+	if (uses.merges)
+		appendStringInfoString(losses, " Redis accepts no write-back changes.");
+	if (keeper && (OidIsValid(keeper->serverid) || keeper->has_programs))
+		appendStringInfoString(losses, " Locks can be evicted while they are held.");
+	*is_unsafe = losses->len > 0;
+	return psprintf("maxmemory-policy is %s, so Redis may evict mlcache's state, which costs a purge.%s", policy,
+					*is_unsafe ? losses->data : " Apart from that, the policy is safe for the features that this database has used.");
+}
+
+/*
+ * An application's own cache is meant to be full, as long as it makes room by
+ * evicting.  A volatile-* policy may run out of keys that it can evict.
+ */
+static bool
+is_meant_to_be_full(Check *check, const MlcRedisLook *look)
+{
+	bool		evicts = strncmp(look->policy, "allkeys-", 8) == 0 ||
+	(strncmp(look->policy, "volatile-", 9) == 0 && look->evicted > 0);
+	bool		refuses = look->refused_at != 0 && !TimestampDifferenceExceeds(look->refused_at, check->now, REFUSAL_MEMORY * 1000);
+
+	return evicts && !refuses && redis_uses().only_deletes;
 }
 
 static void
@@ -325,31 +384,30 @@ check_redis(Check *check, const MlcRedisLook *look, MlcServer *server)
 
 	if (strncmp(look->policy, "allkeys-", 8) == 0)
 	{
-		bool		is_harmless = mlc_health_only_deletes();
+		bool		is_unsafe;
+		char	   *detail = mlc_health_describe_allkeys(look->policy, &is_unsafe);
 
-		add(check, is_harmless ? MLC_FINDING_EVICTS_ALL : MLC_FINDING_POLICY, name,
-			psprintf("maxmemory-policy is %s: it may evict locks that are held, and the state key, which means a purge; strong commits are refused.",
-					 look->policy),
-			is_harmless ? pstrdup("Keep the policy unless you use mlcache's locks. Your application may rely on it.") :
-			psprintf("%s " MLC_HEALTH_POLICY_FIX, cli));
+		add(check, is_unsafe ? MLC_FINDING_POLICY : MLC_FINDING_EVICTS_ALL, name, detail,
+			is_unsafe ? psprintf("%s " MLC_HEALTH_POLICY_FIX, cli) :
+			pstrdup("Keep the policy, unless you plan to use strong rules, locks, tags, set(), fetch() or write-back."));
 	}
-	if (exceeds(check, MLC_FINDING_MEMORY, name, look->used, limit))
+	if (exceeds(check, MLC_FINDING_MEMORY, name, look->used, limit) && !is_meant_to_be_full(check, look))
 		add(check, MLC_FINDING_MEMORY, name,
-			psprintf("It uses %s of %s (maxmemory); %lld keys have been evicted. When it is full, fills are refused, or entries evicted early.",
+			psprintf("Redis uses %s of %s (maxmemory), and has evicted %lld keys. When it is full, it refuses writes or evicts entries before their ttl.",
 					 bytes(look->used), bytes(look->max),
 					 (long long) look->evicted),
 			psprintf("%s CONFIG SET maxmemory %lld # if its machine has that much memory to spare", cli,
 					 (long long) Max(look->max, look->used * 100 / mlc_alert_memory) * 2));
 	if (look->rss - look->used > WASTE && look->rss > look->used * 1.5)
 		add(check, MLC_FINDING_FRAGMENTATION, name,
-			psprintf("It takes %s of memory for %s of data. A build that cannot defragment, such as Debian's, needs a restart instead.",
+			psprintf("Redis takes %s of memory for %s of data. Turn on active defragmentation, or restart Redis if its build lacks that feature, as Debian's does.",
 					 bytes(look->rss), bytes(look->used)),
 			psprintf("%s CONFIG SET activedefrag yes", cli));
 	if (look->jumped_at != 0 && mlc_alert_clock > 0 &&
 		!TimestampDifferenceExceeds(look->jumped_at, check->now,
 									CLOCK_MEMORY * 1000))
 		add(check, MLC_FINDING_CLOCK, name,
-			psprintf("At %s its clock moved by %+.1f s against this server's: leases and ttls ended %s.",
+			psprintf("At %s the clock of Redis moved by %+.1f s against PostgreSQL's, so entries, locks and leases expired %s.",
 					 timestamptz_to_str(look->jumped_at), look->jumped_ms / 1000,
 					 look->jumped_ms > 0 ? "early" : "late"),
 			pstrdup("timedatectl timesync-status"));
@@ -392,8 +450,8 @@ check_seeds(Check *check, const MlcRedisLook *looks, int nlooks,
 	url = url_of(server, looks, nlooks);
 	add(check, look->seeds_left == 0 ? MLC_FINDING_SEEDS_GONE : MLC_FINDING_SEEDS_FEW,
 		server->name,
-		psprintf("Of the nodes that its url names (%d), so many lead to the cluster: %d. Where none does, a relay that begins anew does not find it. Its masters: %s.",
-				 look->seeds, look->seeds_left, strstr(url, "//") + 2),
+		psprintf("Nodes in the url that still belong to the cluster: %d of %d. After a restart, the relay needs one of them to find the cluster. The masters are now %s.",
+				 look->seeds_left, look->seeds, strstr(url, "//") + 2),
 		psprintf("ALTER SERVER %s OPTIONS (SET url %s);",
 				 quote_identifier(server->name), quote_literal_cstr(url)));
 }
@@ -448,7 +506,7 @@ check_window(Check *check)
 	if (sum.evictions >= ENOUGH_READS &&
 		l1.lines < (double) sum.evictions / seconds * WINDOW)
 		add(check, MLC_FINDING_L1, "L1",
-			psprintf("A line lives about %.1f s: it holds %lld lines, and evicts %.0f a second. Values take %.0f %% of it.",
+			psprintf("Entries are evicted from shared memory after about %.1f s. The cache holds %lld entries, and evicts %.0f a second. Values take %.0f %% of its memory.",
 					 l1.lines / ((double) sum.evictions / seconds),
 					 (long long) l1.lines, (double) sum.evictions / seconds,
 					 100.0 * l1.payload / Max(l1.used, 1)),
@@ -502,7 +560,7 @@ check_rule(Check *check, MlcRule *rule)
 	/* a dump that was restored in part, or DDL while we were not loaded */
 	if (lacks_unique_index(rule))
 		add(check, MLC_FINDING_NOT_UNIQUE, key,
-			pstrdup("No unique index consists of columns of the template only, so a copy may be another row's."),
+			pstrdup("The table has no unique index on the columns of the template. Two rows can then have one key, and the cache can show the wrong one."),
 			advise_unique_index(rule));
 	if (mlc_disabled_rule(rule->id) && !mlc_disabled_rule(MLC_DISABLED_ALL))
 		add(check, MLC_FINDING_DISABLED, key, pstrdup(DISABLED_DETAIL),
@@ -532,7 +590,7 @@ check_fetched(Check *check)
 	reads = count_reads(stat, &hits);
 	if (reads >= ENOUGH_READS && hits / reads < mlc_alert_hit_ratio)
 		add(check, MLC_FINDING_HIT_RATIO, "fetch",
-			psprintf("Of %.0f results fetched, %.1f %% were cached (mlcache.alert_hit_ratio is %.1f %%); tags and keys removed %.0f copies meanwhile.",
+			psprintf("Of %.0f results fetched, %.1f %% were cached (mlcache.alert_hit_ratio is %.1f %%); %.0f results were invalidated by tag or key meanwhile.",
 					 reads, hits / reads * 100, mlc_alert_hit_ratio * 100,
 					 (double) pg_atomic_read_u64(&stat->events)),
 			psprintf("SELECT * FROM mlcache.stat_rules WHERE id = %d;",
@@ -548,7 +606,7 @@ check_matches(Check *check, const MlcRedisLook *looks, int nlooks)
 		reachable = lappend_oid(reachable, looks[i].serverid);
 	foreach_ptr(MlcUnmatched, each, mlc_unmatched_poll(reachable))
 		add(check, each->is_guess ? MLC_FINDING_OTHER_PREFIX : MLC_FINDING_UNMATCHED, each->rule->key,
-			psprintf("No key was found that matches it. %s", each->detail), each->advice);
+			psprintf("No key was found that matches this rule's template. %s", each->detail), each->advice);
 }
 
 /* ---- audits ---- */
@@ -575,7 +633,7 @@ check_consistency(Check *check, Oid dbid, bool alert)
 	mlc_consistency_read(dbid, alert ? MLC_LAST_MINUTE : MLC_LAST_HOUR, &seen);
 	if (seen.violations > 0 && (alert || needs_repair()))
 		add(check, MLC_FINDING_VIOLATIONS, "copies",
-			psprintf("Of %lld cached copies compared within the last %s, wrong: %lld. The server log names those that the auditor found.",
+			psprintf("Audits have compared %lld cached values within the last %s, and found %lld wrong. The server log names the keys that the background audit found.",
 					 (long long) seen.checked, alert ? "minute" : "hour",
 					 (long long) seen.violations),
 			pstrdup(mlc_extras_caches_statements(dbid) ?
@@ -596,7 +654,7 @@ check_upstreams(Check *check)
 
 		if (server != NULL)
 			add(check, MLC_FINDING_UPSTREAM, server->servername, gap,
-				pstrdup(upstream.advice[0] ? upstream.advice : "Check the primary and the way there. mlcache keeps trying."));
+				pstrdup(upstream.advice[0] ? upstream.advice : "Check that the primary is running and can be reached. mlcache keeps trying."));
 	}
 }
 
@@ -618,7 +676,7 @@ check_locks(Check *check)
 	LWLockRelease(mlc_lock_shared->lock);
 	if (lost > 0)
 		add(check, MLC_FINDING_LOCKS, "locks",
-			psprintf("Held by sessions that have lost them in Redis, and do not know it yet: %d.",
+			psprintf("Redis has lost %d lock(s) that sessions still hold, so others may hold them too. Those sessions get an error when they next use the lock, or commit.",
 					 lost),
 			pstrdup("SELECT * FROM mlcache.locks WHERE lost;"));
 }
@@ -637,10 +695,6 @@ check_troubles(Check *check)
 		char	   *first = pstrdup(timestamptz_to_str(trouble->first_at));
 
 		if (mlc_refusal_is_outdated(trouble))
-			continue;
-
-		/* It is part of each rule's own finding, and ends with that. */
-		if (kind == MLC_FINDING_UNCONFIRMED)
 			continue;
 		if (check->raised && mlc_findings[kind].alerting == MLC_ALERTING_CONFIDENTIAL)
 			add(check, kind, get_database_name(MyDatabaseId),
@@ -755,6 +809,10 @@ mlc_health_check_all(void)
 	if (mlc_disabled_refresh())
 		add(&check, MLC_FINDING_DISABLED, get_database_name(MyDatabaseId),
 			pstrdup(DISABLED_DETAIL), pstrdup("SELECT mlcache.enable();"));
+	mlc_lineage_load();
+	if (mlc_lineage_is_for_tests())
+		add(&check, MLC_FINDING_FOR_TESTS, get_database_name(MyDatabaseId),
+			pstrdup(MLC_HEALTH_FOR_TESTS), pstrdup(MLC_HEALTH_FOR_TESTS_FIX));
 	if (!RecoveryInProgress())
 	{
 		foreach(lc, mlc_rule_all())

@@ -16,6 +16,15 @@
 /* The arguments of redis-cli that end an allkeys policy. */
 #define MLC_HEALTH_POLICY_FIX "CONFIG SET maxmemory-policy volatile-lru # only if your own keys expire, since a full Redis then refuses writes"
 
+/* What health() and check_setup() say of a database that for_tests() has marked. */
+#define MLC_HEALTH_FOR_TESTS \
+	"mlcache.for_tests() has marked this database, or one that it was copied from, as a test database." \
+	" If another database has rules for the same keys, this one stops deleting them."
+#define MLC_HEALTH_FOR_TESTS_FIX \
+	"DELETE FROM mlcache.lineage WHERE for_tests;" \
+	" SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'mlcache relay' AND datname = current_database();" \
+	" -- as a superuser, and only if this is not a test database"
+
 /* Is it raised already?  It then ends a little below where it began. */
 typedef bool (*MlcFindingRaised) (MlcFindingKind kind, const char *subject);
 
@@ -37,8 +46,11 @@ extern List *mlc_health_check_all(void);
 /* What queries/audit/sampler.c raises alerts for.  Reads only shared memory. */
 extern List *mlc_health_check_sampled(MlcHistory *history);
 
-/* Is Redis an application's own cache, in which we only delete?  This waits for no lock. */
-extern bool mlc_health_only_deletes(void);
+/*
+ * Says what this database loses under an allkeys-* policy.  *is_unsafe: that is more
+ * than a purge now and then.  This waits for no lock.
+ */
+extern char *mlc_health_describe_allkeys(const char *policy, bool *is_unsafe);
 
 /* The replication slot of this database. */
 typedef struct MlcSlotLook
@@ -46,6 +58,7 @@ typedef struct MlcSlotLook
 	int64		retained;		/* bytes of WAL; -1: there is no slot */
 	int64		left;			/* bytes until it is lost; -1: no limit */
 	bool		lost;			/* or about to be */
+	bool		was_idle;		/* lost to idle_replication_slot_timeout */
 } MlcSlotLook;
 
 /* In a transaction with a snapshot. */

@@ -63,6 +63,8 @@ typedef struct MlcRedisLook
 	int64		max;			/* bytes; 0: no limit */
 	int64		rss;			/* bytes */
 	int64		evicted;		/* keys, since it started */
+	int64		refused;		/* commands, for lack of memory, likewise */
+	TimestampTz refused_at;		/* that number last grew; 0: never */
 	char		run_id[44];
 	double		clock_ms;		/* its clock minus ours */
 	TimestampTz jumped_at;		/* its clock and ours moved apart; 0: never */

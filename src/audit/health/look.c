@@ -21,33 +21,11 @@
 #include "base/guc.h"
 #include "redis/calls.h"
 #include "redis/cluster.h"
+#include "redis/node.h"
 #include "session/refusal.h"
 #include "utils/timestamp.h"
 
 #define PATIENCE 1000			/* ms that a Redis may take */
-
-char *
-mlc_look_field(const char *info, const char *name)
-{
-	size_t		len = strlen(name);
-	const char *p = info;
-
-	while (p && *p)
-	{
-		if (strncmp(p, name, len) == 0 && p[len] == ':')
-			return pnstrdup(p + len + 1, strcspn(p + len + 1, "\r\n"));
-		p = strchr(p, '\n');
-		if (p)
-			p++;
-	}
-	return pstrdup("");
-}
-
-static int64
-number(const char *info, const char *name)
-{
-	return strtoll(mlc_look_field(info, name), NULL, 10);
-}
 
 /* ms since 1970, as TIME answers; 0: not an answer. */
 static double
@@ -91,6 +69,8 @@ look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 	TimestampTz after;
 	const char *host;
 	int			port;
+	const char *policy;
+	const char *count;
 	bool		open;
 
 	options.connect_timeout = Min(options.connect_timeout, PATIENCE);
@@ -106,10 +86,11 @@ look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 	time = mlc_command_simple(conn, "TIME", NULL);
 	after = GetCurrentTimestamp();
 	info = time ? mlc_command_simple(conn, "INFO", NULL) : NULL;
+	policy = mlc_node_info_field(info, "maxmemory_policy");
 
 	/* some services refuse INFO to functions; this holds for three looks */
-	if (info && info->type == MLC_REPLY_STRING && strstr(info->str, "maxmemory_policy:allkeys-"))
-		(void) mlc_call_ask(conn, mlc_call_policy(mlc_look_field(info->str, "maxmemory_policy"), 15000));
+	if (strncmp(policy, "allkeys-", 8) == 0)
+		(void) mlc_call_ask(conn, mlc_call_policy(policy, 15000));
 	if (info)
 		mlc_extras_look_at_redis(conn, server);
 	host = mlc_conn_host(conn);
@@ -126,15 +107,17 @@ look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 	}
 	if (redis_time(time) != 0)
 		look->clock_ms = redis_time(time) - our_time(before + (after - before) / 2);
-	if (info->type != MLC_REPLY_STRING)
-		return true;
-	strlcpy(look->policy, mlc_look_field(info->str, "maxmemory_policy"),
-			sizeof(look->policy));
-	strlcpy(look->run_id, mlc_look_field(info->str, "run_id"), sizeof(look->run_id));
-	look->used = number(info->str, "used_memory");
-	look->max = number(info->str, "maxmemory");
-	look->rss = number(info->str, "used_memory_rss");
-	look->evicted = number(info->str, "evicted_keys");
+	strlcpy(look->policy, policy, sizeof(look->policy));
+	strlcpy(look->run_id, mlc_node_info_field(info, "run_id"), sizeof(look->run_id));
+	look->used = mlc_node_info_number(info, "used_memory");
+	look->max = mlc_node_info_number(info, "maxmemory");
+	look->rss = mlc_node_info_number(info, "used_memory_rss");
+	look->evicted = mlc_node_info_number(info, "evicted_keys");
+	count = strchr(mlc_node_info_field(info, "errorstat_OOM"), '=');
+	look->refused = count ? strtoll(count + 1, NULL, 10) : 0;
+
+	/* Without an earlier look, any refusal may be recent. */
+	look->refused_at = look->refused > 0 ? after : 0;
 	return true;
 }
 
@@ -246,8 +229,8 @@ look_at_server(MlcRelayShared *relay, MlcServer *server, MlcRedisLook *looks,
 }
 
 /*
- * Has the clock jumped since an earlier look?  A Redis that was restarted is
- * another one, and starts anew.
+ * Has the clock jumped since an earlier look, or has a command been refused?  A
+ * Redis that was restarted is another one, and starts anew.
  */
 static void
 compare(const MlcRedisLook *before, MlcRedisLook *after)
@@ -258,6 +241,7 @@ compare(const MlcRedisLook *before, MlcRedisLook *after)
 		strcmp(before->host, after->host) != 0 ||
 		strcmp(before->run_id, after->run_id) != 0)
 		return;
+	after->refused_at = after->refused > before->refused ? after->at : before->refused_at;
 	after->jumped_at = before->jumped_at;
 	after->jumped_ms = before->jumped_ms;
 	if (mlc_alert_clock > 0 && fabs(jump) > mlc_alert_clock)

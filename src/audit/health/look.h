@@ -25,9 +25,6 @@
 extern int	mlc_look_at_all(MlcRelayShared *relay, const MlcRedisLook *before,
 							int nbefore, MlcRedisLook *looks);
 
-/* The value of a line "name:value" of INFO; "" where there is none. */
-extern char *mlc_look_field(const char *info, const char *name);
-
 /* How to ask by hand: "redis-cli -h host -p 6379". */
 extern char *mlc_look_cli(MlcServer *server, const MlcRedisLook *look);
 

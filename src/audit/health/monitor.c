@@ -35,7 +35,6 @@
 #include "pgstat.h"
 #include "shm/stats.h"
 #include "utils/guc.h"
-#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 

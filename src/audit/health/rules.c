@@ -39,10 +39,8 @@
 #include "rule/trust.h"
 #include "rule/unconfirmed.h"
 #include "rule/written.h"
-#include "shm/trouble.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
-#include "utils/timestamp.h"
 
 static char *
 table_name(Oid relid)
@@ -68,10 +66,10 @@ check_drift(List **findings, const MlcRule *rule)
 	if (written == NULL || written->drift == NULL)
 		return false;
 	mlc_finding_add(findings, written->last_query ? MLC_FINDING_BROKEN : MLC_FINDING_DRIFT, rule->key,
-					psprintf(written->last_query && rule->template->verbatim ? "Its query must be made to fit the schema: %s. " MLC_ENDED_BROKEN :
-							 written->last_query ? "Reads fail until its query fits the schema: %s. " MLC_ENDED_OWN_LOADS :
-							 "It is up to date, but not what its query would give: %s. " MLC_ENDED_OWN_LOADS, written->drift),
-					psprintf("Give it the query that it should have: SELECT mlcache.alter_query(%s, query => '...'); or %s",
+					psprintf(written->last_query && rule->template->verbatim ? "The attached query no longer fits the schema, and must be corrected: %s. " MLC_ENDED_BROKEN :
+							 written->last_query ? "Reads fail until the attached query fits the schema: %s. " MLC_ENDED_OWN_LOADS :
+							 "The cached values are up to date, but since a migration the SQL text of the attached query names other objects than those that it reads: %s. " MLC_ENDED_OWN_LOADS, written->drift),
+					psprintf("Set the correct query: SELECT mlcache.alter_query(%s, query => '...'); or %s",
 							 quote_literal_cstr(rule->key), mlc_hint_detach_if_unused(rule)));
 	return written->last_query != NULL;
 }
@@ -121,7 +119,7 @@ check_servers(List **findings, const MlcRule *rule)
 	}
 	if (lost == NULL && mlc_rules_lacks_any_server(rule))
 		mlc_finding_add(findings, MLC_FINDING_NO_SERVER, rule->key,
-						pstrdup("No Redis server is defined, so it deletes nothing."), pstrdup(MLC_PREVIEW_CREATE_SERVER));
+						pstrdup("No Redis server is defined, so this rule deletes nothing."), pstrdup(MLC_PREVIEW_CREATE_SERVER));
 	if (lost == NULL || mlc_rule_is_source(rule))
 		return;
 	redis = choose_servers(rule, mlc_server_all(), &nredis);
@@ -131,7 +129,7 @@ check_servers(List **findings, const MlcRule *rule)
 	if (nhttp > 0)
 		redis = list_concat(redis, http);
 	mlc_finding_add(findings, MLC_FINDING_NO_SERVER, rule->key,
-					psprintf("It names the server \"%s\", which does not exist. A server that has replaced it gets none of the rule's changes.", lost),
+					psprintf("The rule names the server \"%s\", which does not exist. If another server has replaced that one, it gets none of the rule's changes.", lost),
 					psprintf("SELECT mlcache.set_servers(%s, %s, %s); -- with all servers that cache its keys",
 							 quote_literal_cstr(rule->key), redis != NIL ? mlc_spi_texts(redis) : "NULL",
 							 mlc_hint_regclass(rule->relid)));
@@ -148,10 +146,10 @@ put_off_obstacle(const MlcRule *rule)
 		if (strcmp(source->key, "#") == 0)
 			appendStringInfo(tables, "%s%s", tables->len > 0 ? ", " : "", table_name(source->relid));
 	}
-	obstacle.detail = psprintf("A migration has changed its query without locking all its tables."
-							   " The monitor follows that once no long transaction uses them. Until then %s.",
+	obstacle.detail = psprintf("A migration has changed the attached query while some of its tables were in use."
+							   " A background worker analyzes the query again once no long transaction uses those tables. Until then %s.",
 							   !rule->template->verbatim ? "it is not cached" :
-							   psprintf("it deletes more keys than it must%s%s", tables->len > 0 ? ": all at each change of " : "", tables->data));
+							   psprintf("it deletes more keys than it must%s%s", tables->len > 0 ? ": all its keys at each change of " : "", tables->data));
 	obstacle.advice = pstrdup(mlc_monitor_enabled ?
 							  "End the long transactions on its tables. If one is always open: SELECT mlcache.repair_rules();" :
 							  "The monitor is turned off, so: SELECT mlcache.repair_rules();");
@@ -165,9 +163,9 @@ check_merge_rules(List **findings, const MlcRule *rule)
 
 	if (column)
 		mlc_finding_add(findings, MLC_FINDING_RULE_DRIFT, rule->key,
-						psprintf("Column \"%s\" of %s has replaced one with a merge rule, and has none itself. Of concurrent writes at two sites, only the later counts.",
+						psprintf("Column \"%s\" of %s has replaced a column that had a merge rule, but has no merge rule itself. So if two sites write it at once, the earlier write is lost.",
 								 column, table_name(rule->relid)),
-						psprintf("Attach the rule anew after: %s", mlc_hint_detach(rule)));
+						psprintf("Detach the rule, and attach it again: %s", mlc_hint_detach(rule)));
 }
 
 static void
@@ -177,9 +175,9 @@ check_key(List **findings, const MlcRule *rule)
 
 	if (key)
 		mlc_finding_add(findings, MLC_FINDING_RULE_DRIFT, rule->key,
-						psprintf("It was attached to %s as '%s'. It has followed a renamed column, and does not use the new column that has the old name.",
+						psprintf("The rule was attached to %s as '%s'. A migration has renamed a column of its key, and added a new column with the old name. The rule still uses the renamed column.",
 								 table_name(rule->relid), key),
-						psprintf("Drop the renamed column, or deploy your rules again, or attach the rule anew after: %s", mlc_hint_detach(rule)));
+						psprintf("Drop the renamed column, or deploy your rules again, or detach the rule and attach it again: %s", mlc_hint_detach(rule)));
 }
 
 static void
@@ -191,16 +189,16 @@ check_text(List **findings, const MlcRule *rule, MlcBoundKind kind)
 	if (mlc_holder_is_missing(rule, kind))
 	{
 		mlc_finding_add(findings, MLC_FINDING_NOT_BOUND, rule->key,
-						psprintf("Its %s does not fit the schema, or comes from version 1.0 and is parsed anew for each use.", name),
-						psprintf("%s -- once all that it uses is there; or %s", repair_advice(), mlc_hint_detach_if_unused(rule)));
+						psprintf("mlcache could not resolve the names in the rule's %s. Either it does not fit the schema, or it comes from version 1.0 and is parsed anew for each use.", name),
+						psprintf("%s -- after creating the objects that it needs; or %s", repair_advice(), mlc_hint_detach_if_unused(rule)));
 		return;
 	}
 	drift = mlc_drift_of(rule, kind);
 	if (!drift.differs && !drift.has_other_table)
 		return;
 	mlc_finding_add(findings, MLC_FINDING_RULE_DRIFT, rule->key,
-					drift.differs ? psprintf("Its %s still uses the tables, columns and functions that its text named before a migration.", name) :
-					psprintf("Its %s still works, but its text does not fit the schema: %s.", name, drift.error->message),
+					drift.differs ? psprintf("Since a migration, names in the rule's %s refer to other tables, columns or functions. The rule still uses the original ones.", name) :
+					psprintf("The rule's %s still works, but its SQL text does not fit the schema any more: %s.", name, drift.error->message),
 					psprintf("Deploy your rules again, or: SELECT mlcache.alter_rule(%s, %s => %s, %s => '...');",
 							 mlc_hint_regclass(rule->relid), rule->tag ? "tag" : "key", quote_literal_cstr(rule->key), name));
 }
@@ -213,9 +211,15 @@ check_rule(List **findings, MlcRule *rule)
 	Oid			uncovered = rule->capture == MLC_CAPTURE_WAL ?
 	mlc_identity_find_uncovered(rule, rule->relid, false) : InvalidOid;
 	MlcObstacle obstacle = mlc_access_obstacle(rule);
+	const char *virtual_column = rule->document ? NULL : mlc_bind_virtual_column(rule);
 
 	check_servers(findings, rule);
-	if (OidIsValid(uncovered))
+	if (virtual_column)
+		mlc_finding_add(findings, MLC_FINDING_IDENTITY, rule->key,
+						psprintf("Column \"%s\" of %s is a virtual generated column, whose values are not in WAL. So each change of the table removes all entries of the rule.",
+								 virtual_column, table_name(rule->relid)),
+						psprintf("Replace the column by a STORED one, or detach the rule and use mlcache.attach_query(): %s", mlc_hint_detach(rule)));
+	else if (OidIsValid(uncovered))
 		mlc_finding_add(findings, MLC_FINDING_IDENTITY, rule->key,
 						psprintf("The replica identity of %s does not hold every column of the key, so each UPDATE or DELETE removes all entries of the rule.",
 								 table_name(uncovered)), repair_advice());
@@ -233,7 +237,7 @@ check_rule(List **findings, MlcRule *rule)
 						repair_advice());
 	if (rule->consistency == MLC_STRONG && mlc_subscription_writes(rule->relid))
 		mlc_finding_add(findings, MLC_FINDING_NOT_STRONG, rule->key,
-						psprintf("A subscription writes %s, and commits on its publisher are not strong. " MLC_SUBSCRIPTION_STALLS,
+						psprintf("A subscription writes %s. Commits on its publisher do not wait for this cache, so a read can miss them although the rule is strong. " MLC_SUBSCRIPTION_STALLS,
 								 table_name(rule->relid)),
 						pstrdup("Make it eventual with mlcache.alter_rule() or alter_query(), and read with min_version."));
 	check_text(findings, rule, MLC_BOUND_LOADER);
@@ -255,7 +259,7 @@ check_trigger(List **findings, Oid trigger)
 		return;
 	table = table_name(form->tgrelid);
 	mlc_finding_add(findings, MLC_FINDING_NO_RULE, table,
-					pstrdup("The table has a capture trigger but no rule that uses it, as after a restore of the table alone. What applications cache of it is not invalidated."),
+					pstrdup("The table has a capture trigger but no rule that uses it, as after a restore of the table alone. So changes of this table invalidate no cached values."),
 					psprintf("SELECT mlcache.attach(%s, key => '...'); -- or DROP TRIGGER %s ON %s;",
 							 quote_literal_cstr(table), quote_identifier(NameStr(form->tgname)), table));
 }
@@ -263,8 +267,8 @@ check_trigger(List **findings, Oid trigger)
 static void
 add_ended(List **findings, const MlcEndedRule *rule)
 {
-	const char *fate = rule->is_gone ? "It was dropped with its table, or with something that it used" :
-	"It has stayed with its table, which was renamed or moved";
+	const char *fate = rule->is_gone ? "The rule was dropped with its table, or with something that it used" :
+	"The rule is still attached to its table, which was renamed or moved";
 
 	/* A rule that lives on needs its other names for the next migration. */
 	const char *of_name = rule->is_gone ? "" :
@@ -275,30 +279,15 @@ add_ended(List **findings, const MlcEndedRule *rule)
 		remedy = psprintf("SELECT mlcache.attach(%s, %s, action => 'delete');",
 						  OidIsValid(rule->namesake) ? quote_literal_cstr(rule->table) : "'...'", quote_literal_cstr(rule->key));
 	mlc_finding_add(findings, MLC_FINDING_LEFT_BEHIND, rule->key,
-					psprintf("%s. No change of %s deletes these keys%s.", fate, rule->table,
-							 rule->deletes ? "" : ", and a table that shares them may serve its own rows"),
+					psprintf("%s. So changes of %s no longer delete the rule's keys%s.", fate, rule->table,
+							 rule->deletes ? "" : ", and if another table has a rule for these keys, reads may return that table's rows"),
 					psprintf("%s -- or, if they are no longer cached: DELETE FROM mlcache.attached_table WHERE rule = %d%s;", remedy, rule->id, of_name));
-}
-
-/* Begins with what the relay has reported of a purge on this server, if anything. */
-static char *
-held_detail(const char *reason, const char *server)
-{
-	char	   *detail = mlc_unconfirmed_detail(reason);
-
-	foreach_ptr(MlcTrouble, purge, mlc_trouble_list())
-	{
-		if (purge->kind == MLC_FINDING_UNCONFIRMED && strcmp(purge->subject, server) == 0)
-			return psprintf("%s %s (Server \"%s\", last at %s.) %s", purge->detail, purge->advice, server,
-							timestamptz_to_str(purge->last_at), detail);
-	}
-	return detail;
 }
 
 static void
 check_deletions(List **findings)
 {
-	const char *held = "SELECT r.key, h.reason, h.server FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule"
+	const char *held = "SELECT r.key, h.reason FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule"
 	" JOIN pg_foreign_server s ON s.srvname = h.server"
 	" WHERE r.action = 'delete' AND (r.servers IS NULL OR s.srvname = ANY (r.servers))";
 	ListCell   *lc;
@@ -307,7 +296,7 @@ check_deletions(List **findings)
 	{
 		char	  **row = lfirst(lc);
 
-		mlc_finding_add(findings, MLC_FINDING_UNCONFIRMED, row[0], held_detail(row[1], row[2]),
+		mlc_finding_add(findings, MLC_FINDING_UNCONFIRMED, row[0], mlc_unconfirmed_detail(row[1]),
 						mlc_unconfirmed_advice(row[0]));
 	}
 
@@ -323,8 +312,8 @@ check_deletions(List **findings)
 
 		if (rule && !rule->template->verbatim)
 			mlc_finding_add(findings, MLC_FINDING_RULE_DRIFT, rule->key,
-							psprintf("It has stayed with %s, and another table is %s now.", table_name(rule->relid), ended->table),
-							psprintf("Deploy your rules again, or attach the rule anew after: %s", mlc_hint_detach(rule)));
+							psprintf("The rule is still attached to %s. Its former name %s now belongs to another table.", table_name(rule->relid), ended->table),
+							psprintf("Deploy your rules again, or detach the rule and attach it again: %s", mlc_hint_detach(rule)));
 		else
 			add_ended(findings, ended);
 	}
@@ -333,9 +322,23 @@ check_deletions(List **findings)
 		char	  **row = lfirst(lc);
 
 		mlc_finding_add(findings, MLC_FINDING_DROPPED, row[0],
-						pstrdup("The view of its query was dropped, so no change deletes these keys."),
+						pstrdup("The view behind this attached query was dropped, so its keys are no longer deleted when rows change."),
 						psprintf("Attach the query again, or DELETE FROM mlcache.dropped_query WHERE key = %s;",
 								 quote_literal_cstr(row[0])));
+	}
+}
+
+static void
+check_event_triggers(List **findings)
+{
+	foreach_ptr(void, row, mlc_spi_run("SELECT evtname FROM pg_event_trigger JOIN pg_proc p ON p.oid = evtfoid"
+									   " WHERE pronamespace = 'mlcache'::regnamespace AND evtenabled IN ('D', 'R') ORDER BY 1"))
+	{
+		char	   *name = ((char **) row)[0];
+
+		mlc_finding_add(findings, MLC_FINDING_EVENT_TRIGGER_OFF, name,
+						pstrdup("This event trigger is disabled, but mlcache needs its event triggers to follow migrations."),
+						psprintf("ALTER EVENT TRIGGER %s ENABLE ALWAYS;", quote_identifier(name)));
 	}
 }
 
@@ -354,13 +357,14 @@ mlc_rules_findings(void)
 			check_key(&findings, rule);
 	}
 	check_deletions(&findings);
+	check_event_triggers(&findings);
 	foreach(lc, mlc_server_all_barred())
 		mlc_finding_add(&findings, MLC_FINDING_BARRED, GetForeignServer(lfirst_oid(lc))->servername,
-						pstrdup("Its owner may not read all that the rules would send there, so it is not used."),
+						pstrdup("The server's owner lacks the privilege to read some of the data that rules would cache there, so mlcache does not use the server."),
 						mlc_trust_missing_grant(lfirst_oid(lc)));
 	foreach(lc, mlc_rule_orphans())
 		mlc_finding_add(&findings, MLC_FINDING_NO_TABLE, ((MlcRule *) lfirst(lc))->key,
-						pstrdup("Its table was dropped while the library was not preloaded, and its entries may still be in Redis."),
+						pstrdup("The rule's table was dropped while mlcache was not in shared_preload_libraries, so the rule's entries may still be in Redis."),
 						repair_advice());
 	foreach(lc, mlc_depend_on(ProcedureRelationId, mlc_bind_capture_function()))
 	{

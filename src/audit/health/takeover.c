@@ -118,6 +118,13 @@ has_seen_nothing(const MlcPreview *preview)
 	return is_thin(preview) && preview->seen == 0;
 }
 
+/* The hash slots that a cluster's scan has not come to may be full of logins. */
+static bool
+has_missed_slots(const MlcPreview *preview)
+{
+	return preview->rule->template->verbatim && preview->is_biased;
+}
+
 /* May the keys without a row be other cached values?  Only a rule that will be held gets the benefit of that doubt. */
 static bool
 has_siblings(const TakeoverSample *sample, const MlcPreview *preview)
@@ -135,11 +142,12 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 	int			matching = list_length(preview->matches);
 	int			without_row = list_length(preview->without_row);
 
-	if (has_seen_nothing(preview))
+	/* This doubt stands unless the keys that were seen give a stronger one. */
+	if (has_missed_slots(preview) || has_seen_nothing(preview))
 	{
 		sample->message = psprintf("could not scan all keys for those that match '%s'", key);
-		sample->reason = psprintf("Server \"%s\" has too many keys to scan now, and none of the first ones matches.", server);
-		return;
+		sample->reason = psprintf("Server \"%s\" has too many keys to scan now, and %s.", server,
+								  preview->is_biased ? "the hash slots that were scanned may not be typical of the cluster" : "none of the first ones matches");
 	}
 
 	/* A few keys may stand for many that the scan has not come to. */
@@ -150,6 +158,11 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 		sample->message = psprintf("most keys that match '%s' have no row", key);
 		sample->reason = psprintf("Of %d keys on server \"%s\" that should have a row, %d have none.", matching, server, without_row);
 		sample->lacks_rows = true;
+		if (preview->takes_any_text && 2 * preview->doubtful > matching)
+		{
+			sample->message = psprintf("most keys that match '%s' cannot be traced to a row", key);
+			sample->reason = psprintf("Of %d keys on server \"%s\", none has a part that comes from a column of a table.", matching, server);
+		}
 
 		/* Applications also cache that a query has found nothing. */
 		if ((!sample->rule->document && !sample->declaration) || matching >= FAIR_SAMPLE)
@@ -248,7 +261,7 @@ take_sample(void *arg)
 	preview.rule = sample->rule;
 	scan(sample, &preview);
 	if (!in_haste && sample->timeout == 0 &&
-		((is_thin(&preview) && preview.without_row != NIL) || (has_seen_nothing(&preview) && has_time())))
+		((is_thin(&preview) && preview.without_row != NIL) || ((has_seen_nothing(&preview) || has_missed_slots(&preview)) && has_time())))
 	{
 		preview.timeout = LONG_SCAN_TIMEOUT;
 		scan(sample, &preview);
@@ -290,10 +303,10 @@ sample_server(TakeoverSample question, ErrorData *outage)
 static void
 report(int elevel, const TakeoverSample *sample)
 {
-	const char *advice = "mlcache.preview() shows what a template takes.";
+	const char *advice = "mlcache.preview() shows which keys a template matches.";
 
 	if (elevel == ERROR)
-		advice = psprintf("%s To delete all that: SET mlcache.confirm_template = %s;",
+		advice = psprintf("%s To allow deleting all of them: SET mlcache.confirm_template = %s;",
 						  advice, quote_literal_cstr(sample->attach->key));
 	if (sample->error)
 		ereport(elevel,
@@ -304,7 +317,7 @@ report(int elevel, const TakeoverSample *sample)
 		ereport(elevel,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("%s", sample->message),
-				 errdetail("%s The rule deletes them all.", sample->reason),
+				 errdetail("%s A purge of the rule deletes all matching keys.", sample->reason),
 				 errhint("%s", advice)));
 }
 
@@ -322,7 +335,7 @@ suggest_delete(const TakeoverSample *sample)
 			(errcode(ERRCODE_WARNING),
 			 errmsg("server \"%s\" has keys like '%s' that mlcache has not stored",
 					sample->server->servername, sample->attach->key),
-			 errdetail("The action \"invalidate\" escapes the values in a key, and does not repeat a deletion. So such keys can stay stale."),
+			 errdetail("Under the action \"invalidate\", such keys can stay stale. That action escapes special characters in a key, so it can miss your application's spelling. It also deletes each key only once, so a slow reader can store an old row afterwards."),
 			 errhint("If your application stores them, use action => 'delete'.")));
 }
 
@@ -368,20 +381,31 @@ int
 mlc_takeover_confirm(const char *key)
 {
 	int			count = 0;
+	bool		owns_any = false;
+	Oid			foreign = InvalidOid;
 
 	foreach_ptr(MlcRule, rule, mlc_rule_all())
 	{
-		List	   *servers = strcmp(rule->key, key) == 0 ? mlc_unconfirmed_servers(rule->id) : NIL;
+		bool		is_own = strcmp(rule->key, key) == 0 && mlc_is_table_owner(rule->relid, GetUserId());
 
-		if (servers == NIL)
+		owns_any |= is_own;
+		if (strcmp(rule->key, key) != 0 || !mlc_unconfirmed_is_held(rule))
 			continue;
-		if (!mlc_is_table_owner(rule->relid, GetUserId()))
-			aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(rule->relid));
-		foreach_ptr(char, server, servers)
-			mlc_unconfirmed_set(rule->id, server, NULL);
+		if (!is_own)
+		{
+			foreign = rule->relid;
+			continue;
+		}
+		foreach_ptr(char, server, mlc_unconfirmed_servers(rule->id))
+		{
+			if (mlc_rule_names(rule->servers, rule->nservers, server))
+				mlc_unconfirmed_set(rule->id, server, NULL);
+		}
 		mlc_ddl_purge(rule);
 		count++;
 	}
+	if (!owns_any && OidIsValid(foreign))
+		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(foreign));
 	return count;
 }
 
@@ -471,7 +495,7 @@ mlc_takeover_is_unconfirmed(const MlcAttach *attach, List *doubts)
 		if (sample->message)
 			return true;
 	}
-	return attach->former && mlc_unconfirmed_servers(attach->former->id) != NIL;
+	return attach->former && mlc_unconfirmed_is_held(attach->former);
 }
 
 static MlcRule *
@@ -534,12 +558,6 @@ mlc_takeover_check(const MlcAttach *attach, List *doubts)
 
 /* ---- a Redis comes ---- */
 
-static int
-by_id(const ListCell *a, const ListCell *b)
-{
-	return ((MlcRule *) lfirst(a))->id - ((MlcRule *) lfirst(b))->id;
-}
-
 MlcMeetings *
 mlc_takeover_before(void)
 {
@@ -547,7 +565,7 @@ mlc_takeover_before(void)
 	ListCell   *lc;
 
 	meetings->rules = mlc_rule_all();
-	list_sort(meetings->rules, by_id);
+	mlc_rule_sort(meetings->rules);
 	foreach(lc, meetings->rules != NIL ? mlc_server_all() : NIL)
 	{
 		MlcServer  *server = mlc_server_find(lfirst_oid(lc));
@@ -655,8 +673,8 @@ warn_of_dropped_hold(const MlcRule *rule, const char *server, const char *reason
 	ereport(WARNING,
 			(errcode(ERRCODE_WARNING),
 			 errmsg("cache rule '%s' now counts as confirmed on server \"%s\"", rule->key, server),
-			 errdetail("It has passed the check at this url, so any purge deletes all keys that match, also that of detach. The earlier check said: %s", reason),
-			 errhint("If this Redis has the same keys, see with mlcache.preview() what the template takes.")));
+			 errdetail("The matching keys at the new url have passed mlcache's check. So every purge now deletes all matching keys, including the purge at detach. At the old url, the check had said: %s", reason),
+			 errhint("If this Redis has the same keys, check with mlcache.preview() that the template matches only cached rows.")));
 }
 
 /*

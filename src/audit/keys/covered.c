@@ -39,7 +39,7 @@ typedef struct SurveyKey
 {
 	MlcFamilyKey base;
 	const MlcRule *rule;		/* that covers it */
-	const MlcRule *matched_by;	/* a confirmed rule, whose purges take it */
+	const MlcRule *matched_by;	/* a rule whose purges take it */
 	bool		is_proven;		/* by a row, and not only by its family */
 	bool		is_hidden;
 } SurveyKey;
@@ -108,6 +108,7 @@ take_sample(Survey *survey)
 		survey->room = SAMPLE_KEYS / list_length(keyspaces);
 		if (!mlc_keyspace_scan(keyspace, "*", timeout / SCAN_SHARE / list_length(keyspaces), keep_name, survey))
 			survey->result->complete = false;
+		survey->result->is_biased = keyspace->in_cluster && !survey->result->complete;
 		mlc_conn_close(keyspace->conn);
 	}
 	survey->keys = palloc(sizeof(SurveyKey *) * list_length(survey->names));
@@ -227,21 +228,21 @@ judge_group(const SurveyGroup *group, const MlcRule *rule, List *with_row, int *
 }
 
 static void
-credit_confirmed_rule(List *groups, const MlcRule *rule)
+credit_matches(List *groups, const MlcRule *rule, bool is_confirmed)
 {
 	foreach_ptr(SurveyGroup, group, groups)
 	{
 		foreach_ptr(SurveyKey, key, group->keys)
 		{
-			key->matched_by = rule;
-			if (key->rule == NULL && !ends_in_text(rule->template))
+			if (is_confirmed || key->matched_by == NULL)
+				key->matched_by = rule;
+			if (key->rule == NULL && is_confirmed && !ends_in_text(rule->template))
 				key->rule = rule;
 		}
 	}
 }
 
-/* Returns false if the rule is known to have no key in the sample. */
-static bool
+static void
 judge_rule(Survey *survey, MlcRule *rule, int timeout)
 {
 	List	   *groups = matching_groups(survey, rule);
@@ -250,8 +251,9 @@ judge_rule(Survey *survey, MlcRule *rule, int timeout)
 	bool		is_confirmed = !mlc_unconfirmed_on(rule->id, GetForeignServer(survey->result->serverid)->servername);
 	int			next = 0;
 
-	if (is_confirmed)
-		credit_confirmed_rule(groups, rule);
+	/* An unconfirmed rule is known by the keys of its rows, if it has any. */
+	if (is_confirmed || preview.with_row == NIL)
+		credit_matches(groups, rule, is_confirmed);
 
 	/* The error may quote a key or a row. */
 	if (error)
@@ -262,11 +264,10 @@ judge_rule(Survey *survey, MlcRule *rule, int timeout)
 	if (list_length(preview.with_row) + list_length(preview.without_row) < list_length(preview.matches))
 	{
 		survey->result->complete = false;
-		return true;
+		return;
 	}
 	foreach_ptr(SurveyGroup, group, groups)
 		judge_group(group, rule, preview.with_row, &next);
-	return preview.with_row != NIL || (groups != NIL && (is_confirmed || !ends_in_text(rule->template)));
 }
 
 /* ---- the rows ---- */
@@ -377,15 +378,19 @@ mlc_covered_survey(MlcCovered *covered)
 	foreach_ptr(MlcRule, rule, survey.rules)
 	{
 		int			left = (int) (deadline - mlc_clock_ms());
-		bool		is_unseen = list_member_ptr(survey.unseen, rule);
 
 		CHECK_FOR_INTERRUPTS();
-		if (!is_unseen && mlc_access_hides_rows(rule, GetUserId()))
-			hide_keys(&survey, rule);
-		if (!is_unseen && left < LOOKUP_SHARE)
-			covered->complete = false;
-		else if (is_unseen || !judge_rule(&survey, rule, left / LOOKUP_SHARE))
+		if (list_member_ptr(survey.unseen, rule))
+		{
 			without_keys = lappend(without_keys, new_row(rule));
+			continue;
+		}
+		if (mlc_access_hides_rows(rule, GetUserId()))
+			hide_keys(&survey, rule);
+		if (left < LOOKUP_SHARE)
+			covered->complete = false;
+		else
+			judge_rule(&survey, rule, left / LOOKUP_SHARE);
 	}
 	covered->rows = list_concat(without_keys, merge_smallest(count_keys(&survey)));
 }

@@ -32,6 +32,7 @@ typedef struct MlcCovered
 
 	List	   *rows;			/* of MlcCoveredRow */
 	bool		complete;		/* all keys were counted and looked up */
+	bool		is_biased;		/* a cluster's sample lacks some hash slots */
 } MlcCovered;
 
 /*

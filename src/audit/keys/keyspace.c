@@ -4,7 +4,10 @@
  *	  Lists the names of the keys in a Redis.
  *
  * It makes connections of its own, since it selects other databases, and needs neither
- * the function library nor a relay.  SCAN goes by hash, so its first pages are a fair sample.
+ * the function library nor a relay.
+ *
+ * In one Redis, SCAN goes by hash, so its first pages are a fair sample.  In a cluster they are
+ * not: masters hold unequal shares, and since Redis 7.4 each returns its keys by hash slot.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,6 +21,7 @@
 #include "foreign/foreign.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
+#include "redis/cluster.h"
 #include "redis/cursor.h"
 #include "utils/acl.h"
 
@@ -41,6 +45,7 @@ mlc_keyspace_open(Oid serverid, int patience)
 		keyspace->server = server;
 		keyspace->conn = mlc_ready_connect(server, options);
 		mlc_ready_check_whole(server, keyspace->conn);
+		keyspace->in_cluster = server->options.nseeds > 0 || mlc_cluster_is_one(keyspace->conn);
 		keyspaces = lappend(keyspaces, keyspace);
 	}
 	return keyspaces;
@@ -110,6 +115,14 @@ mlc_keyspace_select(const MlcKeyspace *keyspace, int database)
 	if (reply == NULL)
 		mlc_keyspace_fail(keyspace, reply);
 	return reply && reply->type != MLC_REPLY_ERROR;
+}
+
+void
+mlc_keyspace_tell_of_bias(Oid serverid)
+{
+	ereport(NOTICE,
+			(errmsg("the counts for server \"%s\" cover only some of its hash slots", GetForeignServer(serverid)->servername),
+			 errdetail("Keys with one hash tag lie in one hash slot, so the rest of the cluster may have quite different keys.")));
 }
 
 bool

@@ -19,6 +19,7 @@ typedef struct MlcKeyspace
 {
 	MlcServer  *server;
 	MlcConn    *conn;
+	bool		in_cluster;		/* so only a whole scan gives a fair sample */
 	int		   *binary_names;	/* if set, scans count those that are no text */
 } MlcKeyspace;
 
@@ -46,6 +47,9 @@ extern List *mlc_keyspace_other_databases(const MlcKeyspace *keyspace);
 
 /* Changes to another database.  False if our Redis user may not go there. */
 extern bool mlc_keyspace_select(const MlcKeyspace *keyspace, int database);
+
+/* Tells the client that a cluster's counts are from a scan that has not come to all keys. */
+extern void mlc_keyspace_tell_of_bias(Oid serverid);
 
 /* May the current role see keys that belong to no row?  Such a key may be the token of a login. */
 extern bool mlc_keyspace_shows_names(Oid serverid);

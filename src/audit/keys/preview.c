@@ -3,6 +3,10 @@
  * audit/keys/preview.c
  *	  Samples a Redis for the keys that a template would take.
  *
+ * In one Redis the first matches are the sample.  A cluster must be scanned to its end (keyspace.c).
+ * There, whenever the sample is full, we drop half of it by the hash of the names, and keep only
+ * such later matches as would have stayed.  So each match has the same chance, in bounded memory.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -11,6 +15,7 @@
 #include "audit/keys/preview.h"
 #include "audit/rows.h"
 #include "base/catalog.h"
+#include "base/clock.h"
 #include "base/dry_run.h"
 #include "base/deadline.h"
 #include "base/fault.h"
@@ -18,6 +23,7 @@
 #include "base/strings.h"
 #include "base/subxact.h"
 #include "base/timelimit.h"
+#include "common/hashfn.h"
 #include "ddl/document.h"
 #include "ddl/ready.h"
 #include "executor/spi.h"
@@ -43,10 +49,38 @@ typedef struct PreviewScan
 	const MlcKeyspace *keyspace;
 	List	   *keys;
 	List	   *unescaped;		/* would match under the action "delete" */
-	int			wanted;			/* so many keys end a scan */
+	int			wanted;			/* so many keys fill the sample */
+	bool		thins;			/* a full sample is halved, and the scan goes
+								 * on */
+	uint32		mask;			/* the bits that are 0 in the hash of a kept
+								 * key */
+	List	   *sample;			/* the keys of the masters that are done */
 } PreviewScan;
 
 /* ---- matches ---- */
+
+static bool
+is_drawn(const PreviewScan *scan, const char *name)
+{
+	return (hash_bytes((const unsigned char *) name, (int) strlen(name)) & scan->mask) == 0;
+}
+
+/* Returns the keys that are still drawn, and frees the others. */
+static List *
+thin_out(const PreviewScan *scan, List *keys)
+{
+	List	   *kept = NIL;
+
+	foreach_ptr(char, key, keys)
+	{
+		if (is_drawn(scan, key))
+			kept = lappend(kept, key);
+		else
+			pfree(key);
+	}
+	list_free(keys);
+	return kept;
+}
 
 static bool
 keep_match(const char *name, void *arg)
@@ -54,12 +88,20 @@ keep_match(const char *name, void *arg)
 	PreviewScan *scan = arg;
 	MlcTemplate verbatim = *scan->preview->rule->template;
 
+	if (!is_drawn(scan, name))
+		return true;
 	verbatim.verbatim = true;
 	if (mlc_key_gives(scan->preview->rule->template, name, strlen(name)))
 		scan->keys = lappend(scan->keys, pstrdup(name));
 	else if (list_length(scan->unescaped) < scan->wanted && mlc_key_gives(&verbatim, name, strlen(name)))
 		scan->unescaped = lappend(scan->unescaped, pstrdup(name));
-	return list_length(scan->keys) < scan->wanted;
+	if (scan->thins && list_length(scan->sample) + list_length(scan->keys) > scan->wanted)
+	{
+		scan->mask = 2 * scan->mask + 1;
+		scan->sample = thin_out(scan, scan->sample);
+		scan->keys = thin_out(scan, scan->keys);
+	}
+	return scan->thins || list_length(scan->keys) < scan->wanted;
 }
 
 static bool
@@ -253,6 +295,7 @@ look_for_rows(void *arg)
 			search.sources = lappend(search.sources, source);
 		search.given = bms_add_members(search.given, source->given);
 	}
+	preview->takes_any_text = search.sources == NIL && by_input && mlc_keytype_has_text(rule->template);
 	for (int i = 0; i < list_length(preview->matches); i++)
 	{
 		MlcRow	   *row = &copies[i].row;
@@ -261,8 +304,8 @@ look_for_rows(void *arg)
 
 		if (search.sources != NIL)
 			found = mlc_key_any_reading(rule->template, key, strlen(key), has_input, &search);
-		else if (by_input && mlc_keytype_has_text(rule->template))
-			found = false;		/* it may have a result for any text */
+		else if (preview->takes_any_text)
+			found = false;
 		else if (found && row->state == MLC_ROW_FOUND)
 			found = !is_blank(row->payload);
 		if (found)
@@ -311,28 +354,39 @@ mlc_preview_sample(MlcPreview *preview, Oid serverid)
 {
 	PreviewScan scan = {.preview = preview};
 	List	   *keyspaces;
-	List	   *keys = NIL;
+	int64		deadline;
 
 	mlc_ready_check_usage(serverid);
 	keyspaces = mlc_keyspace_open(serverid, preview->patience);
+	deadline = mlc_clock_ms() + preview->timeout;
 	preview->complete = true;
 	preview->seen = preview->unescaped = 0;
 	foreach_ptr(MlcKeyspace, keyspace, keyspaces)
 	{
+		/*
+		 * One master may have most keys, so each gets all the time that is
+		 * left.
+		 */
+		int			timeout = (int) Min(Max(deadline - mlc_clock_ms(), 1), preview->timeout);
+
 		scan.keyspace = keyspace;
-		preview->complete &= find_matches(&scan, preview->timeout / list_length(keyspaces),
-										  preview->most / list_length(keyspaces));
+		scan.thins = keyspace->in_cluster;
+		preview->complete &= find_matches(&scan, timeout, preview->most);
 		preview->seen += list_length(scan.keys);
 		MLC_FAULT("preview-scanned");
-		keys = list_concat(keys, preview->foreign_only ? list_truncate(foreign_keys(&scan, scan.keys), scan.wanted) : scan.keys);
+		if (preview->foreign_only)
+			scan.keys = list_truncate(foreign_keys(&scan, scan.keys), scan.wanted);
+		scan.sample = list_concat(scan.sample, scan.keys);
 		preview->unescaped += list_length(foreign_keys(&scan, scan.unescaped));
 		mlc_conn_close(keyspace->conn);
 	}
-	if (keys == NIL)
+	preview->is_biased = scan.thins && !preview->complete;
+	preview->complete &= scan.mask == 0;
+	if (scan.sample == NIL)
 		return;
 
 	/* SCAN may return a key twice. */
-	preview->matches = mlc_strings_sort_distinct(keys);
+	preview->matches = mlc_strings_sort_distinct(scan.sample);
 	look_up(preview);
 }
 
@@ -438,7 +492,7 @@ mlc_preview_require_servers(const MlcAttach *attach)
 	if (servers == NIL)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("there is no such Redis server to look at"),
+				 errmsg("no Redis server was found whose keys could be read"),
 				 errhint(MLC_PREVIEW_CREATE_SERVER)));
 	return servers;
 }

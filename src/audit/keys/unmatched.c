@@ -38,6 +38,8 @@
 #define PATIENCE 1000			/* ms for an answer of Redis */
 
 #define PLACEHOLDER_ADVICE "Write a column's name in bare braces, as in 'product:{id}'. Attach that template, and detach this one."
+#define DATABASE_ADVICE "If that is your application's cache, end the url with its number. If it uses both databases, create a second server instead."
+#define CLUSTER_ADVICE "mlcache can use only database 0 of a cluster. If those keys are your application's cache, have it keep them in database 0."
 
 /* A rule, and what the samples say of it. */
 typedef struct UnmatchedRule
@@ -48,6 +50,7 @@ typedef struct UnmatchedRule
 	List	   *unfinished;		/* Oids of servers that were seen in part */
 	Oid			serverid;		/* where the evidence is */
 	int			database;		/* another that has its keys, or -1 */
+	bool		in_cluster;		/* that database is a cluster's */
 	bool		fits_placeholder;
 	List	   *corrected;		/* its keys for the names that are near */
 	int			same_prefix;	/* how many of those names have its prefix */
@@ -117,7 +120,7 @@ look_up(const UnmatchedSearch *search, const UnmatchedRule *each, List *keys)
 
 /* Keys that are known to have no rows belong to somebody else. */
 static void
-compare_database(const UnmatchedSearch *search, UnmatchedRule *each, int database)
+compare_database(const UnmatchedSearch *search, UnmatchedRule *each, const MlcKeyspace *keyspace, int database)
 {
 	List	   *keys = NIL;
 
@@ -129,6 +132,7 @@ compare_database(const UnmatchedSearch *search, UnmatchedRule *each, int databas
 	if (each->database >= 0 || list_length(look_up(search, each, keys).without_row) == list_length(keys))
 		return;
 	each->database = database;
+	each->in_cluster = keyspace->in_cluster;
 	each->serverid = search->serverid;
 }
 
@@ -191,7 +195,7 @@ sample_server(void *arg)
 		search->names = NIL;
 		(void) take_sample(search, linitial(keyspaces), keep_name, search->timeout / list_length(databases));
 		foreach_ptr(UnmatchedRule, each, search->rules)
-			compare_database(search, each, list_nth_int(databases, i));
+			compare_database(search, each, linitial(keyspaces), list_nth_int(databases, i));
 	}
 	foreach_ptr(MlcKeyspace, keyspace, keyspaces)
 		mlc_conn_close(keyspace->conn);
@@ -240,7 +244,7 @@ unmatched(const MlcRule *rule, char *detail, char *advice)
 static char *
 describe(const MlcPlaceholder *placeholder)
 {
-	return psprintf("Its \"%s\" looks like %s, but is literal text here.", placeholder->text, placeholder->kind);
+	return psprintf("In the template, \"%s\" looks like %s, but is literal text here.", placeholder->text, placeholder->kind);
 }
 
 /* Names cannot tell a forgotten prefix from counters such as views:product:7 beside an empty cache. */
@@ -269,7 +273,7 @@ explain(const UnmatchedSearch *search, const UnmatchedRule *each)
 		return unmatched(rule,
 						 psprintf("Keys that match are in %s of server \"%s\", which its url does not name.",
 								  mlc_keyspace_shows_names(each->serverid) ? psprintf("the Redis database %d", each->database) : "another Redis database", server),
-						 pstrdup("If that is your application's cache, end the url with its number. If it uses both databases, create a second server instead."));
+						 pstrdup(each->in_cluster ? CLUSTER_ADVICE : DATABASE_ADVICE));
 	if (each->placeholder && (each->fits_placeholder || !search->is_poll))
 		return unmatched(rule, describe(each->placeholder), pstrdup(PLACEHOLDER_ADVICE));
 	return is_misspelled(search, each) ? explain_spelling(search, each, server) : NULL;
@@ -389,7 +393,7 @@ mlc_unmatched_warn_stored(const MlcRule *rule)
 	if (placeholder)
 		ereport(WARNING,
 				(errcode(ERRCODE_WARNING),
-				 errmsg("key template '%s' may not give the keys that you will read", rule->key),
+				 errmsg("key template '%s' might not match the keys that your application reads", rule->key),
 				 errdetail("%s", describe(placeholder)),
 				 errhint(PLACEHOLDER_ADVICE)));
 }

@@ -207,10 +207,7 @@ read_news(MlcTarget *target, MlcReply *reply, void *arg)
 static void
 queue_question(MlcTarget *target, MlcReader reader)
 {
-	MlcCall    *call = mlc_call_plain("CLUSTER", NULL);
-
-	mlc_command_add_cstr(&call->cmd, "SLOTS");
-	mlc_pipeline_ask(target, call, reader, mlc_master(target)->group);
+	mlc_pipeline_ask(target, mlc_call_simple(NULL, "CLUSTER", "SLOTS", NULL), reader, mlc_master(target)->group);
 }
 
 /* Only a master's word about itself counts, since the others hear of it seconds later. */

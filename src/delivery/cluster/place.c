@@ -141,10 +141,7 @@ read_presence(MlcTarget *target, MlcReply *reply, void *arg)
 void
 mlc_place_check(MlcTarget *target)
 {
-	MlcCall    *call = mlc_call_plain("EXISTS", "i");
-
-	mlc_command_add_cstr(&call->cmd, state_key(target));
-	mlc_pipeline_ask(target, call, read_presence, NULL);
+	mlc_pipeline_ask(target, mlc_call_simple("i", "EXISTS", state_key(target), NULL), read_presence, NULL);
 }
 
 static bool
@@ -168,10 +165,9 @@ mlc_place_tidy(MlcTarget *target)
 			*tidied = false;
 		else if (!*tidied)
 		{
-			MlcCall    *call = mlc_call_plain("UNLINK", "i");
+			const char *key = state_key_with(target, psprintf("%u", mlc_cluster_tag(hash_slot)));
 
-			mlc_command_add_cstr(&call->cmd, state_key_with(target, psprintf("%u", mlc_cluster_tag(hash_slot))));
-			mlc_pipeline_ask(target, call, read_removal, tidied);
+			mlc_pipeline_ask(target, mlc_call_simple("i", "UNLINK", key, NULL), read_removal, tidied);
 		}
 	}
 	(void) mlc_pipeline_push(target);
@@ -210,7 +206,7 @@ replace_state(MlcTarget *target, bool *replaced)
 	if (!*replaced && has_only_lost_nonce(target))
 	{
 		if (!mlc_target_call(target, mlc_call_place(target->server->ns, master->tag)) ||
-			!mlc_target_call(target, mlc_call_begin(target->server->ns, nonce, sysid, target->frontier->applied)))
+			!mlc_target_call(target, mlc_call_begin(target->server->ns, nonce, sysid, target->frontier->applied, target->frontier->free_purged_to)))
 			return false;
 		*replaced = true;
 	}

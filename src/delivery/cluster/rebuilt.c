@@ -13,7 +13,6 @@
  */
 #include "postgres.h"
 
-#include "base/list.h"
 #include "delivery/cluster/rebuilt.h"
 #include "delivery/deliver/joining.h"
 #include "redis/cluster.h"

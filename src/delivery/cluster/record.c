@@ -20,7 +20,7 @@
  *
  * Keys that stray, or that leave a lost master before it is caught up, miss changes which are not sent
  * again.  So after a loss beside a move, or when strays return, the purge of all spares no unconfirmed rule.
- * Surveys can miss such a move, so a purge that spares a rule is reported (deliver/arming.c).
+ * Surveys can miss such a move, which is one reason why health() calls that rule's keys possibly stale.
  *
  * Release 1.7 kept no record, so any master may have been lost.  Its entries stay if no master has
  * counted a move.  test/model/cluster.py checks these rules.
@@ -36,6 +36,7 @@
 #include "delivery/cluster/record.h"
 #include "delivery/cluster/slotless.h"
 #include "delivery/cluster/survey.h"
+#include "delivery/deliver/copied.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/joining.h"
 #include "delivery/deliver/pipeline.h"
@@ -202,10 +203,11 @@ mlc_record_examine(MlcMaster *master, bool replaced)
 	MlcRecord  *record = &master->group->record;
 	MlcNodeStatus *was;
 	MlcReply   *number = mlc_target_call(&master->target, number_call(master->group, NO_RECORD));
+	bool		is_new_url = record->number == NO_RECORD;
 
 	if (number == NULL)
 		return false;
-	if (record->number == NO_RECORD && number->integer != NO_RECORD)
+	if (is_new_url && number->integer != NO_RECORD)
 		inherit(master->group, number->integer);
 	was = mlc_node_find(record->nodes, master->status.process);
 	master->status.foreign_keys = was ? was->foreign_keys : 0;
@@ -227,6 +229,8 @@ mlc_record_examine(MlcMaster *master, bool replaced)
 		master->purge_reason = "It is a new master, and got keys before the relay knew of it.";
 	else if (number->integer < record->number && !MLC_FAULT_SKIP("record-number"))
 		master->purge_reason = "It holds no state from after the last change of the cluster.";
+	else if (is_new_process(master, was) && mlc_copied_is_possible(&master->target, is_new_url))
+		master->purge_reason = MLC_COPIED_REASON;
 	return true;
 }
 
@@ -308,6 +312,22 @@ is_accounted_for(const MlcGroup *group, MlcNodeStatus *was)
 	return is && is->process == was->process && (was->is_target || is->departures == was->departures);
 }
 
+/*
+ * Valkey 9.0.3 and 9.1.0 apply the writes made during an atomic migration to the wrong database, if its
+ * hash slots have keys in another than 0.  The receiver then has old entries, and shows no other sign.
+ * Its replica goes on to apply later writes to that database, so the promotion of the replica counts too.
+ */
+static bool
+may_have_mixed_databases(const MlcMaster *master)
+{
+	const MlcNodeStatus *is = &master->status;
+	const MlcNodeStatus *was = mlc_node_find(master->group->record.nodes, is->process);
+
+	if (!master->is_surveyed || is->slots == 0 || !is->has_migrated_atomically || !is->has_other_database)
+		return false;
+	return was == NULL || was->slots != is->slots || was->epoch != is->epoch;
+}
+
 static bool
 is_in_doubt(const MlcGroup *group)
 {
@@ -321,6 +341,8 @@ is_in_doubt(const MlcGroup *group)
 		return survey->restless || survey->has_resharded;
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
+		if (may_have_mixed_databases(master))
+			return true;
 		if (master->standing == MLC_MASTER_KNOWN)
 			continue;
 		has_moved |= master->standing == MLC_MASTER_ADDED || !mlc_node_is_unchanged(&master->first, &master->status);

@@ -26,9 +26,9 @@
 
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "delivery/decode/large.h"
-#include "utils/hsearch.h"
 #include "utils/memutils.h"
 
 #define FEW_ROWS 1000			/* that a transaction queues without a tally */
@@ -106,14 +106,6 @@ find_tally(TransactionId xid)
 	return NULL;
 }
 
-static HTAB *
-make_hash(Size keysize, Size entrysize)
-{
-	HASHCTL		ctl = {.keysize = keysize,.entrysize = entrysize,.hcxt = CurrentMemoryContext};
-
-	return hash_create("mlcache tally", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-}
-
 static LargeTally *
 make_tally(TransactionId xid)
 {
@@ -123,8 +115,8 @@ make_tally(TransactionId xid)
 
 	tally->xid = xid;
 	tally->context = CurrentMemoryContext;
-	tally->tables = make_hash(sizeof(Oid), sizeof(LargeTable));
-	tally->files = make_hash(sizeof(MlcRelFile), sizeof(LargeFile));
+	tally->tables = mlc_hash_create(CurrentMemoryContext, "mlcache tally", 16, sizeof(Oid), sizeof(LargeTable));
+	tally->files = mlc_hash_create(CurrentMemoryContext, "mlcache tally", 16, sizeof(MlcRelFile), sizeof(LargeFile));
 	MemoryContextSwitchTo(TopMemoryContext);
 	tallies = lcons(tally, tallies);
 	MemoryContextSwitchTo(old);

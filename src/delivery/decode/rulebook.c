@@ -13,13 +13,13 @@
  */
 #include "postgres.h"
 
+#include "base/hash.h"
 #include "base/list.h"
 #include "delivery/decode/rulebook.h"
 #include "foreign/foreign.h"
 #include "model/keytype.h"
 #include "model/tag.h"
 #include "rule/unconfirmed.h"
-#include "utils/hsearch.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -153,11 +153,7 @@ mlc_rulebook_enter(const MlcRule *rule)
 	StringInfoData glob;
 
 	if (by_id == NULL)
-	{
-		HASHCTL		ctl = {.keysize = sizeof(int32),.entrysize = sizeof(RuleCopies)};
-
-		by_id = hash_create("mlcache relay rules", 64, &ctl, HASH_ELEM | HASH_BLOBS);
-	}
+		by_id = mlc_hash_create(TopMemoryContext, "mlcache relay rules", 64, sizeof(int32), sizeof(RuleCopies));
 	known = hash_search(by_id, &rule->id, HASH_ENTER, &found);
 	if (!found)
 		known->copies = NIL;
@@ -229,6 +225,18 @@ mlc_rulebook_load(List *rules)
 		mlc_rulebook_read_holds(entry);
 	}
 	mlc_rulebook_is_outdated = false;
+}
+
+bool
+mlc_rulebook_still_exists(const MlcRelayRule *entry)
+{
+	/* The entry may be a variant, which no load sees. */
+	foreach_ptr(MlcRelayRule, copy, ((RuleCopies *) hash_search(by_id, &entry->id, HASH_FIND, NULL))->copies)
+	{
+		if (copy->loaded_in == loads)
+			return true;
+	}
+	return false;
 }
 
 List *

@@ -113,6 +113,9 @@ extern List *mlc_rulebook_servers_of(const MlcRule *rule);
 /* Enters the rules (MlcRule) of the present, with the servers that they have now. */
 extern void mlc_rulebook_load(List *rules);
 
+/* Was it among them?  A rule is "gone" only once decoding has come to its detach. */
+extern bool mlc_rulebook_still_exists(const MlcRelayRule *entry);
+
 /* Set when decoding has met other servers.  Nothing is to be sent before the next load. */
 extern bool mlc_rulebook_is_outdated;
 

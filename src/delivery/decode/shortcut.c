@@ -24,6 +24,7 @@
 #include "access/xact.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/hash.h"
 #include "delivery/decode/large.h"
 #include "delivery/decode/plugin.h"
 #include "delivery/decode/reorder.h"
@@ -56,13 +57,10 @@ static HTAB *tables = NULL;
 void
 mlc_shortcut_forget(void)
 {
-	HASHCTL		ctl = {.keysize = sizeof(MlcRelFile),.entrysize = sizeof(PlainTable)};
-
 	if (context == NULL)
 		context = AllocSetContextCreate(TopMemoryContext, "mlcache shortcut", ALLOCSET_SMALL_SIZES);
 	MemoryContextReset(context);
-	ctl.hcxt = context;
-	tables = hash_create("mlcache plain tables", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	tables = mlc_hash_create(context, "mlcache plain tables", 16, sizeof(MlcRelFile), sizeof(PlainTable));
 }
 
 static bool

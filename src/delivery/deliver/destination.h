@@ -91,7 +91,7 @@ struct MlcDestination
 	MemoryContext login;		/* of login.c; NULL: it has not changed */
 	struct MlcVoids *voids;		/* of void.c */
 	int64		rests_until;	/* likewise: see is_resting() */
-	struct MlcRepeats *repeats; /* of repeat.c */
+	struct MlcRepeats *repeats; /* of delayed.c */
 	MlcFreshness freshness;		/* of delivery/relay/readers.c */
 	bool		begins_cycle;	/* of delivery/relay/agenda.c: in this turn */
 	int64		tick_at;		/* likewise, by mlc_clock_ms() */

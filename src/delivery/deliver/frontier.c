@@ -67,6 +67,7 @@ mlc_frontier_set(MlcTarget *target, const char *nonce, MlcVersion applied, MlcVe
 	frontier->applied = frontier->published = frontier->known = applied;
 	frontier->applying = applying;
 	frontier->purged_to = InvalidXLogRecPtr;
+	frontier->has_sent_pending = false;
 	frontier->unanswered = 0;
 	frontier->pause = MLC_PUBLISH_PAUSE;
 }

@@ -21,6 +21,7 @@
 #include "base/list.h"
 #include "base/wal.h"
 #include "delivery/deliver/joining.h"
+#include "miscadmin.h"
 #include "nodes/value.h"
 #include "redis/visit.h"
 
@@ -146,6 +147,12 @@ mlc_joining_begin(MlcTarget *target)
 {
 	JoiningNote note = read_note(target->server);
 
+	/* The record of an old url stays until the new one is live. */
+	foreach_ptr(MlcVisit, visit, mlc_visit_list(MyDatabaseId))
+	{
+		if (visit->serverid == target->server->serverid && visit->place != target->server->place)
+			mlc_visit_set_note(target->server, MLC_NOTE_MOVED, "yes");
+	}
 	if (note.over == NIL)
 		note.joined_at = mlc_wal_insert_end();
 	note.over = list_delete(note.over, address_of(target));
@@ -169,6 +176,14 @@ mlc_joining_review(const MlcServer *server)
 	JoiningNote note = read_note(server);
 
 	write_note(server, &note);
+}
+
+bool
+mlc_joining_has_moved(const MlcServer *server)
+{
+	char	   *note = mlc_visit_note(server, MLC_NOTE_MOVED);
+
+	return note && note[0] != '\0';
 }
 
 bool

@@ -43,11 +43,9 @@ static void
 log_in(MlcTarget *target)
 {
 	const MlcRedisOptions *options = &target->server->options;
-	MlcCall    *call = mlc_call_plain("AUTH", NULL);
+	const char *username = options->username ? options->username : "default";
 
-	mlc_command_add_cstr(&call->cmd, options->username ? options->username : "default");
-	mlc_command_add_cstr(&call->cmd, options->password);
-	mlc_pipeline_ask(target, call, read_answer, NULL);
+	mlc_pipeline_ask(target, mlc_call_simple(NULL, "AUTH", username, options->password, NULL), read_answer, NULL);
 	(void) mlc_pipeline_push(target);
 }
 

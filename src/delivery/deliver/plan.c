@@ -74,12 +74,6 @@ add_parcel(List *parcels, MlcParcelKind kind, MlcBatchEvent *event, int room)
 	return lappend(parcels, parcel);
 }
 
-static bool
-is_value(const MlcBatchEvent *event)
-{
-	return event->op == MLC_OP_UPDATE || event->op == MLC_OP_REPLICATE;
-}
-
 /*
  * A command may arrive late, over a connection that was given up.  A value must
  * then be refused.  So must the removal of what is replicated, which may be there
@@ -95,7 +89,7 @@ kind_of(const MlcBatchEvent *event, bool oom)
 		return event->op == MLC_OP_SET &&
 			mlc_event_body_open(&body, event->payload, event->payloadlen) ?
 			MLC_PARCEL_SET : MLC_PARCEL_UNSET;
-	if (!oom && (is_value(event) || (rule->replicate && !MLC_FAULT_SKIP("relay-late-removal"))))
+	if (!oom && (mlc_event_has_value(event->op) || (rule->replicate && !MLC_FAULT_SKIP("relay-late-removal"))))
 		return MLC_PARCEL_APPLY;
 	if (rule->consistency == MLC_STRONG && !MLC_FAULT_SKIP("relay-marks-stay"))
 		return MLC_PARCEL_STRONG;

@@ -269,6 +269,10 @@ rules_with_keys(const MlcTarget *target, bool spares_held)
 		/* On a server that it does not name, such keys are somebody else's. */
 		if (mlc_rulebook_deletes(rule) && !mlc_rulebook_names(rule, target->server->serverid))
 			continue;
+
+		/* Decoding may not have come to its detach yet. */
+		if (mlc_rulebook_deletes(rule) && !mlc_rulebook_still_exists(rule))
+			continue;
 		if ((spares_held || holds_every_purge(rule)) && mlc_rulebook_is_held(rule, target->server->serverid))
 			continue;
 		if (rule->template && !rule->gone)
@@ -303,9 +307,17 @@ note_former(const MlcTarget *target, const char *signature, List *rules)
 	}
 }
 
+/* First it forgets the rules that have come to be held, as by the check of a new url. */
 static MlcReply *
 ask_remembered(MlcTarget *target)
 {
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
+	{
+		MlcCall    *forget = mlc_rulebook_is_held(rule, target->server->serverid) ? mlc_purge_forget(target, rule->signature) : NULL;
+
+		if (forget && !mlc_target_call(target, forget))
+			return NULL;
+	}
 	return mlc_target_call(target, mlc_call_templates(target->server->ns, false, true, NIL));
 }
 
@@ -413,18 +425,16 @@ mlc_purge_is_held(const MlcBatchEvent *purge, Oid server)
 	MlcRelayRule *rule = purge->rule;
 	bool		is_early = is_before_first_purge(purge, server);
 	bool		is_first_or_last = !purge->parts && (rule->gone || purge->version.lsn == rule->distrusted.lsn);
-	bool		is_unchecked;
 	bool		entered;
 
 	if (!mlc_rulebook_deletes(rule) || !(is_early || is_first_or_last || holds_every_purge(rule)))
 		return false;
 	entered = mlc_catalogs_enter();
 	mlc_rulebook_read_holds(rule);
+	mlc_catalogs_leave(entered);
 
 	/* A rule that went before the server came was never sampled there. */
-	is_unchecked = is_early && !mlc_rule_exists(rule->id);
-	mlc_catalogs_leave(entered);
-	return is_unchecked || mlc_rulebook_is_held(rule, server);
+	return (is_early && !mlc_rulebook_still_exists(rule)) || mlc_rulebook_is_held(rule, server);
 }
 
 static bool

@@ -14,6 +14,7 @@
  */
 #include "postgres.h"
 
+#include "base/hash.h"
 #include "base/list.h"
 #include "common/hashfn.h"
 #include "delivery/deliver/dialect.h"
@@ -25,7 +26,6 @@
 #include "redis/calls_deliver.h"
 #include "redis/calls_void.h"
 #include "redis/cluster.h"
-#include "utils/hsearch.h"
 #include "utils/memutils.h"
 
 #define KEYS_A_CALL 500
@@ -103,12 +103,10 @@ mlc_reap_create(MlcDestination *destination, MemoryContext parent)
 void
 mlc_reap_reset(MlcReaper *reaper)
 {
-	HASHCTL		ctl = {.keysize = sizeof(uint32),.entrysize = sizeof(ReapBucket),.hcxt = reaper->context};
-
 	MemoryContextReset(reaper->context);
 	reaper->templates = reaper->patterns = reaper->indexes = reaper->tags = reaper->scanned = NIL;
 	reaper->verbatim = reaper->parts = reaper->constants = NIL;
-	reaper->buckets = hash_create("mlcache indexes", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	reaper->buckets = mlc_hash_create(reaper->context, "mlcache indexes", 16, sizeof(uint32), sizeof(ReapBucket));
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 		reaper->walks[i].page = NULL;
 }
@@ -480,12 +478,7 @@ remove_found(MlcReaper *reaper, MlcTarget *target, ReapWalk *walk)
 		ask_here(reaper, target, mlc_call_reap_guarded(target->server->ns, target->frontier->nonce,
 													   list_copy_head(rest, KEYS_A_CALL)), read_split);
 	foreach_ptr(char, name, list_concat(walk->by_template.kept, walk->by_pattern.kept))
-	{
-		MlcCall    *call = mlc_call_plain("UNLINK", "i");
-
-		mlc_command_add_cstr(&call->cmd, name);
-		ask(reaper, target, call, read_attempt);
-	}
+		ask(reaper, target, mlc_call_simple("i", "UNLINK", name, NULL), read_attempt);
 	for (List *rest = walk->verbatim; rest != NIL; rest = list_copy_tail(rest, KEYS_A_CALL))
 	{
 		MlcArgs    *keys = mlc_call_args(NULL, 0);

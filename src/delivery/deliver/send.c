@@ -44,7 +44,8 @@ has_expired(const MlcBatchEvent *event, int64 ttl)
 
 /*
  * Commits from before a purge come again only for the keys that it has spared.  Their values would
- * show old rows to a plain GET, and bring back free keys that the application has consumed.
+ * show old rows to a plain GET, and bring back free keys that the application has consumed.  A later
+ * connection sends the rows, which Redis may have lost after their refill.  Redis itself refuses those free keys.
  */
 static bool
 is_purged(const MlcTarget *target, const MlcBatchEvent *event)

@@ -110,3 +110,21 @@ mlc_settle_update(MlcSettling *settling)
 	if (settling->settled_at == 0 && settling->end <= replayed && settling->look < oldest_look)
 		settling->settled_at = looked_at;
 }
+
+bool
+mlc_settle_is_late(const MlcSettling *settling, int64 deleted_at)
+{
+	if (!mlc_delays_await_readers())
+		return false;
+	return settling->settled_at == 0 || settling->settled_at + mlc_delays_last() / 2 > deleted_at;
+}
+
+int64
+mlc_settle_due(const MlcSettling *settling, int64 sent_at)
+{
+	if (!mlc_delays_await_readers())
+		return sent_at;
+	if (settling->settled_at == 0)
+		return sent_at + mlc_delete_max_lag + mlc_delays_last();
+	return settling->settled_at + mlc_delays_last();
+}

@@ -31,4 +31,10 @@ extern bool mlc_settle_look(void);
 /* Sets settled_at if the last look has found the batch settled. */
 extern void mlc_settle_update(MlcSettling *settling);
 
+/* Does a batch need one more deletion, since its last came less than half a delay after it settled? */
+extern bool mlc_settle_is_late(const MlcSettling *settling, int64 deleted_at);
+
+/* When that deletion is due, by mlc_clock_ms().  sent_at is the time of the first. */
+extern int64 mlc_settle_due(const MlcSettling *settling, int64 sent_at);
+
 #endif							/* MLC_DELIVER_SETTLE_H */

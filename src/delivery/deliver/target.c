@@ -14,6 +14,7 @@
 #include "delivery/deliver/target.h"
 #include "mb/pg_wchar.h"
 #include "port/pg_bitutils.h"
+#include "redis/calls.h"
 #include "redis/script.h"
 #include "redis/size.h"
 #include "utils/memutils.h"
@@ -172,11 +173,14 @@ mlc_target_open(MlcTarget *target)
 bool
 mlc_target_load_library(MlcTarget *target)
 {
+	MlcReply   *version;
 	char	   *error;
 
 	target->connection = ++mlc_target_connections;
 	if (!mlc_conn_open(target->conn))
 		return mlc_target_good(target, NULL, NULL);
+	version = mlc_call_version(target->conn);
+	target->lacked_library |= version && version->error == MLC_REDIS_NO_FUNCTION;
 	if (mlc_script_ensure(target->conn, &error))
 		return true;
 	mlc_target_fail(target, error);

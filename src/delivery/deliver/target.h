@@ -55,6 +55,7 @@ typedef struct MlcTarget
 								 * open connection; 0: it has caught up since */
 	XLogRecPtr	owed;			/* the end of WAL at that time */
 	bool		keeps_refusing; /* it is to be disarmed at the next connection */
+	bool		lacked_library; /* since it was last live; see copied.c */
 	MlcEmptying emptying;
 
 	/* Each of these belongs to the file of its name. */

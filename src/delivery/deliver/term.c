@@ -300,7 +300,7 @@ mlc_term_prolong(void)
 			continue;
 		if (now > target->term->grant->until)
 			(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_ARMING_RAN_OUT, target->label,
-									  psprintf("It gives no hits, since the relay cannot prolong its arming. %s",
+									  psprintf("This Redis serves no hits, because the relay could not confirm within arming_timeout that it still delivers changes. %s",
 											   mlc_conn_error(target->term->conn)),
 									  "SELECT * FROM mlcache.check_setup();");
 		hang_up(target);

@@ -7,7 +7,7 @@
  * try goes by the map.  Later ones go to all masters with ASKING, so they need not read a
  * redirection, and reach a new master as soon as the map has it.
  *
- * A single Redis that fails is caught up from WAL instead (repeat.c).
+ * A single Redis that fails is caught up from WAL instead (pending.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -18,6 +18,7 @@
 #include "base/list.h"
 #include "delivery/deliver/dialect.h"
 #include "delivery/deliver/frontier.h"
+#include "delivery/deliver/pending.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/unlink.h"
 #include "redis/cluster.h"
@@ -31,19 +32,6 @@ typedef struct Unlink
 	bool		done;
 	char		key[FLEXIBLE_ARRAY_MEMBER];
 } Unlink;
-
-void
-mlc_unlink_owe(MlcOwed *owed, MlcOwed other)
-{
-	if (owed->before.lsn == InvalidXLogRecPtr)
-		*owed = other;
-	else if (other.before.lsn != InvalidXLogRecPtr)
-	{
-		owed->before.tli = Min(owed->before.tli, other.before.tli);
-		owed->before.lsn = Min(owed->before.lsn, other.before.lsn);
-		owed->due = Min(owed->due, other.due);
-	}
-}
 
 static MlcCall *
 unlink_call(List *keys, int from, int most)
@@ -111,9 +99,10 @@ collect_missed(MlcUnlinks *unlinks, MlcDestination *destination)
 			pfree(entry);
 			continue;
 		}
+		unlinks->owed.due = unlinks->missed == NIL ? entry->owed.due : Min(unlinks->owed.due, entry->owed.due);
+		unlinks->owed.before = mlc_pending_earlier(unlinks->owed.before, entry->owed.before);
 		unlinks->missed = lappend(unlinks->missed, entry);
 		unlinks->bytes += GetMemoryChunkSpace(entry);
-		mlc_unlink_owe(&unlinks->owed, entry->owed);
 	}
 	list_free(unlinks->sent);
 	unlinks->sent = NIL;

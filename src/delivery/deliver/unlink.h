@@ -29,9 +29,6 @@ typedef struct MlcUnlinks
 	int64		retry_at;
 } MlcUnlinks;
 
-/* Adds other to owed.  The position gets the lower timeline too. */
-extern void mlc_unlink_owe(MlcOwed *owed, MlcOwed other);
-
 /* Queues the deletion of keys, which are strings.  The caller pushes the pipelines. */
 extern void mlc_unlink_keys(MlcUnlinks *unlinks, MlcDestination *destination, List *keys,
 							MlcOwed owed);

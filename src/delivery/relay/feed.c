@@ -29,7 +29,6 @@
 #include "delivery/relay/edge.h"
 #include "delivery/relay/feed.h"
 #include "delivery/relay/flow.h"
-#include "delivery/relay/readers.h"
 #include "delivery/relay/round.h"
 #include "delivery/relay/upkeep.h"
 #include "shm/delivery.h"
@@ -404,7 +403,7 @@ mlc_feed_dispatch(void)
 	if (mlc_flow_in_flight() && !must_dispatch() && !mlc_feed_may_overlap())
 		return false;
 	mlc_intake_advance();
-	if (mlc_rulebook_is_outdated)
+	if (mlc_rulebook_is_outdated || batch->may_have_new_url)
 		mlc_upkeep_load_rules();
 	mlc_extras_relay_before_sending();
 	mlc_round_run(batch);

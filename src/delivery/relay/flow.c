@@ -17,7 +17,9 @@
 #include "base/deadline.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "base/process.h"
 #include "delivery/deliver/aside.h"
+#include "delivery/deliver/delayed.h"
 #include "delivery/deliver/destination.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/pipeline.h"
@@ -33,7 +35,6 @@
 #include "delivery/relay/overlap.h"
 #include "delivery/relay/readers.h"
 #include "delivery/relay/refresh.h"
-#include "storage/latch.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
@@ -104,19 +105,16 @@ wait_for_repetitions(void)
 {
 	static TimestampTz logged_at = 0;
 
-	if (mlc_repeat_is_full() && TimestampDifferenceExceeds(logged_at, GetCurrentTimestamp(), LOG_PAUSE))
+	if (mlc_delayed_is_full() && TimestampDifferenceExceeds(logged_at, GetCurrentTimestamp(), LOG_PAUSE))
 	{
 		logged_at = GetCurrentTimestamp();
 		ereport(LOG,
 				(errmsg("mlcache: the relay pauses, since pending deletions fill its memory"),
 				 errhint("Raise mlcache.relay_work_mem, or shorten mlcache.delete_delays.")));
 	}
-	while (mlc_repeat_is_full())
+	while (mlc_delayed_is_full())
 	{
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, FULL_PAUSE,
-						 PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
+		mlc_process_nap(FULL_PAUSE);
 
 		/*
 		 * The settings may end the wait.  The main loop still sees the

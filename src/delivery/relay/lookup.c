@@ -27,6 +27,7 @@
 #include "miscadmin.h"
 #include "model/keyparts.h"
 #include "delivery/relay/lookup.h"
+#include "read/rewrite.h"
 #include "rule/access.h"
 #include "rule/spi.h"
 #include "rule/written.h"
@@ -121,8 +122,7 @@ lift_row_security(void)
 
 	GetUserIdAndSecContext(&role, &context);
 	SetUserIdAndSecContext(role, context | SECURITY_NOFORCE_RLS);
-	(void) set_config_option("row_security", "off", PGC_USERSET, PGC_S_SESSION,
-							 GUC_ACTION_SAVE, true, 0, false);
+	mlc_guc_pin("row_security", "off");
 }
 
 /* Adds an event for each row of SPI's result, unless they take too much room. */
@@ -160,6 +160,7 @@ search(MlcLookup *lookup, MlcBatch *batch, MlcVersion version)
 	Datum		arrays[MLC_KEY_MAX_COLUMNS];
 	MlcDisguise disguise;
 	MlcRule    *rule;
+	MlcRewriteWatch watch;
 	bool		complete;
 
 	/* A source outlasts DDL on the tables of its way back. */
@@ -185,20 +186,29 @@ search(MlcLookup *lookup, MlcBatch *batch, MlcVersion version)
 	mlc_source_pin_names();
 	if (rule->template->verbatim)
 		lift_row_security();
-	(void) set_config_option("jit", "off", PGC_USERSET, PGC_S_SESSION,
-							 GUC_ACTION_SAVE, true, 0, false);
-	PushActiveSnapshot(GetLatestSnapshot());
+	mlc_guc_pin("jit", "off");
 	SPI_connect();
 	make_arguments(lookup, types, arrays);
-	if (SPI_execute_with_args(lookup->sql, lookup->template->ncolumns, types, arrays, NULL,
-							  true, room / KEY_COST) != SPI_OK_SELECT)
-		elog(ERROR, "the way back of cache rule %d is no query", lookup->source);
+
+	/* A table that is rewritten while we wait for its lock looks empty. */
+	mlc_rewrite_watch(&watch);
+	do
+	{
+		PushActiveSnapshot(GetLatestSnapshot());
+		if (SPI_execute_with_args(lookup->sql, lookup->template->ncolumns, types, arrays, NULL,
+								  true, room / KEY_COST) != SPI_OK_SELECT)
+			elog(ERROR, "the way back of cache rule %d is no query", lookup->source);
+		PopActiveSnapshot();
+	} while (mlc_rewrite_missed(&watch));
+
+	/* The output function of a key's type may need a snapshot. */
+	PushActiveSnapshot(GetLatestSnapshot());
 	complete = SPI_processed < room / KEY_COST &&
 		add_documents(lookup->document, batch, version, room);
 	if (complete && lookup->stat)
 		pg_atomic_fetch_add_u64(&lookup->stat->events, SPI_processed);
-	SPI_finish();
 	PopActiveSnapshot();
+	SPI_finish();
 	mlc_disguise_take_off(&disguise);
 	return complete;
 }

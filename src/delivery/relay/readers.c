@@ -103,8 +103,9 @@ show_live(XLogRecPtr lowest, bool away)
 		pg_atomic_write_u64(&mlc_relay->away_since, GetCurrentTimestamp());
 }
 
-bool
-mlc_readers_are_served(void)
+/* May L1 serve?  It does while a target is live, and in a database without servers. */
+static bool
+may_serve(void)
 {
 	return mlc_targets == NIL || mlc_target_any_live();
 }
@@ -112,7 +113,7 @@ mlc_readers_are_served(void)
 void
 mlc_readers_serve(bool in_flight)
 {
-	bool		live = mlc_readers_are_served();
+	bool		live = may_serve();
 
 	if (!live)
 		show_live(PG_UINT64_MAX, true);
@@ -289,7 +290,6 @@ show_applied(void)
 		else
 			return;
 	}
-	pg_atomic_write_u64(&mlc_relay->decoded_lsn, mlc_intake_position().lsn);
 	if (lowest != PG_UINT64_MAX)
 		mlc_atomic_raise(&mlc_relay->applied_lsn, lowest);
 }

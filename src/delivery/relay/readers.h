@@ -22,7 +22,7 @@ extern void mlc_readers_open(void);
 /* Drops all of L1. */
 extern void mlc_readers_shut(void);
 
-/* Opens or shuts L1 as mlc_readers_are_served() says.  It opens only with no batch in flight. */
+/* Opens or shuts L1 by whether a target is live or there is none.  It opens only with no batch in flight. */
 extern void mlc_readers_serve(bool in_flight);
 
 /* Nothing that sessions were told holds any more: a target came, or the relay goes. */
@@ -36,9 +36,6 @@ extern void mlc_readers_show_progress(void);
 
 /* Notes that L1 has had all commits up to end.  Without a Redis they are applied then. */
 extern void mlc_readers_pass(MlcVersion end);
-
-/* May L1 serve?  It does while a target is live, and in a database without servers. */
-extern bool mlc_readers_are_served(void);
 
 /* The targets that are reached have what mlc_flow_covers() said of this time. */
 extern void mlc_readers_vouch(int64 time);

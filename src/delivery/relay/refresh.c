@@ -13,6 +13,7 @@
 
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "base/wal.h"
 #include "common/hashfn.h"
@@ -24,7 +25,6 @@
 #include "delivery/relay/refresh.h"
 #include "shm/reloads.h"
 #include "shm/uncached.h"
-#include "utils/hsearch.h"
 #include "utils/memutils.h"
 
 #define QUEUE_MAX 65536
@@ -190,10 +190,8 @@ mlc_refresh_queue(MlcBatch *batch, bool answered)
 			continue;
 		if (wishes == NULL)
 		{
-			HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(Wish)};
-
-			ctl.hcxt = context = AllocSetContextCreate(TopMemoryContext, "mlcache refresh", ALLOCSET_DEFAULT_SIZES);
-			wishes = hash_create("mlcache refresh", 256, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+			context = AllocSetContextCreate(TopMemoryContext, "mlcache refresh", ALLOCSET_DEFAULT_SIZES);
+			wishes = mlc_hash_create(context, "mlcache refresh", 256, sizeof(uint64), sizeof(Wish));
 		}
 		add_wish(&batch->events[i]);
 	}

@@ -12,6 +12,9 @@
  * that the owner had sent may still arrive after it, so a scan counts only if
  * it began a while after it was asked for, and found nothing.
  *
+ * Each new arming asks for a scan too.  A snapshot or a promoted replica can
+ * have a mark whose release only the old process got.
+ *
  * COMMIT PREPARED has no callback.  So while transactions are prepared that
  * changed strong keys, L1 is not used (read/get) and scans go on, until no
  * prepared transaction holds a lock that such a change takes.  A server that may

@@ -74,9 +74,9 @@ add_destination(Oid serverid)
 	MemoryContextSwitchTo(old);
 	if (server && mlc_target_has_room())
 	{
-		List	   *targets = mlc_destination_create(mlc_upkeep_kind_of(server), server, context)->targets;
+		MlcDestination *destination = mlc_destination_create(mlc_upkeep_kind_of(server), server, context);
 
-		((MlcTarget *) linitial(targets))->sibling = sibling;
+		((MlcTarget *) linitial(destination->targets))->sibling = sibling;
 	}
 	else
 		MemoryContextDelete(context);
@@ -255,7 +255,8 @@ mlc_upkeep_load_rules(void)
 	rules = OidIsValid(mlc_rule_relid()) ? mlc_rule_every() : NIL;
 	mlc_rulebook_load(rules);
 	if (rules != NIL)
-		send_tags_to_first_server(rules);
+		load_destinations();
+	send_tags_to_first_server(rules);
 	mlc_unfed_load(rules);
 	mlc_catalogs_end();
 	mlc_catalogs_forget();
@@ -353,9 +354,7 @@ connect_target(MlcDestination *destination, MlcTarget *target)
 		return;
 	mlc_readers_forget();
 	mlc_tenure_review();
-
-	/* An application reads its own keys whether Redis is armed or not. */
-	if (target->frontier->was_outdated && mlc_rulebook_deleting(target->server->serverid) != NIL)
+	if (target->frontier->was_outdated)
 		mlc_edge_distrust();
 	target->frontier->was_outdated = false;
 

@@ -17,7 +17,7 @@ extern const MlcDestinationKind *mlc_upkeep_kind_of(const MlcServer *server);
 /* Reads rules and servers.  False: there are no rules, or the extension is gone. */
 extern bool mlc_upkeep_load(void);
 
-/* Only where the events of each rule go.  The destinations stay as they are. */
+/* Only the destinations, and to which of them the events of each rule go. */
 extern void mlc_upkeep_load_rules(void);
 
 /* Only what it takes to claim the Redis servers, for a worker that delivers nothing. */

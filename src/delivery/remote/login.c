@@ -47,11 +47,14 @@
 #define KEEPALIVES "keepalives_idle=15 keepalives_interval=5 keepalives_count=9 tcp_user_timeout=25000"
 #define SETTINGS \
 	"('tcp_keepalives_idle', '15'), ('tcp_keepalives_interval', '5'), ('tcp_keepalives_count', '9')," \
-	" ('client_connection_check_interval', '2s'), ('wal_sender_timeout', '%1$d'), ('idle_session_timeout', '%1$d')," \
+	" ('wal_sender_timeout', '%1$d'), ('idle_session_timeout', '%1$d')," \
 	" ('idle_in_transaction_session_timeout', '%1$d')," \
 	" ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'), ('jit', 'off')," \
 	" ('max_parallel_workers_per_gather', '0'), ('synchronous_commit', 'off'), ('client_min_messages', 'error')," \
 	" ('default_transaction_isolation', 'read committed'), ('quote_all_identifiers', 'off')"
+
+/* PostgreSQL refuses this where it cannot see that a socket was closed, as on Windows. */
+#define CLIENT_CHECK "'client_connection_check_interval', '2s'"
 
 const char *
 mlc_login_option(List *options, const char *name, const char *otherwise)
@@ -158,6 +161,8 @@ settings_query(const MlcLogin *conn)
 {
 	char	   *settings = psprintf(SETTINGS, conn->may_idle ? 0 : SENDER_TIMEOUT);
 
+	if (conn->checks_client)
+		settings = psprintf("%s, (" CLIENT_CHECK ")", settings);
 	foreach_format(format)
 	{
 		if (format->pinned && !MLC_FAULT_SKIP("remote-formats"))
@@ -258,23 +263,23 @@ mlc_login_ask(MlcLogin *conn, const char *query)
 	return mlc_login_rows(conn);
 }
 
-/* A pooler makes up the process id that it tells a client at login. */
-static bool
-is_behind_pooler(MlcLogin *conn)
+int
+mlc_login_backend_pid(MlcLogin *conn)
 {
 	List	   *row = linitial(mlc_login_ask(conn, "SELECT pg_catalog.pg_backend_pid()"));
 
-	return pg_strtoint32(linitial(row)) != PQbackendPID(conn->pg);
+	return pg_strtoint32(linitial(row));
 }
 
-/* A pooler may ignore the request for replication.  A WAL sender is never shared. */
+/* Returns false if the primary refuses the query. */
 static bool
-is_wal_sender(MlcLogin *conn)
+answers(MlcLogin *conn, const char *query)
 {
 	PGresult   *result;
 	bool		has_answered = false;
 
-	mlc_login_send(conn, "IDENTIFY_SYSTEM");
+	if (!PQsendQuery(conn->pg, query))
+		mlc_login_fail(conn);
 	while ((result = next_result(conn)) != NULL)
 	{
 		has_answered |= PQresultStatus(result) == PGRES_TUPLES_OK;
@@ -320,9 +325,18 @@ log_in(MlcLogin *conn, bool replication)
 	}
 	if (PQstatus(conn->pg) != CONNECTION_OK)
 		return pchomp(PQerrorMessage(conn->pg));
-	if (replication && !is_wal_sender(conn))
+
+	/* A pooler may ignore the request for replication. */
+	if (replication && !answers(conn, "IDENTIFY_SYSTEM"))
 		return "the connection leads to no WAL sender";
-	conn->is_pooled = !replication && is_behind_pooler(conn);
+	conn->checks_client = answers(conn, "SELECT pg_catalog.set_config(" CLIENT_CHECK ", true)"
+								  " WHERE pg_catalog.current_setting('client_connection_check_interval', true) IS NOT NULL");
+
+	/*
+	 * A pooler makes up the process id at login.  A WAL sender is never
+	 * shared.
+	 */
+	conn->is_pooled = !replication && mlc_login_backend_pid(conn) != PQbackendPID(conn->pg);
 	if (!conn->is_pooled)
 		(void) mlc_login_ask(conn, settings_query(conn));
 	return NULL;

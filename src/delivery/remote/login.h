@@ -17,6 +17,7 @@ typedef struct MlcLogin
 	struct pg_conn *pg;			/* libpq's PGconn */
 	bool		is_pooled;		/* others may get the session after each
 								 * transaction */
+	bool		checks_client;	/* it takes client_connection_check_interval */
 	bool		may_idle;		/* the primary is not to end it for that */
 	bool		had_password;	/* in an earlier session */
 	MemoryContextCallback closer;
@@ -69,5 +70,8 @@ extern List *mlc_login_rows(MlcLogin *conn);
 
 /* Raises 08006 with the connection's last error. */
 extern void mlc_login_fail(MlcLogin *conn);
+
+/* Asks the server, since a proxy may make up the process id that PQbackendPID() gives. */
+extern int	mlc_login_backend_pid(MlcLogin *conn);
 
 #endif							/* MLC_REMOTE_LOGIN_H */

@@ -39,6 +39,14 @@
 	"SELECT attname, has_column_privilege(attrelid, attnum, 'SELECT'), EXISTS (" \
 	"  SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY ((indkey::int2[])[:indnkeyatts - 1]))" \
 	" FROM pg_attribute WHERE attrelid = %s::regclass AND attnum > 0 AND NOT attisdropped"
+/*
+ * Gives a row if the table, with its partitions and children, may be read whole for each page of keys.  The work
+ * grows with the rows times the bytes, so both are limited.  What a view or a foreign table reads is unknown.
+ */
+#define IS_SMALL \
+	"WITH RECURSIVE tree(oid) AS (SELECT %s::regclass::oid UNION SELECT inhrelid FROM tree JOIN pg_inherits ON inhparent = oid)" \
+	" SELECT FROM tree JOIN pg_class USING (oid) WHERE relkind <> 'p'" \
+	" HAVING bool_and(relkind IN ('r', 'm')) AND sum(reltuples) <= 10000 AND sum(pg_relation_size(oid)) <= 16 * 1024 * 1024"
 #define RECEIVED \
 	"SELECT pg_last_wal_receive_lsn(), EXISTS (SELECT FROM pg_stat_wal_receiver) WHERE pg_is_in_recovery()"
 
@@ -246,6 +254,12 @@ is_indexed(const MlcRemoteLookup *lookup)
 	return mlc_remote_is_indexed(lookup->table->conn, query->data, mlc_followed_table(lookup->followed), key_columns(lookup->followed));
 }
 
+static bool
+is_small(const MlcRemoteLookup *lookup)
+{
+	return ask(lookup->table, psprintf(IS_SMALL, quote_literal_cstr(mlc_followed_table(lookup->followed)))) != NIL;
+}
+
 MlcRemoteLookup *
 mlc_remote_lookup_open(MlcRemoteTable *table, const MlcRule *rule, const char *payload, bool is_exact)
 {
@@ -256,13 +270,13 @@ mlc_remote_lookup_open(MlcRemoteTable *table, const MlcRule *rule, const char *p
 	lookup->select = psprintf("SELECT %s, %s FROM %s r WHERE %s", table->has_xmin ? "r.xmin" : "0", payload,
 							  mlc_followed_table(lookup->followed), mlc_remote_condition(table->conn, lookup->followed, is_exact));
 	lookup->is_indexed = is_indexed(lookup);
-	if (table->is_restrained && !lookup->is_indexed)
+	if (table->is_restrained && !lookup->is_indexed && !is_small(lookup))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("no index of %s finds the rows of a key", mlc_followed_table(lookup->followed)),
-				 errdetail("A key could read the rows of many others."),
+				 errdetail("Each page of keys would read the whole table, which is done only up to 10,000 rows and 16 MB."),
 				 table->hides_rows ? errhint("Row security may be the cause. Use a role with BYPASSRLS.") :
-				 errhint("Create an index that begins with the columns of the template.")));
+				 errhint("Create an index that begins with the columns of the template. A virtual generated column must first be made STORED.")));
 	return lookup;
 }
 

@@ -18,7 +18,8 @@
 typedef struct MlcRemoteTable
 {
 	MlcLogin   *conn;
-	bool		is_restrained;	/* a lookup needs an index, and has 30 s */
+	bool		is_restrained;	/* a lookup has 30 s, and needs an index or a
+								 * small table */
 	bool		has_xmin;
 	bool		hides_rows;		/* row security applies */
 	bool		is_key_unique;	/* an index gives the rule's keys one row at
@@ -53,7 +54,7 @@ extern bool mlc_remote_table_await_replay(MlcRemoteTable *table);
 
 /*
  * For the columns of a rule's template.  payload is an expression on a row r.  is_exact says that equal
- * values have equal texts.  Raises 55000 if the table is restrained and no index finds a key's rows.
+ * values have equal texts.  Raises 55000 if the table is restrained and not small, and no index finds a key's rows.
  */
 extern MlcRemoteLookup *mlc_remote_lookup_open(MlcRemoteTable *table, const MlcRule *rule, const char *payload, bool is_exact);
 

@@ -153,7 +153,7 @@ purge_if_late(List *followed, int64 behind_since, XLogRecPtr end_of_wal)
 	late_purged = end_of_wal;
 	foreach_ptr(MlcFollowed, each, followed)
 	{
-		if (mlc_unconfirmed_servers(each->rule->id) == NIL)
+		if (!mlc_unconfirmed_is_held(each->rule))
 			mlc_followed_purge(each, "the stream is behind");
 	}
 }
@@ -308,7 +308,7 @@ purge_if_needed(MlcFollowed *now, const MlcFollowed *before)
 	reason = reason_to_purge(now, before);
 
 	/* An unconfirmed rule is a finding until confirm() purges it. */
-	now->is_held = reason != NULL && mlc_unconfirmed_servers(now->rule->id) != NIL;
+	now->is_held = reason != NULL && mlc_unconfirmed_is_held(now->rule);
 	if (reason != NULL && !now->is_held)
 		mlc_followed_purge(now, reason);
 }

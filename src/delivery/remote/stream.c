@@ -101,19 +101,19 @@ connect_sender(MlcWalStream *stream, MlcLogin *conn)
 {
 	stream->conn = conn;
 	stream->socket = PQsocket(conn->pg);
-	stream->sender = PQbackendPID(conn->pg);
+	stream->sender = mlc_login_backend_pid(conn);
 	name_slot(stream);
 }
 
 /*
  * Unlike the SQL function, the command holds no snapshot, for which CREATE INDEX CONCURRENTLY would
  * wait.  But only SQL starts the timer of client_connection_check_interval, so a query must come just before.
+ * connect_sender() ends with one.
  */
 void
 mlc_walstream_open(MlcWalStream *stream, const char *conninfo)
 {
 	connect_sender(stream, mlc_login_connect(conninfo, true, NULL));
-	(void) mlc_login_ask(stream->conn, "SELECT");
 	mlc_login_send(stream->conn, psprintf("CREATE_REPLICATION_SLOT %s TEMPORARY LOGICAL wal2json NOEXPORT_SNAPSHOT", stream->slot));
 }
 

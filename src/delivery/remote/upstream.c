@@ -17,7 +17,6 @@
 #include "base/catalog.h"
 #include "base/clock.h"
 #include "base/compat.h"
-#include "base/guc.h"
 #include "base/list.h"
 #include "base/strings.h"
 #include "catalog/pg_foreign_table.h"
@@ -63,18 +62,10 @@ area_size(void)
 	return sizeof(MlcUpstream) * MLC_MAX_UPSTREAMS;
 }
 
-static void
-attach_area(void *memory, bool found, LWLockPadded *locks)
-{
-	upstreams = memory;
-	if (!found)
-		memset(memory, 0, area_size());
-}
-
 void
 mlc_upstream_init(void)
 {
-	static const MlcArea area = {.name = "mlcache primaries",.size = area_size,.attach = attach_area};
+	static const MlcArea area = {.name = "mlcache primaries",.size = area_size,.memory = (void **) &upstreams};
 
 	mlc_area_want(&area);
 }

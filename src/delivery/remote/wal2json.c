@@ -17,6 +17,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "commit/xact.h"
@@ -81,13 +82,12 @@ append_escaped(StringInfo out, const char *name)
 MlcSelection *
 mlc_wal2json_select(List *followed, int encoding)
 {
-	HASHCTL		control = {.keysize = sizeof(MlcLeafName),.entrysize = sizeof(LeafRules),.hcxt = CurrentMemoryContext};
 	MlcSelection *selection = palloc0(sizeof(MlcSelection));
 	StringInfo	tables = makeStringInfo();
 
 	selection->followed = followed;
 	selection->encoding = encoding;
-	selection->by_leaf = hash_create("mlcache followed tables", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	selection->by_leaf = mlc_hash_create(CurrentMemoryContext, "mlcache followed tables", 16, sizeof(MlcLeafName), sizeof(LeafRules));
 
 	/* The list must not be empty. */
 	appendStringInfoString(tables, "pg_catalog.none");
@@ -213,7 +213,7 @@ count_change(MlcFollowed *followed, TransactionId xid)
 		followed->changes = 0;
 		followed->is_cut = false;
 	}
-	if (followed->changes++ != mlc_purge_threshold || mlc_unconfirmed_servers(followed->rule->id) != NIL ||
+	if (followed->changes++ != mlc_purge_threshold || mlc_unconfirmed_is_held(followed->rule) ||
 		MLC_FAULT_SKIP("remote-large"))
 		return;
 	followed->is_cut = true;

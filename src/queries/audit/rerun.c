@@ -14,6 +14,7 @@
 #include "access/xact.h"
 #include "audit/copy.h"
 #include "base/fault.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "catalog/namespace.h"
@@ -75,8 +76,7 @@ adopt(List *items)
 		const char *now = names_role(item) ? NULL : mlc_scope_setting(item->name);
 
 		if (!names_role(item) && item->value && (now == NULL || strcmp(now, item->value) != 0))
-			(void) set_config_option(item->name, item->value, PGC_USERSET, PGC_S_SESSION,
-									 GUC_ACTION_SAVE, true, 0, false);
+			mlc_guc_pin(item->name, item->value);
 	}
 }
 

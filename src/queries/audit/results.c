@@ -134,8 +134,8 @@ settle(MlcAudit *audit, MlcRemote *remote, const MlcSampledCall *sample, const C
 		if (!is_suspect(first, i))
 			continue;
 		if (applied && mlc_copy_digest(&first->copies[i]) != mlc_copy_digest(&second.copies[i]))
-			audit->explained++;
-		else if (steady)
+			continue;
+		if (steady)
 			report(audit, sample, &second, i, i == IN_L1 ? "L1" : remote->server);
 		else
 			audit->unsettled++;

@@ -13,7 +13,6 @@
 #include "access/xlog.h"
 #include "audit/compare/walk.h"
 #include "base/compat.h"
-#include "base/list.h"
 #include "executor/executor.h"
 #include "l1/l1.h"
 #include "miscadmin.h"

@@ -21,7 +21,6 @@
 
 #include "access/xact.h"
 #include "base/clock.h"
-#include "base/guc.h"
 #include "base/list.h"
 #include "mb/pg_wchar.h"
 #include "model/key.h"
@@ -36,6 +35,7 @@
 #include "read/free.h"
 #include "read/lease.h"
 #include "redis/calls.h"
+#include "shm/segment.h"
 #include "utils/builtins.h"
 
 /* How many copies that need a lost privilege a call passes over, before it runs uncached. */
@@ -135,6 +135,7 @@ make_question(MlcRead *read, const char *token)
 	const MlcFetch *fetch = ((FetchCall *) read)->fetch;
 	MlcArgs    *keys = mlc_call_args(read->key, read->keylen);
 
+	mlc_segment_note_free_keys();
 	add_index(keys, read, MLC_INDEX_FETCHED, fetch->key, fetch->keylen);
 	for (int i = 0; i < fetch->ntags; i++)
 		add_index(keys, read, MLC_INDEX_TAG, fetch->tags[i], fetch->lens[i]);

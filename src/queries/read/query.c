@@ -29,6 +29,7 @@
 #include "access/htup_details.h"
 #include "access/xact.h"
 #include "base/compat.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
@@ -44,16 +45,15 @@
 #include "parser/parser.h"
 #include "queries/read/digest.h"
 #include "queries/read/query.h"
-#include "queries/recording/depend/recording.h"
 #include "queries/recording/judge/plan_notes.h"
 #include "queries/recording/judge/verdict.h"
 #include "queries/recording/plan/undetermined.h"
 #include "queries/shared/watched.h"
+#include "rule/bound.h"
 #include "rule/inval.h"
 #include "rule/mention.h"
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
-#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/plancache.h"
@@ -232,14 +232,9 @@ static void
 query_error(void *arg)
 {
 	const MlcQuery *query = arg;
-	int			position = geterrposition();
 
 	errcontext("query of %s", function_name(query));
-	if (position <= 0)
-		return;
-	errposition(0);
-	internalerrposition(position);
-	internalerrquery(query->text);
+	mlc_bound_point_into(query->text);
 }
 
 /* The parser would make room for every parameter up to the highest. */
@@ -389,16 +384,7 @@ look_up(const char *text, bool recorded, uint64 *hash)
 	const uint8 *formats = mlc_digest_formats();
 
 	if (queries == NULL)
-	{
-		HASHCTL		ctl;
-
-		memset(&ctl, 0, sizeof(ctl));
-		ctl.keysize = sizeof(uint64);
-		ctl.entrysize = sizeof(MlcQuery);
-		ctl.hcxt = CacheMemoryContext;
-		queries = hash_create("mlcache queries", 64, &ctl,
-							  HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	}
+		queries = mlc_hash_create(CacheMemoryContext, "mlcache queries", 64, sizeof(uint64), sizeof(MlcQuery));
 
 	/* of two with one hash the second takes another */
 	for (uint64 seed = 0;; seed++)

@@ -15,7 +15,6 @@
 
 #include "access/xlog.h"
 #include "base/fault.h"
-#include "base/list.h"
 #include "queries/read/digest.h"
 #include "queries/read/recorded.h"
 #include "queries/read/result.h"

@@ -12,6 +12,7 @@
 
 #include "access/htup_details.h"
 #include "access/transam.h"
+#include "base/catalog.h"
 #include "base/list.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_index.h"
@@ -24,7 +25,6 @@
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "queries/shared/indexed.h"
-#include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
@@ -102,15 +102,6 @@ is_unfit(Node *node, void *context)
 	return check_functions_in_node(node, is_unfit_function, context) || expression_tree_walker(node, is_unfit, context);
 }
 
-static Node *
-stored_tree(HeapTuple index, AttrNumber attnum)
-{
-	bool		isnull;
-	Datum		tree = SysCacheGetAttr(INDEXRELID, index, attnum, &isnull);
-
-	return isnull ? NULL : stringToNode(TextDatumGetCString(tree));
-}
-
 /* Simplifies as the planner does, so that the expressions of plans are equal to ours. */
 static MlcIndexed *
 prepare(Node *expr, Node *predicate)
@@ -149,7 +140,7 @@ static List *
 add_index(List *found, HeapTuple tuple, Bitmapset **keys)
 {
 	Form_pg_index index = (Form_pg_index) GETSTRUCT(tuple);
-	List	   *expressions = (List *) stored_tree(tuple, Anum_pg_index_indexprs);
+	List	   *expressions = (List *) mlc_catalog_cached_tree(INDEXRELID, tuple, Anum_pg_index_indexprs);
 	int			next = 0;
 
 	for (int i = 0; i < index->indnkeyatts; i++)
@@ -161,7 +152,7 @@ add_index(List *found, HeapTuple tuple, Bitmapset **keys)
 			*keys = bms_add_member(*keys, index->indkey.values[i]);
 			continue;
 		}
-		indexed = prepare(list_nth(expressions, next++), stored_tree(tuple, Anum_pg_index_indpred));
+		indexed = prepare(list_nth(expressions, next++), mlc_catalog_cached_tree(INDEXRELID, tuple, Anum_pg_index_indpred));
 		if (indexed == NULL)
 			continue;
 		indexed->index = index->indexrelid;

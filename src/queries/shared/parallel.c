@@ -27,21 +27,13 @@ cells_size(void)
 	return MaxBackends * sizeof(MlcWorkerSums);
 }
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	cells = memory;
-	if (!found)
-		memset(cells, 0, cells_size());
-}
-
 void
 mlc_parallel_init(void)
 {
 	static const MlcArea area = {
 		.name = "mlcache workers",
 		.size = cells_size,
-		.attach = attach
+		.memory = (void **) &cells
 	};
 
 	mlc_area_want(&area);

@@ -58,18 +58,12 @@ typedef struct QueryTable
 static QueryTable *table = NULL;
 static LWLock *lock;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	table = memory;
-	lock = &locks->lock;
-}
-
 static const MlcArea area = {
 	.name = "mlcache queries",
 	.on_demand = sizeof(QueryTable),
 	.tranche = "mlcache queries",
-	.attach = attach
+	.memory = (void **) &table,
+	.lock = &lock
 };
 
 void

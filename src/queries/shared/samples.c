@@ -40,18 +40,12 @@ typedef struct SampleRing
 static SampleRing *ring = NULL;
 static LWLock *lock;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	ring = memory;
-	lock = &locks->lock;
-}
-
 static const MlcArea area = {
 	.name = "mlcache samples",
 	.on_demand = sizeof(SampleRing),
 	.tranche = "mlcache samples",
-	.attach = attach
+	.memory = (void **) &ring,
+	.lock = &lock
 };
 
 void

@@ -18,6 +18,7 @@
 #include "base/catalog.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/hash.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_inherits.h"
@@ -36,7 +37,6 @@
 #include "utils/builtins.h"
 #include "utils/datum.h"
 #include "utils/fmgroids.h"
-#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
@@ -243,11 +243,9 @@ mlc_watched(Relation relation)
 		context = AllocSetContextCreate(CacheMemoryContext, "mlcache watched tables", ALLOCSET_DEFAULT_SIZES);
 	if (unlikely(cache == NULL || hash_get_num_entries(cache) > MAX_CACHED))
 	{
-		HASHCTL		ctl = {.keysize = sizeof(Oid),.entrysize = sizeof(MlcWatched),.hcxt = context};
-
 		cache = NULL;
 		MemoryContextReset(context);
-		cache = hash_create("mlcache watched tables", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+		cache = mlc_hash_create(context, "mlcache watched tables", 64, sizeof(Oid), sizeof(MlcWatched));
 	}
 	table = hash_search(cache, &relid, HASH_ENTER, &found);
 	if (!found)

@@ -21,6 +21,7 @@
 #include "base/catalog.h"
 #include "base/commit.h"
 #include "base/fault.h"
+#include "base/hash.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_aggregate.h"
 #include "catalog/pg_amop.h"
@@ -47,7 +48,6 @@
 #include "queries/watch/tags.h"
 #include "rule/inval.h"
 #include "utils/fmgroids.h"
-#include "utils/hsearch.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
 
@@ -336,13 +336,12 @@ mlc_objects_name_row_type(Form_pg_class relation)
 static Namesakes
 namesakes_in(Oid catalog, Oid index, const NameData *name)
 {
-	HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(Namesakes),.hcxt = TopTransactionContext};
 	Namesakes	counted = {.key = hash_bytes_extended((const unsigned char *) name->data, (int) strlen(name->data), catalog)};
 	Namesakes  *known;
 	bool		found;
 
 	if (state.namesakes == NULL)
-		state.namesakes = hash_create("mlcache namesakes", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+		state.namesakes = mlc_hash_create(TopTransactionContext, "mlcache namesakes", 16, sizeof(uint64), sizeof(Namesakes));
 	known = hash_search(state.namesakes, &counted.key, HASH_ENTER, &found);
 	if (found)
 		return *known;

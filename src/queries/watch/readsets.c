@@ -21,6 +21,7 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/wal.h"
+#include "commit/write.h"
 #include "delivery/decode/catalogs.h"
 #include "delivery/decode/intake.h"
 #include "delivery/deliver/destination.h"
@@ -222,6 +223,8 @@ mlc_readsets_hear_pattern(const char *glob)
 {
 	size_t		literal = strcspn(glob, "*?[\\");
 
+	if (strncmp(glob, MLC_FETCH_GLOB, strlen(MLC_FETCH_GLOB)) == 0)
+		return;
 	if (followed && strncmp(glob, MLC_READ_PREFIX, Min(literal, strlen(MLC_READ_PREFIX))) == 0)
 		mlc_readsets_end_epoch();
 }

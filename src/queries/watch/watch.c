@@ -163,7 +163,7 @@ mlc_watch_fit(Oid relid)
 	if (needed && !find_trigger(relid, &trigger))
 	{
 		/* Where a partition was watched, its clone must outlast the document. */
-		mlc_firing_create(relid, mlc_watch_drop_own(relid) > 0 ? TRIGGER_NAME : IMPLIED_NAME, "watch_rows");
+		mlc_firing_create(relid, mlc_watch_drop_own(relid) > 0 ? TRIGGER_NAME : IMPLIED_NAME, "watch_rows", MLC_AFTER_EACH_CHANGE);
 	}
 	else if (!needed && has_implied(relid))
 		(void) mlc_watch_drop_own(relid);
@@ -191,7 +191,7 @@ watch_table(Oid relid)
 	{
 		/* The triggers of partitions would be in the way of the clones. */
 		(void) mlc_watch_drop_own(relid);
-		mlc_firing_create(relid, TRIGGER_NAME, "watch_rows");
+		mlc_firing_create(relid, TRIGGER_NAME, "watch_rows", MLC_AFTER_EACH_CHANGE);
 		mlc_subscription_want_tracker();
 		changed = true;
 	}

@@ -84,6 +84,7 @@ local function deliver(key, name, found, op, version, ttl, payload, applied, now
 			done = done.err and done or redis.pcall('SET', name, entry)
 		end
 	elseif action == 'set' then
+		ttl = print_ms(ttl)
 		done = redis.pcall('SET', key, payload, 'PX', ttl)
 		done = done.err and done or redis.pcall('SET', name, entry, 'PX', ttl)
 	elseif guard and guard.standing > 0 then

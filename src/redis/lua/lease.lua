@@ -46,12 +46,6 @@ do
 		return others
 	end
 
-	-- '%.0f' would take as long as a command, and '%d' may have 32 bits.
-	local function print_ms(ms)
-		local low = ms % 1e9
-		return low == ms and format('%d', ms) or format('%d%09d', (ms - low) / 1e9, low)
-	end
-
 	-- Returns the guard's text.  Unless it is lasting, the guard expires at the deadline.
 	local function write(name, floor, tagged, holders, deadline, nonce, lasting)
 		deadline = print_ms(deadline)

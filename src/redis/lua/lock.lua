@@ -142,7 +142,7 @@ end
 local function keep_until(key, deadline, now)
 	local left = redis.call('PTTL', key)
 	if left < deadline - now then
-		redis.call('PEXPIRE', key, deadline - now)
+		redis.call('PEXPIRE', key, print_ms(deadline - now))
 	end
 end
 

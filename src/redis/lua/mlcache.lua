@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3900
+local VERSION = 3910
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -150,6 +150,13 @@ local function need_ms(what, text, min)
 		arg_error('%s must be a number of milliseconds from %d on', what, min)
 	end
 	return number
+end
+
+-- A command must get a time as text.  Redis 7.2.0 to 7.2.4 spell a round number with an
+-- exponent, and then refuse it.  '%.0f' would take as long as a command, and '%d' may have 32 bits.
+local function print_ms(ms)
+	local low = ms % 1e9
+	return low == ms and format('%d', ms) or format('%d%09d', (ms - low) / 1e9, low)
 end
 
 local function need_flag(what, text)
@@ -452,7 +459,7 @@ local function put(plan, key, value, ttl)
 		local n = #timed
 		timed[n + 1] = key
 		timed[n + 2] = value
-		timed[n + 3] = ttl
+		timed[n + 3] = type(ttl) == 'string' and ttl or print_ms(ttl)
 	end
 end
 
@@ -600,20 +607,23 @@ local function mlc_disarm(keys, args)
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3])
 	redis.call('HDEL', key, 'applied', 'applying', 'stream')
 	redis.call('HDEL', key, 'record')
-	redis.call('HDEL', key, 'pending')
+	redis.call('HDEL', key, 'pending', 'purged')
 	voids.forget(args[1])
 	return redis.status_reply('OK')
 end
 
--- 0 keys; ns, nonce, sysid, applied: a new history begins at applied.  Does
--- not arm.
+-- 0 keys; ns, nonce, sysid, applied [, purged]: a new history begins at applied.  Does
+-- not arm.  The free keys up to purged were delivered before a purge (tag.lua).
 local function mlc_begin(keys, args)
 	need_keys(keys, 0, 0)
-	need_args(args, 4, 4)
+	need_args(args, 4, 5)
 	local key = state_key(args[1])
 	need_name('nonce', args[2])
 	need_name('system identifier', args[3])
 	need_version('applied', args[4])
+	if args[5] and find(need_version('purged', args[5]), '[^0]') then
+		redis.call('HSET', key, 'purged', args[5])
+	end
 	terms[args[1]], read_sets.terms[args[1]] = nil, nil
 	announced[args[1]] = nil
 	note_nonce(args[1], args[2])
@@ -947,6 +957,7 @@ local function mlc_apply(keys, args)
 	if ttl == 0 and #sets > 0 then
 		redis.call('MSET', unpack(sets))
 	elseif ttl > 0 then
+		ttl = print_ms(ttl)
 		for i = 1, #sets, 2 do
 			redis.call('SET', sets[i], sets[i + 1], 'PX', ttl)
 		end
@@ -1172,14 +1183,15 @@ end
 
 -- Writes an entry and its guard, which expire together.  payload is false where there is no row.
 local function store(key, payload, name, text, ttl)
+	ttl = ttl > 0 and print_ms(ttl)
 	if not payload then
 		redis.call('UNLINK', key)
-	elseif ttl == 0 then
+	elseif not ttl then
 		return redis.call('MSET', key, payload, name, text)
 	else
 		redis.call('SET', key, payload, 'PX', ttl)
 	end
-	return ttl == 0 and redis.call('MSET', name, text) or redis.call('SET', name, text, 'PX', ttl)
+	return ttl and redis.call('SET', name, text, 'PX', ttl) or redis.call('MSET', name, text)
 end
 
 -- 1 key; token, payload, ttl (ms, 0 = none), lo, hi, absent (0/1) [, ns] ->

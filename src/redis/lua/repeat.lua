@@ -1,6 +1,6 @@
 
 -- ======================================================================
--- The position from which deletions are still to be repeated (delivery/deliver/repeat.c).
+-- The position from which deletions are still to be repeated (delivery/deliver/pending.c).
 -- ======================================================================
 
 do

@@ -159,6 +159,9 @@ local function mlc_set(keys, args)
 	end
 	local version = need_version('version', args[3])
 	local ttl = need_ms('time to live', args[4], 0)
+
+	-- A value from before a purge must not come back, since the application may have consumed it.
+	applied = applied and latest(applied, redis.call('HGET', state_key(args[1]), 'purged') or '')
 	local now = now_ms()
 	local text = redis.call('MGET', name)[1]
 	if keyspace.is_row_of_other(args[1], key) then
@@ -221,7 +224,7 @@ local function mlc_touch(keys, args)
 	end
 	for _, touched in ipairs({key, name}) do
 		if ttl > 0 then
-			redis.call('PEXPIRE', touched, ttl)
+			redis.call('PEXPIRE', touched, print_ms(ttl))
 		else
 			redis.call('PERSIST', touched)
 		end

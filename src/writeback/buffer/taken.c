@@ -32,18 +32,11 @@ static struct
 }		   *taken;
 static LWLock *taken_lock;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	taken = memory;
-	taken_lock = &locks->lock;
-}
-
 void
 mlc_taken_init(void)
 {
 	static const MlcArea area = {
-		.name = "mlcache buffers",.on_demand = sizeof(*taken),.tranche = "mlcache buffers",.attach = attach
+		.name = "mlcache buffers",.on_demand = sizeof(*taken),.tranche = "mlcache buffers",.memory = (void **) &taken,.lock = &taken_lock
 	};
 
 	mlc_area_want(&area);

@@ -16,6 +16,7 @@
 #include "base/guc.h"
 #include "base/list.h"
 #include "commands/vacuum.h"
+#include "ddl/locks.h"
 #include "writeback/flusher/pass.h"
 #include "writeback/flusher/upkeep.h"
 #include "writeback/merge/flush.h"
@@ -92,7 +93,7 @@ look_at_rejected(void)
 
 	if (row[1])
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CHANGES_REJECTED, "mlcache.rejected",
-								  psprintf("Changes of %s were refused, %s of them at least.", row[1], row[0]),
+								  psprintf("Table %s has refused at least %s queued change(s).", row[1], row[0]),
 								  "SELECT * FROM mlcache.rejected; -- then mlcache.retry(id), or DELETE them");
 	else
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CHANGES_REJECTED, NULL);
@@ -151,11 +152,9 @@ look(void *horizon)
 static bool
 is_unused(const char *name)
 {
-	LOCKTAG		tag;
 	int			users;
 
-	SET_LOCKTAG_RELATION(tag, MyDatabaseId, mlc_merge_relid(name));
-	(void) GetLockConflicts(&tag, AccessExclusiveLock, &users);
+	(void) mlc_locks_holders(mlc_merge_relid(name), AccessExclusiveLock, &users);
 	return users == 0;
 }
 

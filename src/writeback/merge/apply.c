@@ -300,12 +300,6 @@ write_all(ApplyWork *work)
 	PopActiveSnapshot();
 }
 
-static void
-pin(const char *name, const char *value)
-{
-	(void) set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
-}
-
 void
 mlc_apply_rows(const MlcMergeTable *table, const char *writer, List *changes, bool wait)
 {
@@ -318,9 +312,9 @@ mlc_apply_rows(const MlcMergeTable *table, const char *writer, List *changes, bo
 	AfterTriggerSetState(makeNode(ConstraintsSetStmt));
 	mlc_owner_put_on(&disguise, work.table);
 	work.settings = mlc_owner_settings(table->rule->relid);
-	pin("jit", "off");
+	mlc_guc_pin("jit", "off");
 	if (!wait)
-		pin("lock_timeout", LOCK_PATIENCE);
+		mlc_guc_pin("lock_timeout", LOCK_PATIENCE);
 	current = &work;
 	mlc_apply_writer = writer;
 	PG_TRY();

@@ -37,18 +37,11 @@ typedef struct FlushArea
 static FlushArea *area = NULL;
 static LWLock *lock = NULL;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	area = memory;
-	lock = &locks->lock;
-}
-
 void
 mlc_flush_init(void)
 {
 	static const MlcArea wanted = {
-		.name = "mlcache flush",.on_demand = sizeof(FlushArea),.tranche = "mlcache flush",.attach = attach
+		.name = "mlcache flush",.on_demand = sizeof(FlushArea),.tranche = "mlcache flush",.memory = (void **) &area,.lock = &lock
 	};
 
 	mlc_area_want(&wanted);

@@ -15,6 +15,7 @@
 #include "access/xact.h"
 #include "base/clock.h"
 #include "base/list.h"
+#include "ddl/locks.h"
 #include "writeback/merge/horizon.h"
 #include "writeback/merge/table.h"
 #include "miscadmin.h"
@@ -78,7 +79,6 @@ update_writers(void)
 {
 	int64		now = mlc_flush_stamp();
 	VirtualTransactionId *holders;
-	LOCKTAG		tag;
 	ListCell   *lc;
 	int			n;
 
@@ -91,8 +91,7 @@ update_writers(void)
 		writers = foreach_delete_current(writers, lc);
 		pfree(writer);
 	}
-	SET_LOCKTAG_RELATION(tag, MyDatabaseId, mlc_merge_relid("merge_queue"));
-	holders = GetLockConflicts(&tag, ShareLock, &n);
+	holders = mlc_locks_holders(mlc_merge_relid("merge_queue"), ShareLock, &n);
 	for (int i = 0; i < n; i++)
 		add_writer(holders[i]);
 	looked_at = now;

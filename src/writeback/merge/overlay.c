@@ -280,14 +280,14 @@ survivors_of(List *changes)
 }
 
 text *
-mlc_overlay(const MlcMergeTable *table, const char *key, uint32 keylen, text * row, List *changes, bool queued)
+mlc_overlay(const MlcMergeTable *table, const char *key, uint32 keylen, text * row, List *changes)
 {
 	OverlayWork work = {.table = table,.halvings = MAX_HALVINGS};
-	List	   *waiting = NIL;
+	List	   *waiting;
 
-	if (queued && IsolationUsesXactSnapshot())
+	if (IsolationUsesXactSnapshot())
 		waiting = mlc_queue_of_key(pnstrdup(key, keylen), 0, 0);
-	else if (queued)
+	else
 		waiting = mlc_queue_of_key(pnstrdup(key, keylen), emptied, mlc_horizon_start(&sweep, table->rule->id));
 	waiting = list_concat(survivors_of(waiting), changes);
 	if (waiting == NIL)

@@ -21,11 +21,11 @@
 extern bool mlc_overlay_is_queued(const char *key, uint32 keylen);
 
 /*
- * Returns the row's JSON (NULL: there is no row) with changes merged on top.  If
- * queued is set, those that the active snapshot sees in the queue are added: the
+ * Returns the row's JSON (NULL: there is no row) with changes merged on top.
+ * Those that the active snapshot sees in the queue are added too, so the
  * row must have been loaded with that snapshot.  Changes that the column's type
  * refuses are not shown, nor is a "last" that has lost.  Never cache the result.
  */
-extern text * mlc_overlay(const MlcMergeTable *table, const char *key, uint32 keylen, text * row, List *changes, bool queued);
+extern text * mlc_overlay(const MlcMergeTable *table, const char *key, uint32 keylen, text * row, List *changes);
 
 #endif							/* MLC_MERGE_OVERLAY_H */

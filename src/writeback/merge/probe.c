@@ -19,6 +19,7 @@
 #include "base/list.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_inherits.h"
+#include "ddl/locks.h"
 #include "executor/tuptable.h"
 #include "writeback/merge/probe.h"
 #include "miscadmin.h"
@@ -92,11 +93,9 @@ open_index(const MlcMergeTable *table, Oid relid)
 static bool
 has_other_writers(Oid relid)
 {
-	LOCKTAG		tag;
 	int			n;
 
-	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
-	pfree(GetLockConflicts(&tag, ExclusiveLock, &n));
+	pfree(mlc_locks_holders(relid, ExclusiveLock, &n));
 	return n > 0;
 }
 

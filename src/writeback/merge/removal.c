@@ -17,7 +17,6 @@
 #include "catalog/partition.h"
 #include "catalog/pg_inherits.h"
 #include "executor/executor.h"
-#include "writeback/merge/flush.h"
 #include "writeback/merge/probe.h"
 #include "writeback/merge/removal.h"
 #include "writeback/merge/stamp.h"

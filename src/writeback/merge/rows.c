@@ -16,7 +16,7 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "base/compat.h"
-#include "base/fault.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
 #include "commands/trigger.h"
@@ -32,7 +32,6 @@
 #include "rule/equal.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
-#include "utils/hsearch.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
@@ -189,8 +188,7 @@ field(SPITupleTable *found, uint64 row, int number)
 static List *
 lock_rows(RowsWork *work, List *numbers, bool wait, bool *exists)
 {
-	HASHCTL		ctl = {.keysize = sizeof(uint32[3]),.entrysize = sizeof(uint32[3]),.hcxt = CurrentMemoryContext};
-	HTAB	   *seen = hash_create("mlcache merged rows", list_length(numbers), &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	HTAB	   *seen = mlc_hash_create(CurrentMemoryContext, "mlcache merged rows", list_length(numbers), sizeof(uint32[3]), sizeof(uint32[3]));
 	List	   *locked = NIL;
 	SPITupleTable *found;
 	StringInfoData sql;

@@ -16,6 +16,7 @@
 #include "catalog/namespace.h"
 #include "catalog/partition.h"
 #include "catalog/pg_type.h"
+#include "rule/hint.h"
 #include "writeback/merge/table.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -65,10 +66,7 @@ mlc_merge_relid(const char *name)
 char *
 mlc_merge_table_name(const MlcMergeTable *table)
 {
-	char	   *name = get_rel_name(table->rule->relid);
-	char	   *schema = get_namespace_name(get_rel_namespace(table->rule->relid));
-
-	return name ? quote_qualified_identifier(schema, name) : psprintf("%u", table->rule->relid);
+	return mlc_hint_table(table->rule->relid);
 }
 
 bool

@@ -35,7 +35,7 @@ void
 mlc_merge_trigger_fit(Oid relid)
 {
 	MlcMergeTable *table = mlc_merge_table_of_relation(relid);
-	CreateTrigStmt *stmt = makeNode(CreateTrigStmt);
+	int			type = TRIGGER_TYPE_ROW | TRIGGER_TYPE_AFTER | TRIGGER_TYPE_DELETE;
 	ObjectAddress old;
 
 	ObjectAddressSet(old, TriggerRelationId, get_trigger_oid(relid, TRIGGER_NAME, true));
@@ -43,17 +43,10 @@ mlc_merge_trigger_fit(Oid relid)
 		performDeletion(&old, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
 	if (table == NULL)
 		return;
-	stmt->trigname = TRIGGER_NAME;
-	stmt->funcname = list_make2(makeString("mlcache"), makeString("stamp_write"));
-	stmt->row = true;
-	stmt->timing = TRIGGER_TYPE_AFTER;
-	stmt->events = TRIGGER_TYPE_DELETE;
 	for (int i = 0; i < table->ncolumns; i++)
 		if (table->columns[i].how == MLC_MERGE_LAST)
-			stmt->events |= TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE;
-	(void) CreateTriggerFiringOn(stmt, NULL, relid, InvalidOid, InvalidOid, InvalidOid, InvalidOid,
-								 InvalidOid, NULL, false, false, TRIGGER_FIRES_ALWAYS);
-	CommandCounterIncrement();
+			type |= TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE;
+	mlc_firing_create(relid, TRIGGER_NAME, "stamp_write", type);
 }
 
 static void

@@ -105,12 +105,6 @@ runs_checks(const MlcMergeTable *table, const MlcMergeRow *row)
 	return checked;
 }
 
-static void
-set_for_now(const char *name, const char *value)
-{
-	(void) set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
-}
-
 /* Becomes the owner, but keeps the formats in which the session writes its values. */
 static void
 become_owner(MlcDisguise *disguise, const MlcMergeTable *table)
@@ -151,7 +145,7 @@ read_row(const MlcMergeTable *table, MlcMergeRow *row)
 	if (!plain)
 	{
 		/* Types such as regclass leave out a schema that is in the path. */
-		set_for_now("search_path", "pg_catalog");
+		mlc_guc_pin("search_path", "pg_catalog");
 		mlc_value_unfold(table, row->values, row->change);
 		mlc_disguise_unpin(nestlevel);
 	}

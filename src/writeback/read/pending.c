@@ -203,5 +203,5 @@ mlc_pending_show(const MlcPending *pending, text * row)
 		changes = lappend(changes, change);
 		mlc_change_add(change, operand->column->str, operand->value->str, operand->stamp)->remote = true;
 	}
-	return mlc_overlay(pending->table, pending->key, pending->keylen, row, changes, true);
+	return mlc_overlay(pending->table, pending->key, pending->keylen, row, changes);
 }

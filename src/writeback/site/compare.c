@@ -18,6 +18,7 @@
  */
 #include "postgres.h"
 
+#include "base/hash.h"
 #include "common/pg_prng.h"
 #include "lib/qunique.h"
 #include "libpq/pqformat.h"
@@ -185,13 +186,13 @@ ask(Comparing *work, MlcQuestion question)
 /* ---- rows ---- */
 
 static CompareRow *
-find_row(Comparing *work, HTAB *rows, StringInfo key, bool add)
+find_row(Comparing *work, HTAB *rows, StringInfo key)
 {
 	uint64		hash = mlc_recent_hash(work->question.seed, key->data, key->len);
 	bool		found;
-	CompareRow *row = hash_search(rows, &hash, add ? HASH_ENTER : HASH_FIND, &found);
+	CompareRow *row = hash_search(rows, &hash, HASH_ENTER, &found);
 
-	if (add && !found)
+	if (!found)
 	{
 		row->key = key;
 		row->settled = row->exists = false;
@@ -208,7 +209,7 @@ read_rows(Comparing *work, HTAB *rows, int site)
 
 	while (in && in->cursor < in->len)
 	{
-		CompareCopy *copy = &find_row(work, rows, mlc_message_bytes(in), true)->copies[site];
+		CompareCopy *copy = &find_row(work, rows, mlc_message_bytes(in))->copies[site];
 
 		if ((copy->replaced = mlc_bytes_number(in) < 0))
 			continue;
@@ -436,13 +437,12 @@ report_row(Comparing *work, const CompareRow *row)
 static void
 compare_rows(Comparing *work, MlcBuckets buckets)
 {
-	HASHCTL		control = {.keysize = sizeof(uint64),.hcxt = CurrentMemoryContext};
+	Size		size = offsetof(CompareRow, copies) + work->nsites * sizeof(CompareCopy);
 	HASH_SEQ_STATUS status;
 	CompareRow *row;
 	HTAB	   *rows;
 
-	control.entrysize = offsetof(CompareRow, copies) + work->nsites * sizeof(CompareCopy);
-	rows = hash_create("mlcache compared rows", 256, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	rows = mlc_hash_create(CurrentMemoryContext, "mlcache compared rows", 256, sizeof(uint64), size);
 	for (int round = 1; round <= ROUNDS && buckets.count > 0 && count_others(work) > 0; round++)
 		buckets = examine(work, rows, buckets, work->comparison->repair && round < ROUNDS);
 	hash_seq_init(&status, rows);

@@ -283,7 +283,9 @@ mlc_message_parse(MlcQuestion *question, StringInfo body)
 	if (mlc_bytes_number(body) != FORMAT)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("the question is from a later version of mlcache")));
+				 errmsg("unknown format of audit request from another site"),
+				 errdetail("That site runs a later version of mlcache."),
+				 errhint("Upgrade mlcache at this site.")));
 	question->kind = mlc_bytes_index(body, MLC_QUESTION_MENDED + 1);
 	question->seed = (uint64) mlc_bytes_number(body);
 	question->split = mlc_bytes_index(body, 9);

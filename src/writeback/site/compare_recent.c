@@ -16,6 +16,7 @@
  */
 #include "postgres.h"
 
+#include "base/hash.h"
 #include "miscadmin.h"
 #include "writeback/site/bytes.h"
 #include "writeback/site/compare_recent.h"
@@ -306,11 +307,10 @@ take_entry(RecentPass *pass, SPITupleTable *entries, uint64 i)
 MlcRecent *
 mlc_recent_read(MlcSiteTable *table, const char *cut, uint64 seed)
 {
-	HASHCTL		control = {.keysize = sizeof(uint64),.entrysize = sizeof(MlcRecentRow),.hcxt = CurrentMemoryContext};
 	RecentPass	pass = {.recent = palloc(sizeof(MlcRecent)),.table = table};
 
 	pass.recent->context = CurrentMemoryContext;
-	pass.recent->rows = hash_create("mlcache recent rows", 256, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	pass.recent->rows = mlc_hash_create(CurrentMemoryContext, "mlcache recent rows", 256, sizeof(uint64), sizeof(MlcRecentRow));
 	pass.recent->seed = seed;
 	read_batches(&pass, cut);
 

@@ -15,6 +15,7 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "base/compat.h"
+#include "base/guc.h"
 #include "writeback/merge/value.h"
 #include "writeback/site/bytes.h"
 #include "writeback/site/convert.h"
@@ -150,7 +151,7 @@ evaluate(const Conversion *work, int version, const char *text)
 	}
 	value = text ? mlc_value_input(SPI_getargtypeid(type->plan, 0), -1, text) : (Datum) 0;
 	nestlevel = NewGUCNestLevel();
-	(void) set_config_option("TimeZone", type->zone, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	mlc_guc_pin("TimeZone", type->zone);
 	if (SPI_execute_plan(type->plan, &value, text ? " " : "n", true, 1) != SPI_OK_SELECT || SPI_processed != 1)
 		elog(ERROR, "could not convert a value of column \"%s\"", work->column->merge.name);
 	AtEOXact_GUC(true, nestlevel);

@@ -37,16 +37,10 @@ static uint64 *empty_at = NULL;
 static uint32 ngroups = 0;
 static Oid	surveyed_file = InvalidOid;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	counters = memory;
-}
-
 void
 mlc_pages_init(void)
 {
-	static const MlcArea wanted = {.name = "mlcache outbox",.on_demand = COUNTERS * sizeof(pg_atomic_uint64),.attach = attach};
+	static const MlcArea wanted = {.name = "mlcache outbox",.on_demand = COUNTERS * sizeof(pg_atomic_uint64),.memory = (void **) &counters};
 
 	mlc_area_want(&wanted);
 }

@@ -27,7 +27,6 @@
 #include "base/compat.h"
 #include "base/subxact.h"
 #include "commands/trigger.h"
-#include "writeback/merge/owner.h"
 #include "writeback/merge/value.h"
 #include "miscadmin.h"
 #include "rule/disguise.h"

@@ -23,6 +23,7 @@
 #include "base/area.h"
 #include "base/atomic.h"
 #include "base/list.h"
+#include "base/process.h"
 #include "common/hashfn.h"
 #include "writeback/merge/table.h"
 #include "miscadmin.h"
@@ -30,7 +31,6 @@
 #include "pgstat.h"
 #include "shm/segment.h"
 #include "writeback/site/pause.h"
-#include "storage/latch.h"
 #include "storage/proc.h"
 #include "utils/timestamp.h"
 
@@ -64,16 +64,10 @@ typedef struct PauseArea
 
 static PauseArea *area = NULL;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	area = memory;
-}
-
 void
 mlc_pause_init(void)
 {
-	static const MlcArea wanted = {.name = "mlcache pauses",.on_demand = sizeof(PauseArea),.attach = attach};
+	static const MlcArea wanted = {.name = "mlcache pauses",.on_demand = sizeof(PauseArea),.memory = (void **) &area};
 
 	mlc_area_want(&wanted);
 }
@@ -212,8 +206,6 @@ mlc_pause_observe(const PlannedStmt *statement)
 		return;
 	do
 	{
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, POLL_INTERVAL, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
+		mlc_process_nap(POLL_INTERVAL);
 	} while (lasts(here, from));
 }

@@ -16,7 +16,6 @@
 #include "postgres.h"
 
 #include "writeback/merge/flush.h"
-#include "writeback/site/bytes.h"
 #include "writeback/site/inbox.h"
 #include "writeback/site/loss.h"
 #include "writeback/site/restate.h"

@@ -23,7 +23,6 @@
 #include "catalog/indexing.h"
 #include "writeback/site/bytes.h"
 #include "writeback/site/row.h"
-#include "writeback/site/state.h"
 #include "writeback/site/sum.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"

@@ -188,7 +188,7 @@ lock_table(Oid relid, const Sealing *sealing)
 	if (table && sealing)
 		mlc_leftover_rekey(table, sealing->source.origin);
 	else if (name && sealing)
-		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CHANGE_NOT_SENT, name, "The table was detached before a change of it was sealed.",
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CHANGE_NOT_SENT, name, "The table was detached before one of its changes had been queued for the other sites.",
 								  "If it is to stay shared, attach it again. It is then compared with the other sites.");
 }
 
@@ -457,7 +457,7 @@ find_row(MlcSiteRow *row, bool careful)
 	if (!mlc_site_store_is_bad_key(error->sqlerrcode))
 		ReThrowError(error);
 	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CHANGE_NOT_SENT, row->table->name,
-							  "The table's key was altered before a change of it was sealed.",
+							  "The table's key was altered before one of its changes had been queued for the other sites.",
 							  "Compare the table with the other sites. mlcache.site_send() sends all of its rows.");
 	return false;
 }

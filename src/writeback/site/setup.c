@@ -12,6 +12,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_trigger.h"
 #include "commands/trigger.h"
+#include "ddl/firing.h"
 #include "writeback/merge/flush.h"
 #include "rule/disguise.h"
 #include "writeback/site/altered.h"
@@ -21,23 +22,14 @@
 #include "writeback/site/rewrite.h"
 #include "writeback/site/setup.h"
 #include "writeback/site/state.h"
-#include "writeback/site/table.h"
 #include "utils/tuplestore.h"
 
 /* SQL could not do this while attach() has the table open. */
 static void
 make_trigger(Oid relid, char *name)
 {
-	CreateTrigStmt *stmt = makeNode(CreateTrigStmt);
-
-	stmt->trigname = name;
-	stmt->funcname = list_make2(makeString("mlcache"), makeString("site_capture"));
-	stmt->row = strcmp(name, "mlcache_site") == 0;
-	stmt->timing = stmt->row ? TRIGGER_TYPE_AFTER : TRIGGER_TYPE_BEFORE;
-	stmt->events = stmt->row ? TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE : TRIGGER_TYPE_TRUNCATE;
-	(void) CreateTriggerFiringOn(stmt, NULL, relid, InvalidOid, InvalidOid, InvalidOid, InvalidOid,
-								 InvalidOid, NULL, false, false, TRIGGER_FIRES_ALWAYS);
-	CommandCounterIncrement();
+	mlc_firing_create(relid, name, "site_capture",
+					  strcmp(name, "mlcache_site") == 0 ? MLC_AFTER_EACH_CHANGE : TRIGGER_TYPE_BEFORE | TRIGGER_TYPE_TRUNCATE);
 }
 
 static void fit_triggers(void);

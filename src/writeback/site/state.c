@@ -14,6 +14,7 @@
 #include "access/xlog.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/guc.h"
 #include "base/subxact.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
@@ -232,7 +233,7 @@ mlc_site_fault(const char *name)
 	if (mlc_fault_points == NULL || strstr(mlc_fault_points, name) == NULL)
 		return;
 	nestlevel = NewGUCNestLevel();
-	(void) set_config_option("lock_timeout", "0", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	mlc_guc_pin("lock_timeout", "0");
 	MLC_FAULT(name);
 	AtEOXact_GUC(true, nestlevel);
 }

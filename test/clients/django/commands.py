@@ -7,7 +7,7 @@ import unittest
 
 import redis
 from common import PATIENT, TWO_LINES, URL, Session, manage, new_database
-from mlctest import main
+from mlctest import main, until
 
 SETTINGS = TWO_LINES + PATIENT
 WATCHED = "SELECT string_agg(relation::text, ' ' ORDER BY relation::text) FROM mlcache.watched"
@@ -106,6 +106,8 @@ class Commands(unittest.TestCase):
         said = self.succeeds("laptop", settings + "MLCACHE['WATCH'] = ['blog']", "migrate").stderr
         self.assertEqual(said.count("PostgreSQL says: could not connect"), 1, said)
         self.assertNotIn("owner", said)
+        # A commit waits only for a relay that has started.
+        until(lambda: sql("SELECT last_error FROM mlcache.stat_servers"))
         site = self.succeeds("laptop", settings, "shell", "-v0", "-c", SITE)
         self.assertEqual(site.stdout, ANSWERS + "False\n")
         self.assertEqual(["gave up" in line for line in site.stderr.splitlines()], [True, False])

@@ -505,6 +505,25 @@ class NearCache(Scenario):
     def test_a_deleted_stream_empties_it(self):
         self.miss_events("DEL", "mlc:events")
 
+    def miss_a_deleted_event(self, later_events):
+        """Older events stay, so that the stream does not look trimmed."""
+        applied("SELECT mlcache.delete('older')")
+        self.open_near()
+        with WIRE.holding(b"xread") as held:
+            until(held)
+            (end, _), = REDIS.xrevrange("mlc:events", count=1)
+            applied(self.change)
+            REDIS.xdel("mlc:events", *dict(REDIS.xrange("mlc:events", "(" + end)))
+            for _ in range(later_events):
+                applied("SELECT mlcache.delete('later')")
+        self.becomes_new()
+
+    def test_an_event_that_a_consumer_deletes_empties_it(self):
+        self.miss_a_deleted_event(0)
+
+    def test_so_does_one_before_later_events(self):
+        self.miss_a_deleted_event(2)
+
     def test_it_does_not_serve_over_a_silent_link(self):
         self.open_near(near_silence=0.5)
         with WIRE.holding(b"xread") as held:

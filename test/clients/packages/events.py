@@ -100,6 +100,37 @@ class Anywhere(Following):
         self.set("b", "c")
         self.goes_on_from_the_end()
 
+    def test_an_unread_event_that_a_consumer_deletes_is_a_gap(self):
+        start = self.end()
+        self.set("a")
+        deleted = self.end()
+        self.set("b")
+        self.redis.xdel(STREAM, deleted)
+        self.cache.follow(start)
+        self.goes_on_from_the_end()
+
+    def test_it_goes_on_from_an_end_that_was_deleted(self):
+        start = self.end()
+        self.set("a")
+        deleted = self.end()
+        self.redis.xdel(STREAM, deleted)
+        self.cache.follow(start)
+        self.assertEqual((self.take(1), self.position), (["gap"], deleted))
+        self.assertEqual(self.cache.position(), deleted)
+        self.set("b")
+        self.assertEqual(self.take(1), ["b"])
+        self.cache.follow(deleted)
+        self.assertEqual(self.take(1), ["b"])
+
+    def test_a_deleted_end_hides_no_trimming(self):
+        self.set("a")
+        deleted = self.end()
+        self.redis.xdel(STREAM, deleted)
+        self.set("b", "c")
+        self.redis.xtrim(STREAM, 1, approximate=False)
+        self.cache.follow(deleted)
+        self.goes_on_from_the_end()
+
     def test_the_relay_announces_a_gap(self):
         sql("ALTER SERVER redis OPTIONS (SET stream '9999')")
         self.addCleanup(applied, "ALTER SERVER redis OPTIONS (SET stream '10000')")

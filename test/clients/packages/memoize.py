@@ -468,9 +468,22 @@ class AsyncPsycopg(Awaiting, Case):
         cache = await self.opened(mlcache.Cache(
             URL, await self.opened(psycopg.connect(autocommit=True)), OPTIONS))
         cache.track(self.connection)
-        read = self.reader(cache=cache)
+        go, loaded = asyncio.Event(), asyncio.Event()
+
+        @self.memoize(cache)
+        async def read():
+            name = await self.ask(NAME)
+            loaded.set()
+            await go.wait()
+            return name
+
         with self.outcomes(cache, miss=2, redis=39):    # more than the loop has threads
-            self.assertEqual(await asyncio.gather(*(read() for _ in range(40))), ["shoe"] * 40)
+            # A call that finds the connection busy may pass the cache by, so the others come later.
+            first = asyncio.create_task(read())
+            await loaded.wait()
+            calls = asyncio.gather(first, *(read() for _ in range(39)))
+            asyncio.get_running_loop().call_soon(go.set)    # after each has taken its first step
+            self.assertEqual(await calls, ["shoe"] * 40)
             await self.ask("UPDATE item SET name = 'pump'")
             self.assertEqual(await read(), "pump")
 

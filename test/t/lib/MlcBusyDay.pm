@@ -201,12 +201,22 @@ sub purged
 	return grep { !($has_stalled && /^joined:/) } @cold;
 }
 
+# The position up to which nginx has had all purges and their repetitions, as in a version.
+sub pages_done
+{
+	my ($self) = @_;
+	my ($path) = grep { !/keys\z/ } glob $self->node->data_dir . '/pg_stat/mlcache.http.*';
+
+	return sprintf '%016X', $path && -s $path ? unpack('Q', slurp_file($path)) : 0;
+}
+
 # A purge comes again after the last delay, and must not be taken for one of the next recipe.
 # Only the positions of the versions count, and a cluster does not tell its own.
 sub wait_repeated
 {
 	my ($self, $version) = @_;
 
+	$self->wait_for('the repeated purges of pages', sub { $self->pages_done ge uc substr($version, 8) });
 	return if $self->{layout} eq 'cluster';
 	return $self->wait_for('the repeated purges', sub { substr($self->pending || $version, 8) ge substr($version, 8) });
 }

@@ -69,6 +69,14 @@ sub finish
 	return $messages =~ /(?:ERROR|FATAL): +(.*)/ ? $1 : $messages;
 }
 
+# The output of the statements that finish() has waited for.
+sub output
+{
+	my ($self) = @_;
+
+	return $self->{output};
+}
+
 sub error_of
 {
 	my ($self, $sql) = @_;

@@ -97,7 +97,9 @@ sub hold
 		$self->ack;
 		my ($terms, undef, $answer) = @{ $self->peek($key) };
 
-		return 1 if $terms eq 'held' && $self->has_hold;
+		# The granter empties the caches when it reads that a rule has gone, which may have been just now.
+		$self->listen;
+		return 1 if $terms eq 'held' && $self->has_hold && !@{ $self->{told} };
 		$t->sql("SELECT mlcache.get('$key')") if $answer->[0] eq 'miss';
 		if ($self->ask eq 'over')
 		{

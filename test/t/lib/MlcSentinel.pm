@@ -60,6 +60,7 @@ sub start
 		$sentinel->{port} = MlcRedis::free_port();
 		$sentinel->{conf} = "$sentinel->{dir}/sentinel.conf";
 		append_to_file($sentinel->{conf}, <<"CONF");
+bind 127.0.0.1
 port $sentinel->{port}
 unixsocket @{[$sentinel->socket]}
 dir $sentinel->{dir}

@@ -27,6 +27,8 @@ class Member < ActiveRecord::Base
 end
 
 if ARGV.any?
+  # The RedisClient of Rails 8.2 lacks these.
+  Redis.undef_method(:mget, :scan, :scan_each)
   require_relative '../../../contrib/rails/mlcache_compare'
 else
   Booking.find_each do |each|

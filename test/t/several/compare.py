@@ -47,10 +47,12 @@ def mend(site, table="item"):
 
 
 def secretly(site, statement, table="item"):
-    """The event trigger would turn the table's trigger on again."""
+    """While the site finds its event trigger, it turns the table's trigger on again."""
     site("ALTER EVENT TRIGGER mlcache_site DISABLE;"
+         "ALTER EVENT TRIGGER mlcache_site RENAME TO hidden;"
          f"ALTER TABLE {table} DISABLE TRIGGER mlcache_site; {statement};"
          f"ALTER TABLE {table} ENABLE ALWAYS TRIGGER mlcache_site;"
+         "ALTER EVENT TRIGGER hidden RENAME TO mlcache_site;"
          "ALTER EVENT TRIGGER mlcache_site ENABLE ALWAYS")
 
 

@@ -317,6 +317,41 @@ def test_a_column_that_replaces_one_under_last_has_not_drifted() -> None:
     same(sum("may lack changes" in each for each in ams.connection.notices), 1)
 
 
+def test_migrations_need_no_event_trigger() -> None:
+    ways = ["ALTER EVENT TRIGGER mlcache_site DISABLE; {};"
+            "ALTER EVENT TRIGGER mlcache_site ENABLE ALWAYS"]
+    if ams.connection.server_version >= 170000:
+        ways.append("SET LOCAL event_triggers = off; {}")
+    for number, way in enumerate(ways):
+        table = f"unseen{number}"
+        migration = way.format(f"ALTER TABLE {table} ALTER n TYPE bigint USING n * 100;"
+                               f"ALTER TABLE {table} RENAME word TO title")
+        for site in BOTH:
+            site(f"CREATE TABLE {table} (id int PRIMARY KEY, n int, word text)"
+                 " PARTITION BY LIST (id);" + attach(table))
+            site(way.format(f"CREATE TABLE {table}_rest PARTITION OF {table} DEFAULT"))
+        ams(f"INSERT INTO {table} VALUES (1, 1, 'a')")
+        same(rows(table), ["(1,1,a)"])
+        ams(migration)
+        old_site_writes(f"INSERT INTO {table} VALUES (2, 2, 'b')")
+        fra(migration)
+        same(rows(table), ["(1,100,a)", "(2,200,b)"])
+
+
+def test_each_site_computes_its_virtual_columns() -> None:
+    if ams.connection.server_version < 180000:
+        return
+    migration = "ALTER TABLE line ALTER total SET EXPRESSION AS (n * 3)"
+    share("line", "total int GENERATED ALWAYS AS (n * 2) VIRTUAL NOT NULL, n int", n="sum")
+    ams("INSERT INTO line (id, n) VALUES (1, 1)")
+    same(rows("line"), ["(1,2,1)"])
+    ams(migration)
+    ams("UPDATE line SET n = n + 1")
+    old_site_writes("UPDATE line SET n = n + 2")
+    fra(migration)
+    same(rows("line"), ["(1,12,4)"])
+
+
 def test_the_audit_stops_where_a_migration_has_left_all_rows_different() -> None:
     count = 90000
     for site in BOTH:

@@ -67,6 +67,9 @@ class Server(Session):
         self.home, self.skew, self.programs = WORK / name, skew, programs
         super().__init__(f"host={self.home} dbname=postgres")
         shutil.copytree(WORK / "template/data", self.home / "data")
+        # PostgreSQL names the slot of a first synchronization by OIDs and the system identifier,
+        # which all these copies share.
+        run("pg_resetwal", f"--next-oid={100000 * (len(servers) + 1)}", self.home / "data")
         self.start()
 
     def start(self):

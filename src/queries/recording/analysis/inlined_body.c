@@ -16,6 +16,7 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "base/catalog.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "executor/functions.h"
@@ -26,7 +27,6 @@
 #include "queries/recording/analysis/literals.h"
 #include "queries/recording/analysis/sandbox.h"
 #include "rule/types.h"
-#include "utils/builtins.h"
 #include "utils/syscache.h"
 
 /* The argument of analyze_body(). */
@@ -107,21 +107,15 @@ MlcInlined
 mlc_inlined_body(HeapTuple function)
 {
 	BodyAnalysis body = {.function = function};
-	bool		isnull;
-	Datum		stored = SysCacheGetAttr(PROCOID, function, Anum_pg_proc_prosqlbody, &isnull);
-	Datum		source;
 
 	if (!may_be_inlined(function))
 		return body.found;
 
 	/* A body in the standard's syntax was analyzed by CREATE FUNCTION. */
-	if (!isnull)
-	{
-		body.found.tree = stringToNode(TextDatumGetCString(stored));
+	body.found.tree = mlc_catalog_cached_tree(PROCOID, function, Anum_pg_proc_prosqlbody);
+	if (body.found.tree)
 		return body.found;
-	}
-	source = SysCacheGetAttr(PROCOID, function, Anum_pg_proc_prosrc, &isnull);
-	body.text = TextDatumGetCString(source);
+	body.text = mlc_catalog_cached_text(PROCOID, function, Anum_pg_proc_prosrc);
 	body.found.failed = mlc_sandbox_try(analyze_body, &body) != 0;
 	if (!body.found.failed)
 		return body.found;

@@ -21,6 +21,7 @@
 
 #include "access/relation.h"
 #include "access/transam.h"
+#include "base/catalog.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_proc.h"
@@ -31,7 +32,6 @@
 #include "queries/recording/depend/observations.h"
 #include "queries/recording/plan/walker.h"
 #include "rule/types.h"
-#include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
@@ -124,15 +124,10 @@ static Node *
 index_predicate(Oid index)
 {
 	HeapTuple	row = SearchSysCacheCopy1(INDEXRELID, ObjectIdGetDatum(index));
-	Datum		predicate;
-	bool		isnull;
 
 	if (row == NULL)
 		return NULL;
-	predicate = SysCacheGetAttr(INDEXRELID, row, Anum_pg_index_indpred, &isnull);
-	if (isnull)
-		return NULL;
-	return stringToNode(TextDatumGetCString(predicate));
+	return mlc_catalog_cached_tree(INDEXRELID, row, Anum_pg_index_indpred);
 }
 
 /* Could a constant time rule out a child of the table, or allow a partial index? */

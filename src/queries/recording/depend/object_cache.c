@@ -16,12 +16,10 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
 #include "access/stratnum.h"
-#include "access/table.h"
 #include "access/transam.h"
-#include "catalog/dependency.h"
+#include "base/catalog.h"
+#include "base/hash.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_class.h"
@@ -37,10 +35,8 @@
 #include "queries/recording/depend/object_cache.h"
 #include "rule/inval.h"
 #include "utils/fmgroids.h"
-#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
-#include "utils/rel.h"
 
 /* A miss empties a cache that has grown past this size. */
 #define MAX_CACHE_BYTES ((Size) 4 * 1024 * 1024)
@@ -70,15 +66,12 @@ static uint64 cache_changes = 0;	/* mlc_inval_changes at the last reset */
 static void
 reset_cache(void)
 {
-	HASHCTL		ctl = {.keysize = sizeof(ObjectCacheKey),.entrysize = sizeof(ObjectCacheEntry)};
-
 	if (cache_context == NULL)
 		cache_context = AllocSetContextCreate(CacheMemoryContext, "mlcache known",
 											  ALLOCSET_DEFAULT_SIZES);
 	cache = NULL;
 	MemoryContextReset(cache_context);
-	ctl.hcxt = cache_context;
-	cache = hash_create("mlcache known", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	cache = mlc_hash_create(cache_context, "mlcache known", 64, sizeof(ObjectCacheKey), sizeof(ObjectCacheEntry));
 	cache_changes = mlc_inval_changes;
 }
 
@@ -151,11 +144,11 @@ typedef struct NamedCatalog
 } NamedCatalog;
 
 static Datum
-column_of(Relation catalog, HeapTuple tuple, AttrNumber attnum)
+column_of(SysScanDesc scan, HeapTuple tuple, AttrNumber attnum)
 {
 	bool		isnull;
 
-	return heap_getattr(tuple, attnum, RelationGetDescr(catalog), &isnull);
+	return heap_getattr(tuple, attnum, RelationGetDescr(scan->heap_rel), &isnull);
 }
 
 /*
@@ -165,7 +158,6 @@ column_of(Relation catalog, HeapTuple tuple, AttrNumber attnum)
 static bool
 find_namesake(const NamedCatalog *named, Datum name, Oid schema, Oid lowest)
 {
-	Relation	catalog = table_open(named->catalog, AccessShareLock);
 	Oid			our_schema = get_namespace_oid("mlcache", true);
 	AttrNumber	name_column = get_object_attnum_name(named->catalog);
 	AttrNumber	schema_column = get_object_attnum_namespace(named->catalog);
@@ -175,7 +167,7 @@ find_namesake(const NamedCatalog *named, Datum name, Oid schema, Oid lowest)
 	SysScanDesc scan;
 
 	ScanKeyInit(&key, name_column, BTEqualStrategyNumber, F_NAMEEQ, name);
-	scan = systable_beginscan(catalog, named->index, true, NULL, 1, &key);
+	scan = mlc_catalog_begin_keys(named->catalog, named->index, NULL, 1, &key);
 	while (!found)
 	{
 		HeapTuple	tuple = systable_getnext(scan);
@@ -183,13 +175,12 @@ find_namesake(const NamedCatalog *named, Datum name, Oid schema, Oid lowest)
 
 		if (tuple == NULL)
 			break;
-		other = DatumGetObjectId(column_of(catalog, tuple, schema_column));
+		other = DatumGetObjectId(column_of(scan, tuple, schema_column));
 		if (other == schema || other == our_schema || isAnyTempNamespace(other))
 			continue;
-		found = DatumGetObjectId(column_of(catalog, tuple, oid_column)) >= lowest;
+		found = DatumGetObjectId(column_of(scan, tuple, oid_column)) >= lowest;
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	mlc_catalog_end(scan);
 	return found;
 }
 
@@ -222,16 +213,12 @@ is_derived_type(Oid catalog, HeapTuple tuple)
 static bool
 catalog_has_namesake(const NamedCatalog *named, Oid schema)
 {
-	Relation	catalog = table_open(named->catalog, AccessShareLock);
 	AttrNumber	name_column = get_object_attnum_name(named->catalog);
 	AttrNumber	schema_column = get_object_attnum_namespace(named->catalog);
 	AttrNumber	oid_column = get_object_attnum_oid(named->catalog);
 	bool		found = false;
-	ScanKeyData key;
-	SysScanDesc scan;
+	SysScanDesc scan = mlc_catalog_begin(named->catalog, InvalidOid, NULL, schema_column, schema);
 
-	ScanKeyInit(&key, schema_column, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(schema));
-	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &key);
 	while (!found)
 	{
 		HeapTuple	tuple = systable_getnext(scan);
@@ -239,17 +226,16 @@ catalog_has_namesake(const NamedCatalog *named, Oid schema)
 
 		if (tuple == NULL)
 			break;
-		object = DatumGetObjectId(column_of(catalog, tuple, oid_column));
+		object = DatumGetObjectId(column_of(scan, tuple, oid_column));
 		if (is_derived_type(named->catalog, tuple))
 			continue;
-		if (!find_namesake(named, column_of(catalog, tuple, name_column), schema, InvalidOid))
+		if (!find_namesake(named, column_of(scan, tuple, name_column), schema, InvalidOid))
 			continue;
 
 		/* Extensions overload built-in names, but alike for all tenants. */
 		found = !OidIsValid(getExtensionOfObject(named->catalog, object));
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	mlc_catalog_end(scan);
 	return found;
 }
 

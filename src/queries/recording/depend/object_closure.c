@@ -25,6 +25,7 @@
 #include "base/catalog.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/hash.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_amproc.h"
 #include "catalog/pg_cast.h"
@@ -46,10 +47,8 @@
 #include "queries/recording/depend/object_closure.h"
 #include "rule/mention.h"
 #include "rule/types.h"
-#include "utils/builtins.h"
 #include "utils/catcache.h"
 #include "utils/fmgroids.h"
-#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 #include "utils/varlena.h"
@@ -560,24 +559,12 @@ follow_text(ClosureFrame *frame, const char *body)
 	follow_implicit(frame, InvalidOid);
 }
 
-/* A text column of a function's row, or NULL. */
-static char *
-proc_text_column(HeapTuple function, AttrNumber column)
-{
-	bool		isnull;
-	Datum		value = SysCacheGetAttr(PROCOID, function, column, &isnull);
-
-	if (isnull)
-		return NULL;
-	return TextDatumGetCString(value);
-}
-
 /* Follows a body under the role and path that its function sets, in a copy of the frame. */
 static void
 follow_body(ClosureFrame frame, HeapTuple function)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(function);
-	char	   *tree = proc_text_column(function, Anum_pg_proc_prosqlbody);
+	char	   *tree = mlc_catalog_cached_text(PROCOID, function, Anum_pg_proc_prosqlbody);
 	bool		isnull;
 	Datum		proconfig = SysCacheGetAttr(PROCOID, function, Anum_pg_proc_proconfig, &isnull);
 	List	   *settings = NIL;
@@ -601,7 +588,7 @@ follow_body(ClosureFrame frame, HeapTuple function)
 	if (tree)
 		follow_stored_tree(&frame, tree);
 	else
-		follow_text(&frame, proc_text_column(function, Anum_pg_proc_prosrc));
+		follow_text(&frame, mlc_catalog_cached_text(PROCOID, function, Anum_pg_proc_prosrc));
 }
 
 /* Follows a body that the planner may inline.  Returns false if such a body cannot be analyzed. */
@@ -644,7 +631,7 @@ follow_function(ClosureFrame *frame, Oid function)
 	follow_object(MLC_OBJECT_TYPE, form->prorettype, frame);
 	for (int i = get_func_arg_info(row, &types, &names, &modes) - 1; i >= 0; i--)
 		follow_object(MLC_OBJECT_TYPE, types[i], frame);
-	follow_stored_tree(frame, proc_text_column(row, Anum_pg_proc_proargdefaults));
+	follow_stored_tree(frame, mlc_catalog_cached_text(PROCOID, row, Anum_pg_proc_proargdefaults));
 	if (form->prokind == PROKIND_AGGREGATE)
 	{
 		foreach(lc, mlc_catalog_aggregate(function))
@@ -677,13 +664,7 @@ is_first_visit(const ClosureFrame *frame, MlcObjectKind kind, Oid object)
 	key = hash_bytes_extended((const unsigned char *) parts, sizeof(parts), 0);
 	key = hash_bytes_extended((const unsigned char *) frame->path, (int) strlen(frame->path), key);
 	if (walk->visited == NULL)
-	{
-		HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(uint64)};
-
-		ctl.hcxt = CurrentMemoryContext;
-		walk->visited = hash_create("mlcache reach", 16, &ctl,
-									HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	}
+		walk->visited = mlc_hash_create(CurrentMemoryContext, "mlcache reach", 16, sizeof(uint64), sizeof(uint64));
 	(void) hash_search(walk->visited, &key, HASH_ENTER, &found);
 	return !found;
 }

@@ -16,6 +16,7 @@
  */
 #include "postgres.h"
 
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_inherits.h"
@@ -31,7 +32,6 @@
 #include "queries/shared/watched.h"
 #include "rewrite/rewriteHandler.h"
 #include "rewrite/rowsecurity.h"
-#include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
@@ -60,8 +60,7 @@ walk_function(PolicyWalk *walk, Oid function)
 {
 	HeapTuple	row;
 	MlcInlined	body;
-	Datum		defaults;
-	bool		isnull;
+	Node	   *defaults;
 
 	if (list_member_oid(walk->functions, function))
 		return;
@@ -85,9 +84,9 @@ walk_function(PolicyWalk *walk, Oid function)
 	if (walk->observed->overridden != NIL || walk->observed->runs_as_definer)
 		walk->runs_code = true;
 	walk_tree(walk, body.tree);
-	defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
-	if (!isnull)
-		walk_tree(walk, stringToNode(TextDatumGetCString(defaults)));
+	defaults = mlc_catalog_cached_tree(PROCOID, row, Anum_pg_proc_proargdefaults);
+	if (defaults)
+		walk_tree(walk, defaults);
 }
 
 /* The tables that inherit from one, apart from partitions, which share their root's tags. */

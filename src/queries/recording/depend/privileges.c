@@ -16,6 +16,7 @@
 #include "access/relation.h"
 #include "access/transam.h"
 #include "base/compat.h"
+#include "base/hash.h"
 #include "miscadmin.h"
 #include "queries/recording/analysis/inlined_body.h"
 #include "queries/recording/depend/object_closure.h"
@@ -94,12 +95,11 @@ mlc_privileges_begin(const MlcRecording *recording)
 {
 	MemoryContext context = recording->context;
 	MemoryContextCallback *freed = MemoryContextAllocZero(context, sizeof(MemoryContextCallback));
-	HASHCTL		ctl = {.keysize = sizeof(Privilege),.entrysize = sizeof(Privilege),.hcxt = context};
 
 	Assert(used == NULL);
 	freed->func = forget_used;
 	MemoryContextRegisterResetCallback(context, freed);
-	used = hash_create("mlcache privileges", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	used = mlc_hash_create(context, "mlcache privileges", 16, sizeof(Privilege), sizeof(Privilege));
 }
 
 /* True if it is added now.  A privilege that is not held has not been used. */

@@ -15,6 +15,7 @@
 
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
@@ -89,19 +90,6 @@ caller_name(const MlcScopeCheck *check)
 	return GetUserNameFromId(GetOuterUserId(), true);
 }
 
-/* NULL if this session has none of that name. */
-static const struct config_generic *
-find_setting(const char *name)
-{
-	int			count;
-	struct config_generic **all = MLC_ALL_SETTINGS(&count);
-
-	for (int i = 0; i < count; i++)
-		if (pg_strcasecmp(all[i]->name, name) == 0)
-			return all[i];
-	return NULL;
-}
-
 /*
  * Does the setting have its value from the SET clause of a function that the load has called?
  * Then the value is the same for all callers.  A yes advances mlc_scope_check_epoch.
@@ -139,7 +127,7 @@ item_holds(const MlcScopeCheck *check, const MlcScopeItem *item)
 
 	if (mlc_scope_item_has_value(item, value))
 		return true;
-	return is_pinned(check, find_setting(item->name));
+	return is_pinned(check, mlc_guc_find(item->name));
 }
 
 void
@@ -187,7 +175,7 @@ check_item(MlcScopeCheck *check, const char *name)
 		return MLC_WHY_NONE;
 	if (item == NULL)
 	{
-		if (is_pinned(check, find_setting(name)))
+		if (is_pinned(check, mlc_guc_find(name)))
 			return MLC_WHY_NONE;
 		return MLC_WHY_SCOPE_LACKS;
 	}
@@ -307,7 +295,7 @@ require_unless_default(MlcScopeCheck *check, const char *name, const char *defau
 {
 	if (strcmp(GetConfigOption(name, false, false), default_value) == 0)
 		return NULL;
-	if (find_setting(name)->source <= PGC_S_DATABASE)
+	if (mlc_guc_find(name)->source <= PGC_S_DATABASE)
 		return NULL;
 	return require_item(check, name, CAUSE_OWN_SETTING);
 }
@@ -333,7 +321,7 @@ mlc_scope_check_zone(MlcScopeCheck *check)
 	static const struct config_generic *zone = NULL;
 
 	if (zone == NULL)
-		zone = find_setting("TimeZone");
+		zone = mlc_guc_find("TimeZone");
 	Assert(zone != NULL);
 	if (is_pinned(check, zone) || !mlc_keyed_is_own(zone))
 		return NULL;

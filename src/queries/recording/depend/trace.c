@@ -17,11 +17,11 @@
 
 #include "access/sysattr.h"
 #include "base/compat.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "miscadmin.h"
 #include "queries/recording/depend/trace.h"
 #include "queries/shared/watched.h"
-#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/rls.h"
@@ -53,10 +53,7 @@ MlcTrace   *mlc_trace = NULL;
 static HTAB *
 create_entries(void)
 {
-	HASHCTL		ctl = {.keysize = sizeof(TraceKey),.entrysize = sizeof(TraceEntry)};
-
-	ctl.hcxt = CurrentMemoryContext;
-	return hash_create("mlcache trace", 32, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	return mlc_hash_create(CurrentMemoryContext, "mlcache trace", 32, sizeof(TraceKey), sizeof(TraceEntry));
 }
 
 MlcTrace *

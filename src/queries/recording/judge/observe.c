@@ -45,7 +45,6 @@
 #include "queries/recording/depend/object_tags.h"
 #include "queries/recording/depend/privileges.h"
 #include "queries/recording/depend/role_tags.h"
-#include "queries/recording/depend/scope.h"
 #include "queries/recording/depend/scope_check.h"
 #include "queries/recording/depend/session_inputs.h"
 #include "queries/recording/judge/observe.h"
@@ -55,7 +54,6 @@
 #include "rule/inval.h"
 #include "rule/temporary.h"
 #include "rule/types.h"
-#include "rule/uses.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -195,14 +193,13 @@ judge_inlined(const JudgePass *pass, HeapTuple row)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(row);
 	MlcInlined	body = mlc_inlined_body(row);
-	bool		isnull;
-	Datum		defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
+	Node	   *defaults = mlc_catalog_cached_tree(PROCOID, row, Anum_pg_proc_proargdefaults);
 
 	if (body.failed || (body.literals & ~MLC_LITERAL_FORMATTED) != 0)
 		mlc_recording_refuse(MLC_WHY_CHECK_UNSEEN, NameStr(form->proname));
 	judge_stored(pass, body.tree);
-	if (!isnull)
-		judge_stored(pass, stringToNode(TextDatumGetCString(defaults)));
+	if (defaults)
+		judge_stored(pass, defaults);
 }
 
 /*
@@ -971,13 +968,10 @@ mlc_observe_blame(const char *source)
 	foreach(lc, mlc_recording->observed->sql_functions)
 	{
 		HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(lfirst_oid(lc)));
-		Datum		body;
-		bool		isnull;
 
 		if (row == NULL)
 			continue;
-		body = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_prosrc, &isnull);
-		if (strcmp(source, TextDatumGetCString(body)) == 0)
+		if (strcmp(source, mlc_catalog_cached_text(PROCOID, row, Anum_pg_proc_prosrc)) == 0)
 			mlc_observations_blame(lfirst_oid(lc));
 	}
 }

@@ -22,7 +22,6 @@
 #include "access/xact.h"
 #include "base/compat.h"
 #include "base/fault.h"
-#include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "commands/prepare.h"

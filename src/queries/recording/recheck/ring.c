@@ -110,14 +110,6 @@ writers_size(void)
 	return MaxBackends * sizeof(RingWriter);
 }
 
-static void
-attach_writers(void *memory, bool found, LWLockPadded *locks)
-{
-	writers = memory;
-	if (!found)
-		memset(writers, 0, writers_size());
-}
-
 void
 mlc_ring_init(void)
 {
@@ -125,7 +117,7 @@ mlc_ring_init(void)
 	static const MlcArea cells = {
 		.name = "mlcache row writers",
 		.size = writers_size,
-		.attach = attach_writers
+		.memory = (void **) &writers
 	};
 
 	rows.on_demand = offsetof(RowRing, bytes) + mlc_ring_size();

@@ -44,19 +44,13 @@ static MlcKeyAccount (*accounts)[WAYS];
 static MlcKeyAccount *claimed = NULL;
 static TimestampTz claimed_until;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	accounts = memory;
-}
-
 void
 mlc_account_init(void)
 {
 	static const MlcArea area = {
 		.name = "mlcache maintained results",
 		.on_demand = sizeof(MlcKeyAccount) * SETS * WAYS,
-		.attach = attach
+		.memory = (void **) &accounts
 	};
 
 	mlc_area_want(&area);

@@ -21,7 +21,6 @@
 #include "base/timelimit.h"
 #include "common/hashfn.h"
 #include "l1/l1.h"
-#include "queries/recording/depend/budget.h"
 #include "queries/resultcache/incremental/account.h"
 #include "queries/resultcache/incremental/advice.h"
 #include "queries/resultcache/incremental/maintain.h"

@@ -40,19 +40,13 @@ typedef struct ColumnHint
 
 static ColumnHint *hints;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	hints = memory;
-}
-
 void
 mlc_hints_init(void)
 {
 	static const MlcArea area = {
 		.name = "mlcache hints",
 		.on_demand = sizeof(ColumnHint) * SETS * WAYS,
-		.attach = attach
+		.memory = (void **) &hints
 	};
 
 	mlc_area_want(&area);

@@ -21,7 +21,6 @@
 #include "access/transam.h"
 #include "access/xlog.h"
 #include "base/catalog.h"
-#include "base/guc.h"
 #include "catalog/namespace.h"
 #include "catalog/partition.h"
 #include "catalog/pg_type.h"

@@ -74,21 +74,12 @@ table_size(void)
 	return offsetof(ModeTable, flags) + MaxBackends * sizeof(UnstampedFlag);
 }
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	table = memory;
-	lock = &locks->lock;
-	if (!found)
-		memset(table, 0, table_size());
-}
-
 void
 mlc_mode_init(void)
 {
 	static const MlcArea area = {
 		.name = "mlcache result databases",.size = table_size,
-		.tranche = "mlcache result databases",.attach = attach
+		.tranche = "mlcache result databases",.memory = (void **) &table,.lock = &lock
 	};
 
 	mlc_area_want(&area);

@@ -102,13 +102,6 @@ static WalSource lookback = {.file = -1};
 
 PGDLLEXPORT void mlc_replay_main(Datum arg);
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	replay = memory;
-	lock = &locks->lock;
-}
-
 void
 mlc_replay_init(void)
 {
@@ -116,7 +109,8 @@ mlc_replay_init(void)
 		.name = WORKER,
 		.on_demand = sizeof(Replay),
 		.tranche = WORKER,
-		.attach = attach
+		.memory = (void **) &replay,
+		.lock = &lock
 	};
 
 	mlc_area_want(&area);

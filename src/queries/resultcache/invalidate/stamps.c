@@ -96,16 +96,10 @@ typedef struct StampTable
 static StampTable *table;
 static uint32 nbuckets;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	table = memory;
-}
-
 void
 mlc_stamps_init(void)
 {
-	static MlcArea area = {.name = "mlcache stamps",.attach = attach};
+	static MlcArea area = {.name = "mlcache stamps",.memory = (void **) &table};
 
 	nbuckets = Max((Size) mlc_l1_size * 1024 * 3 / 8 / sizeof(StampBucket), 64);
 	area.on_demand = offsetof(StampTable, buckets) + nbuckets * sizeof(StampBucket);

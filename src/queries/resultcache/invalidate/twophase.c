@@ -43,13 +43,6 @@ typedef struct PreparedTable
 static PreparedTable *table;
 static LWLock *lock;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	table = memory;
-	lock = &locks->lock;
-}
-
 /* A process takes its cell before PostgreSQL looks whether it may prepare one more. */
 static int
 capacity(void)
@@ -65,7 +58,8 @@ mlc_twophase_init(void)
 	static MlcArea area = {
 		.name = "mlcache prepared tags",
 		.tranche = "mlcache prepared tags",
-		.attach = attach
+		.memory = (void **) &table,
+		.lock = &lock
 	};
 
 	area.on_demand = offsetof(PreparedTable, cells) + capacity() * sizeof(PreparedCell);

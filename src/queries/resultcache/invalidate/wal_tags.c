@@ -37,19 +37,13 @@
 
 static pg_atomic_uint32 *senders;	/* physical WAL senders, in shared memory */
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	senders = memory;
-}
-
 void
 mlc_wal_tags_init(void)
 {
 	static const MlcArea area = {
 		.name = "mlcache standbys",
 		.on_demand = sizeof(*senders),
-		.attach = attach
+		.memory = (void **) &senders
 	};
 
 	mlc_area_want(&area);

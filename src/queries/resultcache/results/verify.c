@@ -58,13 +58,6 @@ mlc_verify_define_setting(void)
 							 PGC_SUSET, 0, NULL, NULL, NULL);
 }
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	table = memory;
-	lock = &locks->lock;
-}
-
 void
 mlc_verify_init(void)
 {
@@ -72,7 +65,8 @@ mlc_verify_init(void)
 		.name = "mlcache result_verify",
 		.on_demand = sizeof(VerifyTable),
 		.tranche = "mlcache result_verify",
-		.attach = attach
+		.memory = (void **) &table,
+		.lock = &lock
 	};
 
 	mlc_area_want(&area);

@@ -52,19 +52,13 @@ typedef struct KeyDiff
 /* In shared memory: pairs of fingerprints, the more recent first.  0 is free. */
 static uint16 *known_values;
 
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	known_values = memory;
-}
-
 void
 mlc_key_diff_init(void)
 {
 	static const MlcArea area = {
 		.name = "mlcache key parts",
 		.on_demand = KNOWN_VALUES * sizeof(uint16),
-		.attach = attach
+		.memory = (void **) &known_values
 	};
 
 	mlc_area_want(&area);

@@ -24,7 +24,6 @@
 #include "optimizer/optimizer.h"
 #include "queries/resultcache/store/tuples.h"
 #include "utils/datum.h"
-#include "utils/memutils.h"
 
 /* A row without columns takes a byte too, or it could not be counted. */
 #define NULLS_SIZE(desc) ((desc)->natts / BITS_PER_BYTE + 1)
