@@ -1,0 +1,50 @@
+"""Which harms the manual allows a round."""
+from fnmatch import fnmatchcase
+
+from day import Day, split
+from promises import promise_of
+from steps import STEPS
+
+# The manual has a row for an operation of the first list that meets one of the second.
+TWO_AT_ONCE = "Redis or the relay restarts during"
+MOVE = "Hash slots move"
+RECOVERIES = ("Redis is flushed", "Moving to a Redis", MOVE, "A master of a cluster")
+RESTARTS = ("Redis is unreachable", "Redis loses its last writes", "A master of a cluster",
+            "Redis returns empty", "FUNCTION FLUSH", "The relay", "PostgreSQL restarts",
+            "Changing a server")
+WITHOUT_LIBRARY = "Redis restarts or fails over just before"
+NEW_PROCESSES = ("Redis is unreachable", "Redis loses its last writes")
+# After a restart the relay reads recent commits again, whose rows may no longer fit their table.
+RESTART_AFTER_DDL = "A restart of Redis, PostgreSQL or the relay"
+MIGRATIONS = ("TRUNCATE", "Renaming a table", "Swapping a table", "Changing a rule",
+              "Detaching a rule")
+
+
+def rows_of(day: Day, index: int) -> list[str]:
+    return [STEPS[name].row(day.kind) for name, _ in map(split, day.rounds[index].steps)]
+
+
+def patterns_of(day: Day, index: int) -> list[str]:
+    steps = [(STEPS[name], table) for name, table in map(split, day.rounds[index].steps)]
+    patterns = [each for step, table in steps for each in step.promise(day.kind).allows(table)]
+    rows = rows_of(day, index)
+    # The relay takes seconds to see that a move is over, and the next round may begin sooner.
+    if index > 0 and MOVE in rows_of(day, index - 1):
+        rows.append(MOVE)
+    if {MOVE, "Redis is flushed"} <= set(rows) or any(
+            one in RECOVERIES and other in RESTARTS
+            for i, one in enumerate(rows) for j, other in enumerate(rows) if i != j):
+        patterns += promise_of(TWO_AT_ONCE).allows("")
+    if "FUNCTION FLUSH" in rows and any(row in NEW_PROCESSES for row in rows):
+        patterns += promise_of(WITHOUT_LIBRARY).allows("")
+    if any(row in RESTARTS for row in rows) and any(
+            row in MIGRATIONS for each in range(index + 1) for row in rows_of(day, each)):
+        patterns += promise_of(RESTART_AFTER_DDL).allows("")
+    return patterns
+
+
+def is_allowed(harm: str, day: Day, index: int) -> bool:
+    """The monitor looks back for up to a minute, so an alert may be for an earlier round."""
+    first = 0 if harm.startswith("4 alert") else index
+    return any(fnmatchcase(harm, pattern)
+               for each in range(first, index + 1) for pattern in patterns_of(day, each))

@@ -1,0 +1,50 @@
+"""Audits beside the writers.  Each must find a planted value, and accuse no true one."""
+import json
+from typing import Container
+
+from schema import APP, AUDITED, STEP, TABLES, keys, rows
+from step import step
+from world import World
+
+
+def spoil_key(world: World, table: str) -> str:
+    """Gives one key a wrong number, once no purge is pending that would remove it."""
+    world.await_quiet()
+    key, = keys(table, [AUDITED])
+    row = rows(world.sql, table, [AUDITED])[AUDITED]
+    world.redis("SET", key, json.dumps(row | {"n": -1}), "KEEPTTL")
+    return key
+
+
+def compare_keys(world: World, table: str) -> dict[str, str]:
+    return dict(world.admin("SELECT key, class FROM mlcache.compare(%s, %s)",
+                            table, table + ":{id}"))
+
+
+def check_verdicts(world: World, verdicts: dict[str, str], spoiled: str,
+                   unsure: Container[str] = ()) -> None:
+    # A reader may have replaced the spoiled value, and then there was nothing to find.
+    if spoiled not in verdicts and '"n": -1' in (world.redis("GET", spoiled) or ""):
+        world.note("8 missed", f"{spoiled} is wrong, and the verdicts are {verdicts}")
+    for key, verdict in verdicts.items():
+        if key != spoiled and key not in unsure:
+            world.note("8 accused", f"{key} is called {verdict}")
+
+
+@step("audit()", [table for table in TABLES if table not in ("page", "member", "basket")],
+      calm=True)
+def audit(world: World, table: str) -> None:
+    spoiled = spoil_key(world, table)
+    # Replicated rows are really missing while they are loaded after a purge.
+    verdicts = dict(world.admin("SELECT key, class FROM mlcache.audit(%s, repair => true) "
+                                "WHERE class <> 'missing'", table))
+    check_verdicts(world, verdicts, spoiled)
+
+
+@step("compare()", ["page"], calm=True)
+def compare(world: World, table: str) -> None:
+    spoiled = spoil_key(world, table)
+    verdicts = compare_keys(world, table)
+    world.redis("DEL", spoiled)
+    # The application's own keys are really stale until the relay has deleted them.
+    check_verdicts(world, verdicts, spoiled, unsure=keys(table, [*APP, *STEP]))

@@ -1,0 +1,38 @@
+"""DDL and maintenance."""
+from schema import PLAIN, TABLES
+from step import statements, step
+from world import World
+
+from .writes import among
+
+DDL, BESIDE_SIDECAR = "TRUNCATE", "With a sidecar, any DDL"
+
+statements("truncate", DDL, TABLES,
+           "LOCK {t}; CREATE TEMP TABLE kept ON COMMIT DROP AS TABLE {t}; TRUNCATE {t};"
+           f"INSERT INTO {{t}} SELECT * FROM kept WHERE NOT {among(0, 9)}", sidecar=BESIDE_SIDECAR)
+statements("add_column", DDL, TABLES,
+           "ALTER TABLE {t} DROP IF EXISTS extra, ADD extra int DEFAULT 7", sidecar=BESIDE_SIDECAR)
+statements("drop_column", DDL, TABLES,
+           "ALTER TABLE {t} DROP IF EXISTS extra", sidecar=BESIDE_SIDECAR)
+statements("rename_column", DDL, TABLES,
+           "ALTER TABLE {t} RENAME note TO remark", "ALTER TABLE {t} RENAME remark TO note")
+statements("change_type", DDL, TABLES,
+           "ALTER TABLE {t} ALTER n TYPE bigint", sidecar=BESIDE_SIDECAR)
+statements("widen_key", DDL, PLAIN, "ALTER TABLE {t} ALTER id TYPE bigint")
+statements("attach_partition", DDL, ["visit"],
+           "DROP TABLE IF EXISTS visit_3; CREATE TABLE visit_3 (LIKE visit INCLUDING ALL);"
+           "INSERT INTO visit_3 (id) SELECT generate_series(200, 204)",
+           "ALTER TABLE visit ATTACH PARTITION visit_3 FOR VALUES FROM (200) TO (300)",
+           sidecar=BESIDE_SIDECAR)
+statements("rename_table", "Renaming a table", TABLES,
+           "ALTER TABLE {t} RENAME TO other", "ALTER TABLE other RENAME TO {t}")
+statements("create_index", "CREATE INDEX", PLAIN, "CREATE INDEX CONCURRENTLY ON {t} (ref)")
+statements("vacuum_full", "VACUUM FULL", TABLES, "VACUUM FULL {t}", sidecar=BESIDE_SIDECAR)
+
+
+@step("Swapping a table", PLAIN, calm=True)
+def swap_table(world: World, table: str) -> None:
+    world.apply_rules(f"""LOCK {table}; CREATE TABLE new (LIKE {table} INCLUDING ALL);
+        INSERT INTO new TABLE {table}; SELECT mlcache.detach('{table}');
+        ALTER TABLE {table} RENAME TO old; ALTER TABLE new RENAME TO {table}""")
+    world.sql("DROP TABLE old")

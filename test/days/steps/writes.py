@@ -1,0 +1,84 @@
+"""Writes, and transactions and readers that stay open for the round."""
+import io
+import json
+
+from schema import LATE, OPEN, PREPARED, STEP, TABLES, rows
+from step import statements, step
+from waiting import within
+from world import World
+
+WRITES = "Writes"
+
+
+def among(first: int, last: int) -> str:
+    """A condition for some of the rows that steps may write."""
+    return f"id BETWEEN {STEP[first]} AND {STEP[last]}"
+
+
+statements("upsert", WRITES, TABLES,
+           f"INSERT INTO {{t}} SELECT i, i FROM generate_series({STEP[0]}, {STEP[-1]}, 3) i "
+           "ON CONFLICT (id) DO UPDATE SET n = excluded.n", sidecar=WRITES)
+statements("change_key", WRITES, TABLES,
+           f"DELETE FROM {{t}} WHERE {among(10, 14)};"
+           f"UPDATE {{t}} SET id = id + 10 WHERE {among(0, 4)}", sidecar=WRITES)
+statements("savepoints", WRITES, TABLES,
+           f"BEGIN; UPDATE {{t}} SET n = DEFAULT WHERE {among(5, 9)}; SAVEPOINT a;"
+           f"DELETE FROM {{t}} WHERE {among(7, 16)}; ROLLBACK TO a;"
+           f"UPDATE {{t}} SET n = DEFAULT WHERE {among(15, 19)}; COMMIT", sidecar=WRITES)
+# The second update leaves the TOAST values unchanged, so WAL lacks them.
+statements("long_texts", WRITES, TABLES,
+           "UPDATE {t} SET note = (SELECT string_agg(md5(random()::text), '') "
+           f"FROM generate_series(1, 1000)) WHERE {among(0, 9)}",
+           f"UPDATE {{t}} SET n = DEFAULT WHERE {among(5, 14)}", needs="large")
+statements("import", "A very large transaction", ["item", "price", "account", "page"],
+           "INSERT INTO {t} (id) SELECT generate_series(10001, 40000);"
+           f"UPDATE {{t}} SET n = DEFAULT WHERE {among(0, -1)};"
+           "DELETE FROM {t} WHERE id > 10000", needs="large")
+
+
+@step(WRITES, TABLES, sidecar=WRITES)
+def copy(world: World, table: str) -> None:
+    world.sql(f"BEGIN; DELETE FROM {table} WHERE {among(0, -1)}")
+    lines = io.StringIO("".join(f"{id}\n" for id in STEP))
+    world.sql.cursor().copy_from(lines, table, columns=["id"])
+    world.sql("COMMIT")
+
+
+@step(WRITES, TABLES, sidecar=WRITES)
+def leave_open(world: World, table: str) -> None:
+    cursor = world.session().cursor()
+    cursor.execute(f"BEGIN; UPDATE {table} SET n = DEFAULT WHERE id = {OPEN}")
+    world.transactions.append(lambda: cursor.execute("COMMIT"))
+
+
+@step(WRITES, TABLES, sidecar=WRITES)
+def prepare(world: World, table: str) -> None:
+    world.sql(f"BEGIN; UPDATE {table} SET n = DEFAULT WHERE id = {PREPARED};"
+              f"PREPARE TRANSACTION '{table}'")
+    world.transactions.append(lambda: world.primary.sql("COMMIT PREPARED %s", table))
+
+
+@step(WRITES, ["page", "member"])
+def slow_reader(world: World, table: str) -> None:
+    """Stores an old row at the end of the round, while its transaction is still open."""
+    reader = world.session()
+    cursor = reader.cursor()
+    cursor.execute("BEGIN")
+    old = json.dumps(rows(reader, table, [LATE])[LATE])
+    world.sql(f"UPDATE {table} SET n = DEFAULT WHERE id = {LATE}")
+
+    def store() -> None:
+        cursor.execute("SELECT")        # fails if a restart has ended the transaction
+        world.redis("SET", f"{table}:{LATE}", old)
+        cursor.execute("COMMIT")
+    world.transactions.append(store)
+
+
+@step(WRITES, may_wait=False)
+def temp_tables(world: World, _: str) -> None:
+    """Leaves so many dead catalog rows that the slot skips ahead, unless it must keep a commit."""
+    lsn, = world.admin("SELECT pg_current_wal_lsn()")
+    for _table in range(300):
+        world.sql("CREATE TEMP TABLE job (a int, b int, c text) ON COMMIT DROP")
+    within(4, lambda: world.admin(
+        "SELECT 1 FROM pg_replication_slots WHERE confirmed_flush_lsn >= %s", lsn))
