@@ -177,6 +177,12 @@ def redis_pid():
     return redis_client(CACHE).info('server')['process_id']
 
 
+def servers_cpu(db: Database) -> float:
+    """Microseconds that the cache's Redis and all of PostgreSQL's processes have run."""
+    living = db.value('SELECT array_agg(pid) FROM pg_stat_activity')
+    return cpu(redis_pid(), *living) + children_cpu(db.postmaster_pid())
+
+
 def redis_client(socket):
     return redis.Redis(unix_socket_path=socket)
 
