@@ -1,7 +1,8 @@
 """Checks that the manual hangs together.
 
-Every link leads to a file and a heading, the index names every page, and the
-page of settings names every setting that the source defines.
+Every link leads to a file and a heading, the index names every page, the page of
+settings has a row for every setting that the source defines, and the README's
+opening example is taken from the one that the tests run.
 """
 import re
 import sys
@@ -10,6 +11,7 @@ from typing import Iterator
 
 TOP = Path(__file__).resolve().parents[2]
 REFERENCE = TOP / "docs/reference/functions.md"
+SETTINGS = TOP / "docs/reference/settings.md"
 
 
 def prose(page: Path) -> str:
@@ -24,6 +26,17 @@ def anchors(page: Path) -> set[str]:
     return {anchor_of(heading) for heading in re.findall(r"^#+ (.*)", prose(page), re.M)}
 
 
+def defined_settings() -> list[str]:
+    return [name for source in TOP.glob("src/**/*.c")
+            for name in re.findall(r'DefineCustom\w+\("([\w.]+)"', source.read_text("utf-8"))]
+
+
+def example_lines(text: str) -> list[str]:
+    """The lines of the blocks of SQL and of their output, without comments."""
+    blocks = re.findall(r"^```(?:sql|text)\n(.*?)^```", text, re.M | re.S)
+    return [line.partition(" -- ")[0].rstrip() for block in blocks for line in block.splitlines()]
+
+
 def faults() -> Iterator[str]:
     for page in TOP.rglob("*.md"):
         if "node_modules" in page.parts:
@@ -36,11 +49,14 @@ def faults() -> Iterator[str]:
         name = page.relative_to(TOP / "docs").as_posix()
         if name != "README.md" and f"({name})" not in prose(TOP / "docs/README.md"):
             yield f"docs/README.md does not name {name}"
-    settings = prose(TOP / "docs/reference/settings.md")
-    for source in TOP.glob("src/**/*.c"):
-        for name in re.findall(r'DefineCustom\w+\("([\w.]+)"', source.read_text("utf-8")):
-            if f"`{name}`" not in settings:
-                yield f"docs/reference/settings.md does not name {name}"
+    for name in defined_settings():
+        if f"\n| `{name}` |" not in prose(SETTINGS):
+            yield f"docs/reference/settings.md has no row for {name}"
+    opening, _, rest = (TOP / "README.md").read_text("utf-8").partition("\n## ")
+    tried = iter(example_lines(rest.partition("\n## Try it\n")[2]))
+    for line in example_lines(opening):
+        if line not in tried:  # This consumes the iterator, so the order counts too.
+            yield f'README.md: "Try it" lacks this line of the opening example: {line}'
 
 
 if __name__ == "__main__":

@@ -1,29 +1,19 @@
 """Prints docs/reference/functions.md, from the extension's comments in the database of PG*.
 
-It fails if a view has a column that the manual does not explain (see columns.py).
+It fails if a function or view has no label (see labels.py), or if a view has a column that
+the manual does not explain (see columns.py).
 """
 import re
 import textwrap
-from typing import Any, Iterator
+from typing import Any, Iterator, NamedTuple
 
 import psycopg2
 from columns import link_to_columns
-from index import TOP
+from index import REFERENCE, TOP
+from labels import Label, read_labels, require_same
 
-HEAD = """# Functions and views
-
-[Rules](#rules) make Redis follow every commit, and publish [events](events.md). \
-[Locks](#locks) and [audits](#health-and-audits) go with them. \
-[The result cache](#the-result-cache) is a separate feature.
-
-All functions and views are in the schema `mlcache`. \
-An argument in brackets is optional, and NULL by default. \
-So you can call `get(key text, [max_age interval])` as `mlcache.get('product:42')` \
-or as `mlcache.get('product:42', max_age => '1 s')`. \
-A column without a type is a `bigint`.
-
-`test/docs/run --write-reference` makes this page from the extension's own comments.
-"""
+# What stands above this line in the page is written by hand, except for the signatures.
+DIVIDER = "<!-- test/docs/run --write-reference makes the rest of this page. -->\n"
 # For the files of interface/, in the order of the page: a heading, and the page that says more.
 TOPICS = {
     "rules": ("Rules", "../rules.md"),
@@ -61,6 +51,15 @@ OPTIONS = {
     "A user mapping for either": ("pg_user_mapping", []),
 }
 SHORTER = {"timestamp with time zone": "timestamptz", "double precision": "float8"}
+MAIN_OPTION = "stream"  # the one main name that is an option of a server
+
+
+class Definition(NamedTuple):
+    """A view, or one overload of a function."""
+    name: str
+    topic: str
+    call: str
+    sentence: str
 
 
 def topics_by_name() -> dict[str, list[str]]:
@@ -91,10 +90,8 @@ def signature(name: str, arguments: str | None, result: str) -> str:
                          break_on_hyphens=False).replace("\0", " ")
 
 
-def objects(cursor: Any) -> Iterator[str]:
+def described(cursor: Any) -> Iterator[Definition]:
     topics = topics_by_name()
-    entries: dict[str, list[str]] = {topic: [] for topic in TOPICS}
-    last = ""
     cursor.execute(OBJECTS)
     for name, _, comment, arguments, result, is_procedure in cursor.fetchall():
         sentence = comment if re.match(r"\w+\(", comment) else comment[0].upper() + comment[1:]
@@ -105,15 +102,48 @@ def objects(cursor: Any) -> Iterator[str]:
         if arguments is None and name not in TABLES:
             columns = {column.split()[0] for column in result.split(", ")}
             sentence += f" See [its columns]({link_to_columns(name, columns)})."
-        heading, last = "" if name == last else f"### {name}\n\n", name
         if is_procedure:
             arguments = re.sub(r"\bIN ", "", arguments)
         call = signature(f"CALL {name}" if is_procedure else name, arguments, result)
-        entries[topics[name].pop(0)].append(
-            f"{heading}```\n{call}\n```\n\n{sentence}\n")
+        yield Definition(name, topics[name].pop(0), f"```\n{call}\n```\n", sentence)
+
+
+def labelled(definitions: list[Definition]) -> dict[Definition, Label]:
+    """Exits with an error unless each has a label, and each label has its function or view."""
+    labels = {name: label for name, label in read_labels().items()
+              if not name.startswith("mlcache.") and name != MAIN_OPTION}
+    names = {}
+    for definition in definitions:
+        overload = f"{definition.topic}/{definition.name}"
+        names[definition] = overload if overload in labels else definition.name
+    require_same(labels, names.values())
+    return {definition: labels[name] for definition, name in names.items()}
+
+
+def opening(definitions: dict[Definition, Label]) -> str:
+    """The part that is written by hand, which has a section for each main name."""
+    text = REFERENCE.read_text("utf-8").partition(DIVIDER)[0]
+    require_same([name for name, label in read_labels().items() if label.word == "main"],
+                 re.findall(r"^### (.*)", text, re.M))
+    for definition, label in definitions.items():
+        if label.word == "main":
+            heading = f"### {definition.name}\n\n"
+            before, after = text.split(heading)
+            text = before + heading + definition.call + after.partition("\n```\n")[2]
+    return text + DIVIDER
+
+
+def other_names(definitions: dict[Definition, Label]) -> Iterator[str]:
     for topic, (heading, page) in TOPICS.items():
         yield f"## {heading}\n\nSee [{page.removeprefix('../')}]({page}).\n"
-        yield from entries[topic]
+        last = ""
+        for definition, label in definitions.items():
+            if definition.topic != topic or label.word == "main":
+                continue
+            if definition.name != last:
+                yield f"### {definition.name}\n\nLabel: {label.text()}.\n"
+            yield f"{definition.call}\n{definition.sentence}\n"
+            last = definition.name
 
 
 def options(cursor: Any) -> Iterator[str]:
@@ -134,7 +164,8 @@ def main() -> None:
     connection = psycopg2.connect("options='-c search_path=mlcache -c IntervalStyle=postgres'")
     connection.autocommit = True
     cursor = connection.cursor()
-    print("\n".join([HEAD, *objects(cursor), *options(cursor)]), end="")
+    definitions = labelled(list(described(cursor)))
+    print("\n".join([opening(definitions), *other_names(definitions), *options(cursor)]), end="")
 
 
 if __name__ == "__main__":

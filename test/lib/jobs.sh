@@ -10,7 +10,7 @@
 # Source test/lib/env.sh first.
 
 # A new release gets a line here, and a walk in test/release.
-MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4 1.5 1.6 1.7 1.8)
+MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4 1.5 1.6 1.7 1.8 1.9)
 # shellcheck disable=SC2034
 declare -A MLC_COMMITS=(
 	[1.0]=d09c537da78acc375ea7493e438fb478774a8b94
@@ -22,6 +22,7 @@ declare -A MLC_COMMITS=(
 	[1.6]=bf6b54ef5daab8df3f020f8bda78e5da1d92e19e
 	[1.7]=351e12ed0dbf12553bbe405b6f3f5c0526fda2da
 	[1.8]=8d18149429e7f4c53c610a29291c7b66a86bea72
+	[1.9]=d708d3289f4d250c6a723c9b21e4b8ea504d41de
 )
 
 # The TAP files whose numbers begin with a pattern.
@@ -51,15 +52,16 @@ mlc_tier_features()
 
 # Costly variants of what other files test.  Only the third tier runs them, some in their long form.
 MLC_LATE_TAP=(tap:{213,092,162,212,260,323,473})
-MLC_ONLY_LONG_TAP=(tap:{214,036,091,265,093,094,035,082,345,362,395,398,399,170,230,423})
+MLC_ONLY_LONG_TAP=(tap:{214,036,091,265,093,094,035,082,345,362,395,398,399,170,230,423,410})
 
 # The other variants and faults.  A TAP file is here unless it is listed above.
-# Those from 500 to 599 run on the plain build.
+# Those from 500 to 599 run on the plain build, and five of them only in the third tier.
 mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
-	mlc_tap_jobs 5 | sed '/:52[1-3]/d; s/^/plain:/'
-	echo sidecar:{scenes,start,compare} tap:080 history shop plain:installcheck tap:{044,410,276,010}
+	mlc_tap_jobs 5 | sed '/:52[1-3]/d; /:54[12]/d; s/^/plain:/'
+	echo days:{single,topologies,upgrade,plants}
+	echo sidecar:{scenes,start,compare} tap:080 history shop plain:installcheck tap:{044,276,010}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,spans,events,mirrors,idle}
 	echo django:{commands,sharing,tasks,many_to_many,gateways}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
@@ -88,7 +90,7 @@ mlc_tier_third-models()
 
 mlc_tier_third-platforms()
 {
-	echo fresh:{quickstart,check,readme,docker} package:{trixie,forky} pgsuite patroni pg_upgrade:{trixie,forky}
+	echo fresh:{quickstart,measure,check,readme,docker} package:{trixie,forky} pgsuite patroni pg_upgrade:{trixie,forky}
 }
 
 mlc_tier_third-releases()
@@ -128,6 +130,7 @@ mlc_tier_third-long-faults()
 {
 	echo long:tap:{214,036,091,265,093,035} "${MLC_LATE_TAP[@]}"
 	echo long:{tap,redis8,valkey9}:{094,445,446,630,631}
+	echo {redis8,valkey9}:{155,202,486,811} valkey9:810 events-on:{redis8,valkey9} redis72
 	echo long:tap:{080,001,002,003,004,005,006,007,008,009,010,011,015,018,019,130}
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423,426,044,602}
 }
@@ -135,8 +138,9 @@ mlc_tier_third-long-faults()
 mlc_tier_third-long-days()
 {
 	echo long:{plain:installcheck,history,storefront,shop,clients:{files,sessions,node,tenants},django:{commands,sharing}}
-	echo long:plain:tap:{520,521,522,523,500,550}
-	echo long:plain:{tap:{543,511},sidecar:history} long:sidecar:{scenes,start}
+	echo plain:scenes long:plain:tap:{520,521,522,523,500,550}
+	echo long:plain:{tap:{541,542,543,511},sidecar:history} long:sidecar:{scenes,start}
+	echo long:days:new days:{mended,safeguards} days18:{redis8,valkey9}
 }
 
 mlc_tier_third-long-reads() { echo long:tap:{277,410,345}; }
@@ -162,7 +166,7 @@ mlc_matrix_jobs()				# VERSION|SUITE
 	[[ $1 =~ ^(16|trixie|forky)$ ]] || echo long:build-clang
 	echo regress isolation sidecar:{scenes,start,compare}
 	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,425,426,440,450,451,452}
-	echo tap:{013,473,600,601,602,604,650}
+	echo tap:{013,473,600,601,602,604,650,761,800,801,802,803,804}
 
 	# The second tier runs the others on PostgreSQL 18.
 	if [ "$1" = forky ]; then
@@ -219,7 +223,7 @@ mlc_jobs_named()				# WORD...
 mlc_stage_of()					# JOB
 {
 	case ${1#long:} in
-		matrix:* | conda:* | results:* | arm64 | fresh:check) echo 3 ;;
+		matrix:* | conda:* | days18:* | results:* | arm64 | fresh:check) echo 3 ;;
 		build* | fetch:* | lint:* | layering | format | tree | queue | systems | unit | model* | fuzz* | fresh:* | package:*) echo 1 ;;
 		*) echo 2 ;;
 	esac
@@ -241,9 +245,10 @@ mlc_jobs_with_needs()			# JOB...
 			job=${job#plain:}
 			case ${job#sanitize:} in
 				release:*) echo "build-$job" fetch:npm ;;
+				days:upgrade | days:new) echo "build-release:${MLC_RELEASES[-1]}" ;;
 				sites:*) echo "build-release:${job#*:}" ;;
 				clients:alchemy | clients:spans | clients:sessions | tap:410) echo fetch:npm fetch:sqlalchemy ;;
-				clients:* | history | tap:323 | tap:405 | tap:661) echo fetch:npm ;;
+				clients:* | events-on:* | history | tap:323 | tap:405 | tap:645 | tap:661) echo fetch:npm ;;
 				django:many_to_many | django:suite*) echo fetch:django ;;
 			esac
 		done

@@ -156,7 +156,7 @@ start_redis()
 	# Linux may share the CPUs out by session, and each backend has its own.  Under
 	# job control setsid would fork.
 	[[ $- = *m* ]] || session=setsid
-	mlc_exec $session "$MLC_REDIS_SERVER" --port 0 --unixsocket "$dir/redis.sock" --unixsocketperm 777 \
+	mlc_exec $session "$MLC_REDIS_SERVER" --bind 127.0.0.1 --port 0 --unixsocket "$dir/redis.sock" --unixsocketperm 777 \
 		--dir "$dir" --daemonize no --save '' --appendonly no "$@" \
 		>>"$dir/log" 2>&1 </dev/null &
 	pid=$!

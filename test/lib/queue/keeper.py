@@ -25,10 +25,11 @@ def end_with_parent() -> None:
 
 def descendants() -> list[int]:
     children: dict[int, list[int]] = {}
-    for stat in pathlib.Path("/proc").glob("[0-9]*/stat"):
+    # A glob would raise ESRCH for a process that ends while it looks.
+    for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError, IndexError):      # It has ended.
-            parent = int(stat.read_bytes().rpartition(b")")[2].split()[1])
-            children.setdefault(parent, []).append(int(stat.parent.name))
+            stat = pathlib.Path("/proc", name, "stat").read_bytes()
+            children.setdefault(int(stat.rpartition(b")")[2].split()[1]), []).append(int(name))
     found = [os.getpid()]
     for pid in found:
         found += children.get(pid, [])
