@@ -18,9 +18,10 @@ Harms = Iterator[tuple[str, str]]
 SLOWNESS = {"lag", "deletion overdue", "arming ran out", "clock jumped", "slow way back"}
 # These say that changes do not reach Redis.
 NO_DELIVERY = {"relay down", "server down", "server paused", "primary not followed"}
-# A step has ended this process, or has dropped the slot that it was about to take.
-ENDED_BY_STEP = re.compile(r"\[(\d+)\] .*(FATAL: .*due to administrator command"
-                           r'|ERROR: +replication slot "\w+" does not exist)')
+# A step has ended this process.
+TERMINATED = re.compile(r"\[(\d+)\] .*FATAL: .*due to administrator command")
+# A relay ends like this if a step drops the slot that it was about to take.
+SLOT_GONE = re.compile(r'\[(\d+)\] .*ERROR: +replication slot "\w+" does not exist')
 
 
 class Oracle:
@@ -163,11 +164,12 @@ class Oracle:
             yield "6 descriptors", f"{descriptors} of {client_name}"
 
     def logged(self) -> Harms:
+        has_dropped_slot, self.world.has_dropped_slot = self.world.has_dropped_slot, False
         for line in self.log:
             if alert := re.search(r'mlcache alert: {"alert":"(.*?)","state":"begin"', line):
                 if alert[1] not in SLOWNESS:
                     yield f"4 alert {alert[1]}", line
-            elif told := ENDED_BY_STEP.search(line):
+            elif told := TERMINATED.search(line) or (has_dropped_slot and SLOT_GONE.search(line)):
                 self.terminated.add(told[1])
             elif ended := re.search(r'"mlcache [\w ]+" \(PID (\d+)\) exited with', line):
                 if ended[1] not in self.terminated:

@@ -30,6 +30,7 @@ class World:
         # the first list, such as an open transaction, and then they end sooner.
         self.transactions: list[Callable[[], object]] = []
         self.outages: list[Callable[[], object]] = []
+        self.has_dropped_slot = False       # in this round
 
         topology = Cluster if "cluster" in kind else Sentinel if "sentinel" in kind else Single
         self.redis: Redis = topology(

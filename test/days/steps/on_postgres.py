@@ -61,6 +61,7 @@ def pause_delivery(world: World, _: str) -> None:
 
 @step("The slot is lost")
 def drop_slot(world: World, _: str) -> None:
+    world.has_dropped_slot = True
     until("the slot is dropped", lambda: world.admin(
         f"""SELECT pg_terminate_backend(pid, 1000) FROM ({RELAY}) relay;
             SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
