@@ -71,23 +71,34 @@ move_to($copy);
 is($t->sql($unconfirmed), 1, 'the check of a new url makes a rule unconfirmed');
 is(count_logins($copy), 10, '...and its keys stay, although the copied state names its template');
 
+# Runs the code while the relay stands still between two turns.
+sub while_relay_is_held
+{
+	my ($code) = @_;
+	my $relay = $t->hold('relay-turn');
+
+	$t->set_fault('relay-turn=wait');
+	$t->wait_held('relay-turn');
+	$code->();
+	$t->clear_fault;
+	$relay->quit;
+	return;
+}
+
 # Commits some statements together with a new url.  The commit waits for a standby, so the relay
 # decodes it, and any later one, before it can see that url.
 sub commit_with_move
 {
 	my ($next, $statements, $later) = @_;
 	my $migration = MlcJob->new($t);
-	my $relay = $t->hold('relay-turn');
 	my $waiting = 'SELECT count(*) FROM pg_stat_activity WHERE';
 
 	$migration->run('SET synchronous_commit = on');
-	$t->set_fault('relay-turn=wait');
-	$t->wait_held('relay-turn');
-	$migration->submit('BEGIN; ' . new_url($next) . "; $statements; COMMIT");
-	$t->wait_for('the commit waits', sub { $t->sql("$waiting wait_event = 'SyncRep'") });
-	$t->sql($later) if $later;
-	$t->clear_fault;
-	$relay->quit;
+	while_relay_is_held(sub {
+		$migration->submit('BEGIN; ' . new_url($next) . "; $statements; COMMIT");
+		$t->wait_for('the commit waits', sub { $t->sql("$waiting wait_event = 'SyncRep'") });
+		$t->sql($later) if $later;
+	});
 	$t->wait_for('the relay waits for the commit', sub { $t->sql("$waiting backend_type = 'mlcache relay' AND wait_event = 'transactionid'") });
 	return switch_to($next, sub { $t->sql('SELECT pg_cancel_backend(' . $migration->pid . ')'); $migration->finish });
 }
@@ -127,17 +138,14 @@ is(kept_beside_move(MlcRedis->new('attached')->start, "$attach; $backfill"), 10,
 for my $way ('server', 'url')
 {
 	my $next = MlcRedis->new("behind_$way")->start;
-	my $relay = $t->hold('relay-turn');
 	my $add = "CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $next->url . "')";
 
 	$next->command('SET', $_, 'login') for @logins;
-	$t->set_fault('relay-turn=wait');
-	$t->wait_held('relay-turn');
-	$t->sql("$backfill;" x 20);
-	$t->sql($detach);
-	$t->messages($way eq 'url' ? new_url($next) : $add);
-	$t->clear_fault;
-	$relay->quit;
+	while_relay_is_held(sub {
+		$t->sql("$backfill;" x 20);
+		$t->sql($detach);
+		$t->messages($way eq 'url' ? new_url($next) : $add);
+	});
 	$t->wait_for('the first purge', sub { @{ $next->command('KEYS', 'mlc:state:*') } });
 	$t->quiesce;
 	is(count_logins($next), 10, "a detached rule does not reach a later $way");
