@@ -12,6 +12,8 @@ RECOVERIES = ("Redis is flushed", "Moving to a Redis", MOVE, "A master of a clus
 RESTARTS = ("Redis is unreachable", "Redis loses its last writes", "A master of a cluster",
             "Redis returns empty", "FUNCTION FLUSH", "The relay", "PostgreSQL restarts",
             "Changing a server")
+# These purge all masters of a cluster, which waits until no hash slot is open.
+WHOLE_PURGES = ("Redis is flushed", "The slot is lost", "A standby is promoted")
 WITHOUT_LIBRARY = "Redis restarts or fails over just before"
 NEW_PROCESSES = ("Redis is unreachable", "Redis loses its last writes")
 # After a restart the relay reads recent commits again, whose rows may no longer fit their table.
@@ -31,7 +33,7 @@ def patterns_of(day: Day, index: int) -> list[str]:
     # The relay takes seconds to see that a move is over, and the next round may begin sooner.
     if index > 0 and MOVE in rows_of(day, index - 1):
         rows.append(MOVE)
-    if {MOVE, "Redis is flushed"} <= set(rows) or any(
+    if (MOVE in rows and any(row in WHOLE_PURGES for row in rows)) or any(
             one in RECOVERIES and other in RESTARTS
             for i, one in enumerate(rows) for j, other in enumerate(rows) if i != j):
         patterns += promise_of(TWO_AT_ONCE).allows("")
