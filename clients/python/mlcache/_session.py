@@ -83,6 +83,7 @@ class Session:
         self.turn = 0                   # counts the returns to a pool
         self.origin = 0                 # the id of that pool
         self.user: object = None        # the task or thread that has claimed it last
+        self.is_with_django: Callable[[], bool] | None = None   # set when Django takes it
         self.head = ""                  # of the last report; empty if reports must be asked for
         self.last: Report | None = None
         self.is_mute = False            # has it sent no report when it should have?
@@ -252,15 +253,21 @@ class Session:
         """Another task's connection does not, if it has run nothing or only listens."""
         return self.is_callers() or bool(self.known() or self.is_mute) and not self.listens()
 
+    def is_given_back(self) -> bool:
+        """Has it gone back to a pool that has no hook of ours?"""
+        return bool(self.is_with_django and not self.is_with_django())
+
     def claim(self) -> None:
         """Makes it the caller's, until it goes back to its pool."""
+        if self.is_given_back():    # and the caller has taken it from there
+            self.release()
         held, self.user = _held.get(), _caller()
         if (self, self.turn) not in held:
             _held.set((*((each, each.turn) for each in callers_sessions()), (self, self.turn)))
 
     def release(self) -> None:
         self.turn += 1
-        self.user = None
+        self.user = self.is_with_django = None
         self.known()
 
 
@@ -275,7 +282,8 @@ def _caller() -> object:
 
 def callers_sessions() -> Sequence[Session]:
     """Those that this thread or task has taken from a pool, or has used."""
-    return [each for each, turn in _held.get() if each.turn == turn and not each.is_closed()]
+    return [each for each, turn in _held.get()
+            if each.turn == turn and not each.is_closed() and not each.is_given_back()]
 
 
 def may_commit_unseen() -> bool:

@@ -12,6 +12,7 @@ DATABASES["replica"] = dict(main, HOST="{STANDBY}")
 DATABASES["tenants"] = dict(main, ENGINE="tenants")
 DATABASES["connecting"] = dict(main, ENGINE="connecting")
 DATABASES["wrapping"] = dict(main, ENGINE="wrapping")
+DATABASES["pooling"] = dict(main, ENGINE="pooling")
 DATABASES["clerk"] = dict(main, USER="clerk")
 if {bool(POOLER)}:
     DATABASES["pooled"] = dict(main, HOST="{POOLER}", DISABLE_SERVER_SIDE_CURSORS=True)
@@ -71,6 +72,25 @@ class Tenants(Case):
                     continue
                 self.turns(visit)
                 self.turns(lambda tenant: connections[alias].close() or visit(tenant))
+
+    def test_a_schema_set_for_each_connection_that_a_pool_lends(self):
+        def greet(connection, **_):
+            connection.cursor().execute(f"SET search_path = lent_{connection.tenant}")
+
+        def visit(tenant):
+            connections["pooling"].close()
+            connections["pooling"].tenant = tenant
+            return read("pooling")
+
+        for tenant in "ab":
+            sql.applied(f"""
+                CREATE SCHEMA lent_{tenant};
+                CREATE TABLE lent_{tenant}.shop_maker AS SELECT 1 AS id, '{tenant}' AS name;
+                SELECT mlcache.watch_schema('lent_{tenant}')""")
+        read = get_cache("pooling").memoize(vary=())(makers)
+        connection_created.connect(greet, type(connections["pooling"]))
+        self.assertEqual([visit(tenant)[0] for tenant in "abab"], list("abab"))
+        self.assertEqual(get_cache("pooling").stats()["reasons"].get("redis"), 2)
 
     def test_row_security_set_for_a_transaction(self):
         def visit(tenant):

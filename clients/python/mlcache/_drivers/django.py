@@ -2,6 +2,7 @@
 import importlib
 import operator
 import sys
+import weakref
 from typing import Any, Callable
 
 from .._session import Session
@@ -18,6 +19,8 @@ def _connected(connection: Any, **_: object) -> None:
     adopt = adopters.get(connection.alias)
     if adopt and connection.vendor == "postgresql" and (session := adopt(connection.connection)):
         session.release()       # from the thread that had it before, if Django pools it
+        wrapper, taken = weakref.ref(connection), id(connection.connection)
+        session.is_with_django = lambda: id(getattr(wrapper(), "connection", None)) == taken
 
 
 def hook(wrapper: Any, adopt: Callable[[Any], Session | None]) -> Callable[[], Any]:

@@ -45,6 +45,9 @@ class PsycopgSession(Session):
         return (connection.isolation_level in SNAPSHOT_LEVELS or bool(connection._pipeline)
                 or super().has_own_view())
 
+    def is_given_back(self) -> bool:
+        return getattr(self.connection, "_pool", True) is None or super().is_given_back()
+
     def can_ask(self) -> bool:
         return not self.connection.pgconn.pipeline_status and super().can_ask()
 
