@@ -11,7 +11,7 @@ from . import _clock as time
 from . import _drivers as drivers
 from . import _postgres as postgres
 from ._admission import Admission
-from ._database import IDLE
+from ._database import IDLE, is_exhausted
 from ._drivers.django import run_hooks
 from ._entries import FORMAT, Entries, encode
 from ._gateway import Gateway
@@ -22,7 +22,7 @@ from ._load import Load, Request, open_loads
 from ._recording import record
 from ._refusals import NO_QUERY, RAISED, UNREGISTERED, UNSTORABLE, UNTRACKED, Refusals
 from ._session import (BASE, OWN_VIEW, STANDBY, Report, Session, Tracker, callers_sessions, floors,
-                       sessions)
+                       held_sessions, sessions)
 from ._sources import Given
 from ._sql import QUERY, literal, without_comments
 from ._stable import stable
@@ -37,7 +37,8 @@ OTHER_SCOPE = "It calls a memoized function whose scope it does not have."
 OTHER_VARY = "It calls a memoized function whose vary gives something that its own does not."
 MADE_ANEW = ("holds ever new objects that cannot be compared, so only calls that repeat with the"
              " same object are cached.  Give their class a method __cache_key__()")
-SEVERAL_IDENTITIES = "The caller's connections differ in their roles or settings."
+SEVERAL_IDENTITIES = "The caller's own or inherited connections differ in their roles or settings."
+NOT_ITS_OWN = "It may use a connection of another thread or task. Pass its own as an argument."
 
 
 class SessionIo:
@@ -183,7 +184,7 @@ class Recorder:
             if is_cancelled and found[0].token:
                 await self.entries.give_back(found[0])
 
-        for session in *given.sessions, *filter(Session.is_callers, callers_sessions()):
+        for session in *given.sessions, *held_sessions():
             if session.is_async:
                 await session.prepare()
         waiting = Waiting(self.entries.patience)
@@ -262,7 +263,7 @@ class Recorder:
             return False
         if load.verifies:
             from ._verify import Verifier
-            await Verifier(self.gateway, self.entries, self.refusals, _usable(self._held(())),
+            await Verifier(self.gateway, self.entries, self.refusals, _usable(self._held()),
                            self._session).verify(load, value, error)
             return False
         request, stored, failed = load.request, False, error is not None
@@ -318,9 +319,11 @@ class Recorder:
     async def _payload(self, load: Load, value: object) -> str:
         if not all(connection in sessions for connection in list(load.untracked)):
             load.spoil(UNTRACKED)
+        if any(session.known() for session in load.unknown):
+            load.spoil(NOT_ITS_OWN, passing=True)
         if load.used and not load.reason:
             try:
-                async with self._session(_usable(self._held(()))) as session:
+                async with self._session(_usable(self._held())) as session:
                     await session.prepare()
                     await record(session, (load,), "SELECT", session.send)
             except Exception as error:      # the caller needs no connection to get its value
@@ -344,13 +347,21 @@ class Recorder:
             load.request.hook.before_storing(load)
         return "" if load.reason else payload
 
-    def _held(self, given: Sequence[Session]) -> list[Session]:
-        held = [*given, *callers_sessions()]
+    def _held(self) -> list[Session]:
+        held = held_sessions()
         for get in list(self.ambient.values()):
             session = None if (connection := get()) is None else sessions.get(connection)
             if session and session not in held and not session.is_closed():
                 held.append(session)
-        return [each for each in held if each in given or each.concerns_caller()]
+        return [each for each in held if each.is_callers() or each.is_at_work()]
+
+    def _others(self, given: Given, held: Sequence[Session]) -> list[Session]:
+        """Other threads' and tasks' connections that the function may use.  Django's it cannot."""
+        is_django = drivers.kind_of(self.io.database) == "django"
+        inherited = [] if given.alone and given.found else callers_sessions()
+        return [each for each in (*inherited, *given.others) if not (
+            each in held or each.listens() or each.connection is self.io.own_connection
+            or is_django and each.is_with_django)]
 
     def _can_wait_for(self, session: Session) -> bool:
         return self.is_async or not session.is_async
@@ -372,7 +383,11 @@ class Recorder:
             yield drivers.session_of(connection, self.tracker)
 
     async def _identify(self, load: Load, given: Given) -> Report | None:
-        """Whose value is it?  If the cache must be passed by, sets the outcome instead."""
+        """Whose value is it?  If the cache must be passed by, sets the outcome instead.
+
+        Only a connection that the caller holds decides that, or else one that is borrowed now.
+        One of another thread or task can only prevent a hit.
+        """
         if self.missing_until and time.monotonic() < self.missing_until:
             load.outcome = "unavailable"
             return None
@@ -384,27 +399,32 @@ class Recorder:
         for alias in () if self.is_async else list(self.aliases):
             run_hooks(alias)
         named = given.sessions
-        held = self._held(named)
-        reports = {each: await self._report(load, each, each in named) for each in held}
+        others = self._others(given, held := named + self._held())
+        load.unknown = [each for each in others if not each.is_at_work()]
+        others = [each for each in others if each not in load.unknown]
+        reports = {each: await self._report(load, each, each in named) for each in held + others}
         telling = [reports[each] if isinstance(each, Session) else each for each in given.found]
         own = [each for each in held if self.tracker in each.owners]
+        beside = [reports[each] for each in others if self.tracker in each.owners]
         if not given.alone or not telling:
             telling += [reports[each] for each in own if not each.listens()]
-        telling = telling or [reports[each] for each in own]
-        load.takes_hits = bool(_usable(own)) or all(each.listens() for each in own)
-        named = named + _usable(own)
+        load.takes_hits = bool(_usable(own)) or all(each.listens() for each in own + others)
+        if beside and not telling and is_exhausted(self.io.database):
+            telling = [None]    # whoever has the pool's connections may be waiting for this call
         if not _may_hit(load, [*reports.values(), *telling]):
+            if others:
+                self.refusals.count(load.request.label, NOT_ITS_OWN)
             return None
         if telling:
-            return await self._agreed(load, list(filter(None, telling)), named)
+            return await self._agreed(load, telling + beside, named + _usable(own))
         async with self._session(()) as session:
-            return await self._of_one(load, session)
+            return await self._of_one(load, session, *beside)
 
-    async def _of_one(self, load: Load, session: Session | None) -> Report | None:
+    async def _of_one(self, load: Load, session: Session | None, *beside: Any) -> Report | None:
         report = await self._report(load, session, True) if session else None
-        if not _may_hit(load, [report]) or not report or not session:
+        if not _may_hit(load, [report]) or not session:
             return None
-        return await self._agreed(load, [report], [session])
+        return await self._agreed(load, [report, *beside], [session])
 
     async def _report(self, load: Load, session: Session, is_named: bool) -> Report | None:
         may_ask = self._can_wait_for(session) and (is_named or session.is_callers())
@@ -415,9 +435,9 @@ class Recorder:
             return report._replace(flags=OWN_VIEW)
         return report
 
-    async def _agreed(self, load: Load, reports: Sequence[Report],
+    async def _agreed(self, load: Load, found: Sequence[Report | None],
                       usable: Sequence[Session]) -> Report | None:
-        server = self.gateway.server
+        server, reports = self.gateway.server, list(filter(None, found))
         load.server = server if server and server.namespace else await self._look_up(usable)
         if not load.server:
             load.outcome = "unavailable"
@@ -464,6 +484,8 @@ class Recorder:
         name, kind = f"{FORMAT}\0{self.gateway.options.release!r}\0{request.name}", "statement"
         if not request.statement:
             name += f"\0{request.spelled_scope}{self.surroundings()}"
+            if load.unknown:    # only a value that was computed without them will do
+                name += "\0beside unknown connections"
             kind = "response" if request.page else "function"
         name = hashlib.sha256(name.encode(errors="surrogatepass")).hexdigest()
         load.claims, spelled = self._claims(request, report)

@@ -10,8 +10,8 @@ import operator
 import selectors
 import threading
 import weakref
-from contextvars import ContextVar
-from typing import Any, Callable, NamedTuple, Sequence
+from contextvars import ContextVar, copy_context
+from typing import Any, Callable, NamedTuple
 
 from . import _clock as time
 from ._database import ACTIVE, FAILED, IDLE
@@ -249,9 +249,9 @@ class Session:
         user = self.user
         return user in (None, _caller()) or isinstance(user, asyncio.Task) and user.done()
 
-    def concerns_caller(self) -> bool:
-        """Another task's connection does not, if it has run nothing or only listens."""
-        return self.is_callers() or bool(self.known() or self.is_mute) and not self.listens()
+    def is_at_work(self) -> bool:
+        """Has it run a statement, and does it do more than listen?"""
+        return bool(self.known() or self.is_mute) and not self.listens()
 
     def is_given_back(self) -> bool:
         """Has it gone back to a pool that has no hook of ours?"""
@@ -261,9 +261,9 @@ class Session:
         """Makes it the caller's, until it goes back to its pool."""
         if self.is_given_back():    # and the caller has taken it from there
             self.release()
-        held, self.user = _held.get(), _caller()
-        if (self, self.turn) not in held:
-            _held.set((*((each, each.turn) for each in callers_sessions()), (self, self.turn)))
+        self.user = _caller()
+        if (claim := (self, self.turn, self.user)) not in _claims.get():
+            _claims.set((*(each for each in _open_claims() if each[0] is not self), claim))
 
     def release(self) -> None:
         self.turn += 1
@@ -273,17 +273,36 @@ class Session:
 
 sessions: weakref.WeakKeyDictionary[Any, Session] = weakref.WeakKeyDictionary()
 _listeners: set[Session] = set()
-_held: ContextVar[tuple[tuple[Session, int], ...]] = ContextVar("mlcache.sessions", default=())
+Claim = tuple[Session, int, object]     # with its turn then, and the thread or task that made it
+_claims: ContextVar[tuple[Claim, ...]] = ContextVar("mlcache.sessions", default=())
+_acts_for: ContextVar[object] = ContextVar("mlcache.caller", default=None)
+
+
+async def in_thread_as_caller(function: Callable[[], Any]) -> Any:
+    (context := copy_context()).run(_acts_for.set, _caller())
+    return await asyncio.to_thread(context.run, function)
 
 
 def _caller() -> object:
-    return asyncio.current_task() if asyncio._get_running_loop() else threading.get_ident()
+    """Python's id tells greenlets apart, but only the kernel's is new in a new thread or fork."""
+    if asyncio._get_running_loop():
+        return asyncio.current_task()
+    return _acts_for.get() or (threading.get_ident(), threading.get_native_id())
 
 
-def callers_sessions() -> Sequence[Session]:
-    """Those that this thread or task has taken from a pool, or has used."""
-    return [each for each, turn in _held.get()
+def _open_claims() -> list[Claim]:
+    return [(each, turn, user) for each, turn, user in _claims.get()
             if each.turn == turn and not each.is_closed() and not each.is_given_back()]
+
+
+def callers_sessions() -> list[Session]:
+    """Those that this thread or task has taken or used, or has inherited with its context."""
+    return [each for each, _, _ in _open_claims()]
+
+
+def held_sessions() -> list[Session]:
+    """Those that it has taken or used itself, unless another thread or task has them now."""
+    return [each for each, _, user in _open_claims() if user == _caller() and each.is_callers()]
 
 
 def may_commit_unseen() -> bool:

@@ -3,16 +3,15 @@
 Their configuration is part of a call's name.  Which database, role and schema they lead to is
 what PostgreSQL reports on a connection that is taken as the function would take it.
 """
-import asyncio
 import importlib
 import inspect
 from typing import Any, Callable, Coroutine, NamedTuple, Sequence
 
 from . import _drivers as drivers
-from ._database import lend
+from ._database import is_exhausted, lend
 from ._interrupts import let_through, tolerated
 from ._io import run
-from ._session import OWN_VIEW, Report, Session, callers_sessions
+from ._session import OWN_VIEW, Report, Session, callers_sessions, held_sessions, in_thread_as_caller
 
 Found = Session | Report | None     # a report is of a connection that has been given back
 
@@ -20,6 +19,7 @@ Found = Session | Report | None     # a report is of a connection that has been 
 class Given(NamedTuple):
     found: Sequence[Found] = ()
     alone: bool = False     # whether the caller's other connections say nothing about the key
+    others: Sequence[Session] = ()      # those to which a source or an argument may lead besides
 
     @property
     def sessions(self) -> list[Session]:
@@ -40,7 +40,9 @@ def configuration(source: Any) -> object:
 
 
 async def visit(sources: Sequence[Any], alone: bool, in_loop: bool) -> Given:
+    """A connection that the caller holds stands for its pool, which may have no second one."""
     found: list[Found] = []
+    others: list[Session] = []
     step: Callable[[Any], Coroutine[Any, Any, list[Found]]]
     for source in {id(each): each for each in sources}.values():
         if drivers.kind_of(source) in drivers.OF_SQLALCHEMY:
@@ -48,27 +50,29 @@ async def visit(sources: Sequence[Any], alone: bool, in_loop: bool) -> Given:
             if callable(source) and not drivers.lends(source):      # it is scoped to this thread
                 source = source()
             step, is_async = _visit_sqlalchemy, sqlalchemy.is_async(source)
+            pools = sqlalchemy.engines(source) if drivers.lends(source) else {}
         elif drivers.lends(source):
             step, is_async = _visit_pool, inspect.iscoroutinefunction(getattr(source, "close", 0))
+            pools = {id(source): source}
         else:
             session = drivers.known_session(source)
             found += [session] if session and not session.is_closed() else []
             continue
-        if is_async == in_loop:
+        lent = [each for each in callers_sessions() if each.origin in pools and not each.listens()]
+        others += lent
+        if own := [each for each in lent if each in held_sessions()]:
+            found += own
+        elif lent and any(map(is_exhausted, pools.values())):
+            found.append(None)
+        elif is_async == in_loop:
             found += await step(source)
         else:
-            found += await asyncio.to_thread(lambda: run(step(source))) if in_loop else [None]
-    return Given(found, alone)
+            found += await in_thread_as_caller(lambda: run(step(source))) if in_loop else [None]
+    return Given(found, alone, others)
 
 
 def _is_tracked(pool: Any) -> bool:
     return hasattr(pool, "mlcache_base") or "getconn" in getattr(pool, "__dict__", ())
-
-
-def _held_from(origins: Sequence[object]) -> list[Found]:
-    """These stand for their pool, which may have no second connection."""
-    return [each if each.is_callers() else each.known() for each in callers_sessions()
-            if each.origin in origins and not each.listens() and each.concerns_caller()]
 
 
 async def _report(connection: Any) -> Report | None:
@@ -79,8 +83,8 @@ async def _report(connection: Any) -> Report | None:
 
 
 async def _visit_pool(pool: Any) -> list[Found]:
-    if (held := _held_from([id(pool)])) or not _is_tracked(pool):
-        return held
+    if not _is_tracked(pool):
+        return []
     try:
         if hasattr(loan := lend(pool), "__aenter__"):
             async with loan as connection:
@@ -98,8 +102,6 @@ async def _visit_sqlalchemy(source: Any) -> list[Found]:
     def look(wait: Callable[[Coroutine[Any, Any, Found]], Found]) -> list[Found]:
         if (connections := sqlalchemy.in_use(source)) is not None:
             return list(map(drivers.known_session, connections))
-        if drivers.lends(source) and (held := _held_from(sqlalchemy.origins(source))):
-            return held
         with tolerated(), sqlalchemy.trial(source) as connections:
             return [wait(_report(each)) for each in connections]
         return [None]

@@ -2,7 +2,9 @@
 
 The scenarios are blocking code, which run_sync() runs on an AsyncEngine's greenlet.
 """
+import asyncio
 import contextlib
+import contextvars
 import functools
 import os
 import re
@@ -130,6 +132,29 @@ class Scenarios:
                     self.assertEqual([passed(sessions()), own()], [expected] * 2)
                     with sessions.begin() as session:
                         self.assertEqual(held(types.SimpleNamespace(session=session)), expected)
+
+    @scenario
+    def test_an_inherited_connection_stands_for_no_engine_among_the_arguments(self):
+        async def in_task(*args):
+            return await asyncio.create_task(greenlet_spawn(read, *args))
+
+        def in_child(*args):
+            return sa.util.await_only(in_task(*args))
+
+        chosen = contextvars.ContextVar("connection")
+        for overflow in 1, 0:
+            engine, self.cache = self.install(pool={"max_overflow": overflow, "pool_timeout": 0.01})
+            engine = getattr(engine, "sync_engine", engine)
+            read = self.memoized(vary=(), function=lambda engine: (
+                chosen.get().scalar(NAME) if chosen.get() else self.scalar(NAME, engine)))
+            with engine.connect() as connection:
+                connection.execute(text("SET LOCAL search_path = other"))
+                chosen.set(connection)
+                self.assertEqual([read(engine), in_child(engine)], ["other shoe"] * 2)
+                if overflow:
+                    chosen.set(None)
+                    self.assertEqual(in_child(engine), "shoe")
+            self.assert_reason("inherited connections differ" if overflow else "another thread")
 
     @scenario
     def test_a_session_that_a_function_with_vary_encloses(self):

@@ -2,14 +2,18 @@
 
 test/clients/tenancy combines the usual ways to a connection.  These are the rarer ones.
 """
+import asyncio
 import contextvars
 import dataclasses
+import os
+import threading
 
+import asyncpg
 import psycopg
 import psycopg_pool
 
 import mlcache
-from mlctest import main
+from mlctest import main, until
 from recorded import OPTIONS, URL, Case
 
 NAME = "SELECT name FROM item WHERE id = 1"
@@ -17,6 +21,14 @@ OTHER = "SET search_path = other"
 TOLD = dataclasses.replace(OPTIONS, vary=())
 
 chosen = contextvars.ContextVar("connection", default=None)
+
+
+def in_thread(context, function, *args):
+    found = []
+    thread = threading.Thread(target=lambda: found.append(context.run(function, *args)))
+    thread.start()
+    thread.join()
+    return found[0]
 
 
 class Blocking(Case):
@@ -55,6 +67,151 @@ class Idle(Blocking):
             self.assertEqual(found, ["other shoe"] * 2)
         with self.outcomes(miss=1, redis=1):
             self.assertEqual([self.name(), self.name()], ["shoe"] * 2)
+
+    def test_a_connection_that_listens(self):
+        listener = self.cache.track(self.enterContext(psycopg.connect(autocommit=True)))
+        listener.execute(OTHER)
+        self.as_chosen(listener).run(self.name)
+        listener.execute("LISTEN news")
+        with self.outcomes(miss=1, redis=1):
+            self.assertEqual([self.name(), self.name()], ["shoe"] * 2)
+
+
+class Inherited(Blocking):
+    def twice(self, source, function=None, *args):
+        return [in_thread(self.as_chosen(source), function or self.name, *args) for _ in range(2)]
+
+    def for_other_tenant(self):
+        """Returns a connection that the caller holds.  Its tenant's value is cached."""
+        connection = self.cache.track(self.enterContext(psycopg.connect(autocommit=True)))
+        connection.execute(OTHER)
+        with self.outcomes(miss=1, redis=1):
+            self.as_chosen(connection).run(self.name), self.as_chosen(connection).run(self.name)
+        return connection
+
+    def test_whichever_connection_a_thread_uses(self):
+        self.name()
+        connection = self.for_other_tenant()
+        with self.outcomes(uncacheable=4):
+            self.assertEqual(self.twice(self.pool), ["shoe"] * 2)
+            self.assertEqual(self.twice(connection), ["other shoe"] * 2)
+        self.assert_reason("inherited connections differ")
+
+    def test_it_keeps_its_hits_if_the_connections_agree(self):
+        with self.pool.connection() as connection:
+            self.twice(connection)
+            with self.outcomes(redis=2), self.without_postgres():
+                self.assertEqual(self.twice(connection), ["shoe"] * 2)
+
+    def test_vary_can_name_the_connection(self):
+        connection = self.for_other_tenant()
+        name = self.cache.memoize(vary=chosen.get)(self.name.__wrapped__)
+        with self.outcomes(miss=1, redis=1):
+            self.assertEqual(self.twice(connection, name), ["other shoe"] * 2)
+
+    def test_it_stands_for_no_pool_among_the_arguments(self):
+        name = self.cache.memoize()(lambda _: self.name.__wrapped__())
+        with self.pool.connection() as connection:
+            connection.execute(OTHER)
+            self.as_chosen(connection).run(name, self.pool)
+            self.assertEqual(self.twice(self.pool, name, self.pool), ["shoe"] * 2)
+            self.assertEqual(self.twice(connection, name, self.pool), ["other shoe"] * 2)
+
+    def test_a_thread_does_not_wait_for_the_connection_of_its_starter(self):
+        self.pool.timeout = 0.01
+        name = self.cache.memoize()(lambda _: self.name.__wrapped__())
+        with self.pool.connection() as connection, self.pool.connection():
+            for call in [self.name], [name, self.pool]:
+                connection.execute(NAME)
+                with self.outcomes(unavailable=2):
+                    self.assertEqual(self.twice(connection, *call), ["shoe"] * 2)
+        self.assertNotIn("requests_errors", self.pool.get_stats())
+        self.assert_reason("another thread or task")
+
+    def test_a_connection_that_has_run_nothing(self):
+        self.name()
+        for path, expected in [("public", "shoe"), ("other", "other shoe")] * 2:
+            with psycopg.connect(options="-csearch_path=" + path) as connection:
+                self.cache.track(connection)
+                self.assertEqual(in_thread(self.as_chosen(connection), self.name), expected)
+        self.cache.track(self.enterContext(psycopg.connect()))
+        with self.outcomes(miss=1, redis=1):
+            self.twice(self.pool)
+
+    def test_a_new_thread_with_the_id_of_one_that_has_ended(self):
+        def first():
+            self.for_other_tenant()
+            return threading.get_ident(), contextvars.copy_context()
+
+        def later():
+            if threading.get_ident() == ident:
+                found.append(self.name())
+            else:
+                is_over.wait()      # so that the next thread gets another id
+
+        ident, context = in_thread(contextvars.copy_context(), first)
+        found, is_over = [], threading.Event()
+        self.addCleanup(is_over.set)
+        until(lambda: found or threading.Thread(target=context.copy().run, args=[later]).start())
+        self.assertEqual(found[0], "shoe")
+
+    def test_a_fork(self):
+        self.for_other_tenant()
+        if (child := os.fork()) == 0:
+            try:
+                # The parent does not use the pool's connections meanwhile.
+                os._exit(self.name() != "shoe")
+            finally:
+                os._exit(2)
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+
+
+class Tasks(Case):
+    async def asyncSetUp(self):
+        self.pool = pool = await self.enterAsyncContext(asyncpg.create_pool(min_size=2))
+        self.cache = await self.enterAsyncContext(mlcache.AsyncCache(URL, pool, TOLD))
+
+        async def name():
+            return await (chosen.get() or pool).fetchval(NAME)
+
+        self.name = self.cache.memoize()(name)
+
+    async def test_a_connection_that_a_finished_task_has_used(self):
+        async def job():
+            chosen.set(None)
+            return await self.name()
+
+        async with self.pool.acquire() as connection:
+            chosen.set(connection)
+            await asyncio.create_task(connection.execute(OTHER))
+            with self.outcomes(miss=1):
+                await self.name()
+            await asyncio.create_task(connection.execute(NAME))
+            with self.outcomes(redis=1), self.without_postgres():
+                self.assertEqual(await self.name(), "other shoe")
+            self.assertEqual(await asyncio.create_task(job()), "shoe")
+
+    async def test_a_blocking_cache_stores_its_first_value(self):
+        connection = self.enterContext(psycopg.connect(autocommit=True))
+        cache = self.enterContext(mlcache.Cache(URL, connection, TOLD))
+        chosen.set(connection)
+
+        @cache.memoize()
+        async def name():
+            return chosen.get().execute(NAME).fetchone()[0]
+
+        with self.outcomes(cache, miss=1, redis=1):
+            await asyncio.create_task(name()), await asyncio.create_task(name())
+
+    async def test_a_blocking_cache_knows_the_connection_of_a_task(self):
+        cache = self.enterContext(mlcache.Cache(
+            URL, self.enterContext(psycopg_pool.ConnectionPool(min_size=1, open=True)), TOLD))
+        name = cache.memoize()(self.name.__wrapped__)
+        async with cache.track(self.pool).acquire() as connection:
+            chosen.set(connection)
+            await connection.execute(OTHER)
+            with self.outcomes(cache, miss=1, redis=1):
+                self.assertEqual([await name(), await name()], ["other shoe"] * 2)
 
 
 main()

@@ -3,14 +3,13 @@
 Objects are recognized by the names of their classes.  No driver is imported that the
 application has not imported itself.
 """
-import asyncio
 import functools
 import importlib
 import sys
 import threading
 from typing import Any, Callable
 
-from .._session import Session, Tracker, sessions
+from .._session import Session, Tracker, in_thread_as_caller, sessions
 from .._stable import name_of
 from . import django
 from .hooks import INTERPOSED, interposer
@@ -166,4 +165,4 @@ async def in_thread(database: Any, function: Callable[[], Any]) -> Any:
     """Django's connections belong to the thread that it keeps for each request."""
     if kind_of(database) == "django":
         return await sys.modules["asgiref.sync"].sync_to_async(function)()
-    return await asyncio.to_thread(function)
+    return await in_thread_as_caller(function)

@@ -166,8 +166,8 @@ def is_async(source: Any) -> bool:
     return any(each.dialect.is_async for each in _binds(_plain(source)))
 
 
-def origins(source: Any) -> list[int]:
-    return [id(each.dialect) for each in _binds(_plain(source))]
+def engines(source: Any) -> dict[int, Any]:
+    return {id(each.dialect): each for each in _binds(_plain(source))}
 
 
 def _connections(plain: Any) -> list[Any]:
