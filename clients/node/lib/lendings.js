@@ -4,8 +4,10 @@
 // connect() leaves a note in its caller's context. Other work that the same caller starts may
 // see it too, so it can tell when to pass the cache by, but never whose entry to use.
 // The note does not reach a caller that has awaited something before connect() was called for it,
-// as with a helper, Prisma, or Knex without a callback. Then only its arguments can tell.
+// as with a helper, Prisma, or Knex without a callback. Then only its arguments can tell,
+// and any that is not plain data may hide a connection.
 const { EventEmitter } = require('node:events');
+const { isProxy } = require('node:util/types');
 const { OwnStorage } = require('./context');
 const { isPool } = require('./pool');
 const { sessionOf } = require('./session');
@@ -39,23 +41,29 @@ const isAtWork = (session) => session.isInTransaction || !session.flags.includes
 const heldSessions = (sessions) => current()
   .flatMap(({ session }) => (session && (sessions?.lent.has(session) ?? true) ? session : [])).filter(isAtWork);
 
-/** Of Knex, Kysely or Prisma, which hide its connection. @param {any} value */
-const isTransaction = (value) => ('isTransaction' in value && value.isTransaction === true)
-  || ('$queryRaw' in value && value.$connect === undefined);
+const PLAIN = [null, ...[Object, Array, Date, Map, Set].map(({ prototype }) => prototype)];
+
+/** Compilers turn `#` into a call of a helper with "private" in its name. @param {any} prototype @returns {boolean} */
+const hasPrivateFields = (prototype) => !PLAIN.includes(prototype)
+  && (/\.#|private/i.test(String(prototype.constructor)) || hasPrivateFields(Object.getPrototypeOf(prototype)));
+
+/** Does an object keep all its state in properties that walk() visits? @param {any} value */
+const isInSight = (value) => typeof value === 'object' && !isProxy(value) && !hasPrivateFields(Object.getPrototypeOf(value))
+  && Reflect.ownKeys(value).length === Object.keys(value).length + Number(Array.isArray(value));
 
 /**
  * What a function may use without taking it from the pool. `given` are the sessions in its arguments,
  * `held` all that it may reach, and `foreign` says where the other pools and clients in its arguments lead.
+ * Any of the `others` may hide in `suspects`: the objects that cannot be seen into, and the classes of the rest.
  * @param {Sessions} sessions @param {unknown[]} args @param {boolean} mayReachAny
  */
 function reachable(sessions, args, mayReachAny) {
-  const [given, foreign] = /** @type {[Session[], unknown[]]} */ ([[], []]);
-  let hasTransaction = false;
-  walk(args, (value) => {
-    if (Object(value) !== value) return false;
+  const [given, foreign, suspects] = /** @type {[Session[], unknown[], object[]]} */ ([[], [], []]);
+  walk(args, (value, isSearched) => {
+    if (Object(value) !== value || ArrayBuffer.isView(value)) return false;
     const isOfDriver = value instanceof EventEmitter && ('connectionParameters' in value || isPool(/** @type {any} */ (value)));
     if (!isOfDriver) {
-      hasTransaction ||= isTransaction(value);
+      suspects.push(isSearched && isInSight(value) ? Object.getPrototypeOf(value) : value);
       return true;
     }
     const [session, { options, connectionParameters: to = options }] = [sessionOf(value), /** @type {any} */ (value)];
@@ -63,12 +71,10 @@ function reachable(sessions, args, mayReachAny) {
     else if (to !== sessions.pool.options) foreign.push([to?.host, to?.port, to?.database, to?.user, to?.options]);
     return false;
   });
-  const held = [...given, ...heldSessions(sessions)];
-  const isHidden = hasTransaction && !held.some((session) => session.isInTransaction);
-  for (const session of sessions.lent) {
-    if (mayReachAny ? isAtWork(session) : isHidden && session.isInTransaction) held.push(session);
-  }
-  return { given, held: [...new Set(held)], foreign };
+  const lent = [...sessions.lent].filter(isAtWork);
+  const held = [...new Set([...given, ...heldSessions(sessions), ...mayReachAny ? lent : []])];
+  const others = given.length > 0 ? [] : lent.filter((session) => !held.includes(session));
+  return { given, held, foreign, others, suspects: suspects.filter((each) => !PLAIN.includes(each)) };
 }
 
 module.exports = { heldSessions, noteLending, reachable };

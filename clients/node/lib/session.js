@@ -65,6 +65,11 @@ class Session {
     return performance.now() < this.#heardAt + this.#trust;
   }
 
+  /** May a hit stand in for its next statement, as far as that is known without asking? */
+  get isSettled() {
+    return !this.hasOwnView && (!this.isInTransaction || (this.wire.isIdle && this.isCurrent));
+  }
+
   /** @param {any} query */
   queued(query) {
     const [{ lending, wire }, sessions] = [this, this.lending?.sessions ?? this.#sessions];

@@ -5,7 +5,7 @@ const { AsyncLocalStorage } = require('node:async_hooks');
 const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { execFileSync } = require('node:child_process');
 const { tmpdir } = require('node:os');
-const { afterTest, application, applied, database, entries, pg, redis, signal, test } = require('./rig');
+const { afterTest, application, applied, database, entries, pg, redis, signal, sql, test, until } = require('./rig');
 
 const USER = 'SELECT current_user FROM product';
 
@@ -28,6 +28,101 @@ test('a connection that a function reaches in a hidden way counts', async () => 
   await app.caches(user, database);
   await client.query(`SET ROLE ${database}_b`);
   assert.equal(await user(), `${database}_b`);
+});
+
+/** Takes a connection so that no note of it reaches the caller, and writes in a transaction. */
+async function hiddenWrite(app) {
+  await app.name(1); // Node keeps contexts apart only after its first use of one.
+  const client = await Promise.resolve().then(app.connect);
+  afterTest(() => client.query('ROLLBACK'));
+  await client.query("BEGIN; UPDATE product SET name = 'boot' WHERE id = 1");
+  return client;
+}
+
+test('data keeps its hits beside a transaction of somebody else', async () => {
+  class Model {
+    constructor(fields) {
+      Object.assign(this, fields);
+    }
+  }
+  const app = application();
+  const name = app.cache.memoize((product) => app.name(product.id), { key: ({ id }) => id });
+  const fields = () => ({ id: 1, added: new Date(), tags: new Set(['new']), picture: Buffer.alloc(9), parts: [{}] });
+  await app.caches(() => name(fields()), 'shoe');
+  await hiddenWrite(app);
+  const outcomeOf = async (product) => await name(product) && app.outcomes.at(-1);
+  assert.equal(await outcomeOf(fields()), 'redis');
+  // One run shows that the class hides no connection.
+  assert.deepEqual([await outcomeOf(new Model(fields())), await outcomeOf(new Model(fields()))], ['transaction', 'redis']);
+  assert.equal(await app.tripsOf(() => name(new Model(fields()))), 0);
+});
+
+test('an argument that cannot be seen into may be a transaction', async () => {
+  const [hidden, kept] = [Symbol('connection'), new WeakMap()];
+  const __classPrivateFieldGet = (object) => kept.get(object);
+  class Base {
+    #on;
+    id = 1;
+    constructor(on) { this.#on = on; }
+    on() { return this.#on; }
+  }
+  class Compiled {
+    constructor(on) { kept.set(this, on); }
+    on() { return __classPrivateFieldGet(this); }
+  }
+  class Derived extends Base {}
+  const ways = [
+    [(on) => new Derived(on), (handle) => handle.on()],
+    [(on) => new Compiled(on), (handle) => handle.on()],
+    [(on) => ({ [hidden]: on }), (handle) => handle[hidden]],
+    [(on) => Object.defineProperty({}, 'on', { value: on }), (handle) => handle.on],
+    [(on) => [...Array.from({ length: 2000 }, () => ({})), { on }], (handle) => handle.at(-1).on],
+  ];
+  const app = application();
+  const client = await hiddenWrite(app);
+  for (const [at, [wrap, unwrap]] of ways.entries()) {
+    const name = app.cache.memoize((handle) => app.name(1, unwrap(handle)), { key: () => 0, name: `way ${at}` });
+    const db = wrap(app.pool);
+    await app.caches(() => name(db), 'shoe');
+    await app.refuses(async () => assert.equal(await name(wrap(client)), 'boot'), new RegExp(`way ${at}":{"An argument may be a transaction`));
+    assert.equal(await app.tripsOf(() => name(db)), 0);
+  }
+});
+
+test('an object is not cleared by a run that has not queried, or by one before its transaction', async () => {
+  const app = application();
+  let on = app.pool;
+  const work = () => on;
+  const name = app.cache.memoize((handle, id) => id && app.name(id, handle()), { key: (_, id) => id });
+  await app.caches(() => name(work, 1), 'shoe');
+  on = await hiddenWrite(app);
+  assert.deepEqual([await name(work, 0), await name(work, 1)], [0, 'boot']);
+});
+
+test('a transaction that the caller holds does not stand for one in its arguments', async () => {
+  const app = application();
+  const name = app.cache.memoize((handle) => app.name(1, handle()), { key: () => 0 });
+  const [client, own] = [await hiddenWrite(app), await app.connect()];
+  afterTest(() => own.query('ROLLBACK'));
+  await own.query('BEGIN');
+  const ofOwn = () => own;
+  await app.caches(() => name(ofOwn), 'shoe');
+  assert.equal(await name(() => client), 'boot');
+});
+
+test('a hidden transaction counts while its statement is under way', async () => {
+  const app = application();
+  const name = app.cache.memoize((handle) => app.name(1, handle()), { key: () => 0 });
+  await app.caches(() => name(() => app.pool), 'shoe');
+  const client = await Promise.resolve().then(app.connect);
+  afterTest(() => client.query('ROLLBACK'));
+  await client.query('BEGIN');
+  await app.caches(() => name(() => client), 'shoe');
+  await sql('BEGIN; SELECT FROM product FOR UPDATE');
+  const [writing, before] = [client.query("UPDATE product SET name = 'boot'"), app.outcomes.length];
+  const reading = name(() => client);
+  await until(() => app.outcomes.length > before).finally(() => sql('ROLLBACK'));
+  assert.deepEqual([await reading, (await writing).rowCount], ['boot', 3]);
 });
 
 test('a function that leaves its tenant on the connection needs a scope', async () => {

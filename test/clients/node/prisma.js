@@ -1,11 +1,12 @@
 'use strict';
-// Prisma's adapter for node-postgres on the wrapped pool. Run it in a directory in which the
+// The adapter of Prisma 7, and Prisma 8, on the wrapped pool. Run it in a directory in which the
 // packages of test/npm/prisma are installed.
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');
 const { writeFileSync } = require('node:fs');
 const { createRequire } = require('node:module');
 const { resolve } = require('node:path');
+const { pathToFileURL } = require('node:url');
 
 const installed = createRequire(resolve('package.json'));
 process.env.MLC_NODE_PG = installed.resolve('pg');
@@ -59,6 +60,27 @@ test('Prisma', async () => {
   await Promise.all([find(1), app.cache.withCaching(false, () => find(2))]);
   assert.equal(app.cache.stats().reasons.off, off + 1);
   assert.deepEqual(app.warnings, []);
+});
+
+test('Prisma 8', async () => {
+  const load = (name) => import(pathToFileURL(installed.resolve(`@prisma/orm-postgres/${name}`)));
+  const [{ defineContract, postgres15, postgresDriver }, { default: postgres }] = [await load('contract-builder'), await load('runtime')];
+  const contract = defineContract({ requiredCapabilities: [...postgres15, ...postgresDriver] }, ({ field, model, type }) => ({
+    models: { product: model('product', { fields: { id: field.column(type.Int()).id(), name: field.column(type.String()) } }) },
+  }));
+  const app = application();
+  const db = postgres({ contract, pg: app.pool });
+  const name = async (on) => (await on.orm.public.product.where({ id: 1 }).first()).name;
+  const memoized = app.cache.memoize(name, { key: () => 0 });
+  for (const read of [name, memoized]) await app.caches(() => read(db), 'shoe');
+  await db.transaction(async (tx) => {
+    await app.caches(() => memoized(tx), 'shoe');
+    await tx.orm.public.product.where({ id: 1 }).updateAll({ name: 'boot' });
+    assert.deepEqual([await name(tx), await memoized(tx)], ['boot', 'boot']);
+    await app.caches(() => memoized(db), 'shoe');
+    assert.equal(await memoized(tx), 'boot');
+  });
+  await app.caches(() => memoized(db), 'boot');
 });
 
 main();
