@@ -410,6 +410,18 @@ class Keys(Case):
             inner(), Site.objects.get_current(), fragment.render({"site": Site.objects})
             self.settles(lambda: list(map(self.page, views)), [motto] * len(views))
 
+    def test_the_asynchronous_calls_of_another_cache_still_work(self):
+        if not hasattr(cache, "aget_many"):
+            self.skipTest("this Django has no such calls")
+
+        async def calls():
+            await cache.aset_many({"a": 1, "b": 2})
+            await cache.adelete_many(["b"])
+            return (await cache.aincr("a"), await cache.ahas_key("b"),
+                    await cache.aget_many(["a", "b"]))
+
+        self.assertEqual(asyncio.run(calls()), (2, False, {"a": 2}))
+
     def test_a_page_that_fills_another_cache(self):
         numbers = iter("12")
         view = cache_view()(showing(lambda _: cache.get_or_set("number", lambda: next(numbers))))

@@ -7,6 +7,7 @@ import functools
 import importlib
 import json
 import pickle
+from types import MethodType
 from typing import Any, Callable, Mapping
 
 from django.apps import apps
@@ -121,7 +122,7 @@ def _watch(backend: Any, alias: str) -> Any:
         "delete": writing(False, 0), "delete_many": writing(True, 0), "clear": clear}
     for name, hook in hooks.items():
         if name not in COMPOSED or not _inherits(backend, name):
-            setattr(backend, name, _within_loads(getattr(backend, name), hook))
+            setattr(backend, name, MethodType(_within_loads(getattr(backend, name), hook), backend))
     return backend
 
 
@@ -131,7 +132,7 @@ def _inherits(backend: Any, name: str) -> bool:
 
 def _within_loads(plain: Method, hook: Method) -> Method:
     @functools.wraps(plain)
-    def method(*args: Any, **kwargs: Any) -> Any:
+    def method(_: object, /, *args: Any, **kwargs: Any) -> Any:     # Django reads its __func__
         if open_loads():
             return hook(functools.partial(run_within, (), plain), *args, **kwargs)
         return plain(*args, **kwargs)
