@@ -474,6 +474,14 @@ class Memoize(Shop):
         Product.objects.update(name="boot")
         self.assertEqual(products_of(self.maker)[0].name, "boot")
 
+    def test_querysets_and_managers_as_arguments(self):
+        @memoize(vary=())
+        def count(products):
+            return products.uncached().count()
+
+        for products, expected in (Product.objects, 1), (Product.objects.filter(name="hat"), 0):
+            self.assertEqual(self.cached(lambda: count(products)), expected)
+
     def test_a_queryset_needs_a_serializer(self):
         products = memoize()(lambda: Product.objects.all())
         with self.assertLogs("mlcache") as logs:
