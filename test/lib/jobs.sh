@@ -63,7 +63,7 @@ mlc_tier_second()
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; /:54[12]/d; s/^/plain:/'
 	echo days:{single,topologies,upgrade,plants}
 	echo sidecar:{scenes,start,compare} tap:080 history shop plain:installcheck tap:{044,276,010}
-	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,deciding,spans,events,mirrors,idle}
+	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,deciding,templates,spans,events,mirrors,idle}
 	echo django:{commands,sharing,tasks,many_to_many,gateways}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
 	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first && mlc_tier_features)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)

@@ -35,7 +35,7 @@ async def observe(session: Session, query: Any, execute: Callable[[Any], Awaitab
                     load.request.hook.before_statement(load)
             if hasattr(query, "as_string"):
                 query = query.as_string(session.connection)
-            if not isinstance(query, (str, bytes)):
+            if not isinstance(query, (str, bytes)) and not hasattr(query, "interpolations"):
                 spoil(UNRECORDED)
             # The BEGIN that comes before a statement is no part of its value.
             loads = tuple(load for load in open_loads()
@@ -68,9 +68,11 @@ async def record(session: Session, loads: tuple[Load, ...], query: Any,
     if loads:
         comment = f"{OPENING}{' '.join(map(_spell, loads, used))} */"
         # A hint for the planner must stay first.  pgpool takes any comment there for ours.
-        route = TO_THE_PRIMARY if session.is_pooled() and query[:2] not in ("/*", b"/*") else ""
-        query = (route.encode() + query + comment.encode() if isinstance(query, bytes)
-                 else route + query + comment)
+        start = getattr(query, "strings", [query])[0][:2]       # it may be a template string
+        route = TO_THE_PRIMARY if session.is_pooled() and start not in ("/*", b"/*") else ""
+        as_query = (str.encode if isinstance(query, bytes) else str if isinstance(query, str)
+                    else type(query))
+        query = as_query(route) + query + as_query(comment)
     async with session.lock:
         head, old, before = session.head, session.last, session.inside
         was_open = session.status() != IDLE
