@@ -262,8 +262,9 @@ class Session:
         if self.is_given_back():    # and the caller has taken it from there
             self.release()
         self.user = _caller()
-        if (claim := (self, self.turn, self.user)) not in _claims.get():
-            _claims.set((*(each for each in _open_claims() if each[0] is not self), claim))
+        claims, claim = _claims.get(), (self.turn, self.user)
+        if claims.get(self) != claim:
+            _claims.set({**{each: claims[each] for each in callers_sessions()}, self: claim})
 
     def release(self) -> None:
         self.turn += 1
@@ -273,8 +274,8 @@ class Session:
 
 sessions: weakref.WeakKeyDictionary[Any, Session] = weakref.WeakKeyDictionary()
 _listeners: set[Session] = set()
-Claim = tuple[Session, int, object]     # with its turn then, and the thread or task that made it
-_claims: ContextVar[tuple[Claim, ...]] = ContextVar("mlcache.sessions", default=())
+# By session: its turn when it was claimed in this context, and the thread or task that did so.
+_claims: ContextVar[dict[Session, tuple[int, object]]] = ContextVar("mlcache.sessions", default={})
 _acts_for: ContextVar[object] = ContextVar("mlcache.caller", default=None)
 
 
@@ -290,19 +291,16 @@ def _caller() -> object:
     return _acts_for.get() or (threading.get_ident(), threading.get_native_id())
 
 
-def _open_claims() -> list[Claim]:
-    return [(each, turn, user) for each, turn, user in _claims.get()
-            if each.turn == turn and not each.is_closed() and not each.is_given_back()]
-
-
 def callers_sessions() -> list[Session]:
     """Those that this thread or task has taken or used, or has inherited with its context."""
-    return [each for each, _, _ in _open_claims()]
+    return [each for each, (turn, _) in _claims.get().items()
+            if each.turn == turn and not each.is_closed() and not each.is_given_back()]
 
 
 def held_sessions() -> list[Session]:
     """Those that it has taken or used itself, unless another thread or task has them now."""
-    return [each for each, _, user in _open_claims() if user == _caller() and each.is_callers()]
+    return [each for each in callers_sessions()
+            if _claims.get()[each][1] == _caller() and each.is_callers()]
 
 
 def may_commit_unseen() -> bool:
