@@ -353,7 +353,7 @@ class Recorder:
             session = None if (connection := get()) is None else sessions.get(connection)
             if session and session not in held and not session.is_closed():
                 held.append(session)
-        return [each for each in held if each.is_callers() or each.is_at_work()]
+        return [each for each in held if each.is_callers() or each.known()]
 
     def _others(self, given: Given, held: Sequence[Session]) -> list[Session]:
         """Other threads' and tasks' connections that the function may use.  Django's it cannot."""
@@ -400,7 +400,7 @@ class Recorder:
             run_hooks(alias)
         named = given.sessions
         others = self._others(given, held := named + self._held())
-        load.unknown = [each for each in others if not each.is_at_work()]
+        load.unknown = [each for each in others if not each.known()]
         others = [each for each in others if each not in load.unknown]
         reports = {each: await self._report(load, each, each in named) for each in held + others}
         telling = [reports[each] if isinstance(each, Session) else each for each in given.found]

@@ -70,8 +70,8 @@ async def record(session: Session, loads: tuple[Load, ...], query: Any,
         # A hint for the planner must stay first.  pgpool takes any comment there for ours.
         start = getattr(query, "strings", [query])[0][:2]       # it may be a template string
         route = TO_THE_PRIMARY if session.is_pooled() and start not in ("/*", b"/*") else ""
-        as_query = (str.encode if isinstance(query, bytes) else str if isinstance(query, str)
-                    else type(query))
+        as_query: Any = (str.encode if isinstance(query, bytes) else str if isinstance(query, str)
+                         else type(query))
         query = as_query(route) + query + as_query(comment)
     async with session.lock:
         head, old, before = session.head, session.last, session.inside

@@ -249,10 +249,6 @@ class Session:
         user = self.user
         return user in (None, _caller()) or isinstance(user, asyncio.Task) and user.done()
 
-    def is_at_work(self) -> bool:
-        """Has it run a statement, and does it do more than listen?"""
-        return bool(self.known() or self.is_mute) and not self.listens()
-
     def is_given_back(self) -> bool:
         """Has it gone back to a pool that has no hook of ours?"""
         return bool(self.is_with_django and not self.is_with_django())
@@ -279,9 +275,9 @@ _claims: ContextVar[dict[Session, tuple[int, object]]] = ContextVar("mlcache.ses
 _acts_for: ContextVar[object] = ContextVar("mlcache.caller", default=None)
 
 
-async def in_thread_as_caller(function: Callable[[], Any]) -> Any:
+async def thread_for_caller(function: Callable[[], Any]) -> Any:
     (context := copy_context()).run(_acts_for.set, _caller())
-    return await asyncio.to_thread(context.run, function)
+    return await asyncio.to_thread(lambda: context.run(function))
 
 
 def _caller() -> object:

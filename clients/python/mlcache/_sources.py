@@ -11,7 +11,7 @@ from . import _drivers as drivers
 from ._database import is_exhausted, lend
 from ._interrupts import let_through, tolerated
 from ._io import run
-from ._session import OWN_VIEW, Report, Session, callers_sessions, held_sessions, in_thread_as_caller
+from ._session import OWN_VIEW, Report, Session, callers_sessions, held_sessions, thread_for_caller
 
 Found = Session | Report | None     # a report is of a connection that has been given back
 
@@ -67,7 +67,7 @@ async def visit(sources: Sequence[Any], alone: bool, in_loop: bool) -> Given:
         elif is_async == in_loop:
             found += await step(source)
         else:
-            found += await in_thread_as_caller(lambda: run(step(source))) if in_loop else [None]
+            found += await thread_for_caller(lambda: run(step(source))) if in_loop else [None]
     return Given(found, alone, others)
 
 

@@ -9,7 +9,7 @@ import sys
 import threading
 from typing import Any, Callable
 
-from .._session import Session, Tracker, in_thread_as_caller, sessions
+from .._session import Session, Tracker, thread_for_caller, sessions
 from .._stable import name_of
 from . import django
 from .hooks import INTERPOSED, interposer
@@ -165,4 +165,4 @@ async def in_thread(database: Any, function: Callable[[], Any]) -> Any:
     """Django's connections belong to the thread that it keeps for each request."""
     if kind_of(database) == "django":
         return await sys.modules["asgiref.sync"].sync_to_async(function)()
-    return await in_thread_as_caller(function)
+    return await thread_for_caller(function)
