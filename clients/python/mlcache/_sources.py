@@ -39,10 +39,10 @@ def configuration(source: Any) -> object:
     return bool(drivers.known_session(source)), getattr(source, "row_factory", None)
 
 
-async def visit(sources: Sequence[Any], alone: bool, in_loop: bool) -> Given:
+async def visit(sources: Sequence[Any], alone: bool, opaque: list[Any], in_loop: bool) -> Given:
     """A connection that the caller holds stands for its pool, which may have no second one."""
     found: list[Found] = []
-    others: list[Session] = []
+    others = drivers.lent_within(opaque)
     step: Callable[[Any], Coroutine[Any, Any, list[Found]]]
     for source in {id(each): each for each in sources}.values():
         if drivers.kind_of(source) in drivers.OF_SQLALCHEMY:

@@ -6,7 +6,9 @@ import asyncio
 import contextvars
 import dataclasses
 import os
+import sys
 import threading
+import types
 
 import asyncpg
 import psycopg
@@ -166,6 +168,51 @@ class Inherited(Blocking):
         self.assertEqual(os.waitpid(child, 0)[1], 0)
 
 
+class Service:
+    """Its connection lies deeper than the attributes that are part of a key."""
+
+    def __init__(self, source):
+        self.layers = types.SimpleNamespace(parts={"source": lambda: source}, service=self)
+
+    def __cache_key__(self):
+        return 0
+
+    def choose(self):
+        chosen.set(self.layers.parts["source"]())
+
+
+class Arguments(Blocking):
+    def setUp(self):
+        super().setUp()
+        name = self.name.__wrapped__
+        self.read = self.cache.memoize()(lambda service: service.choose() or name())
+
+    def as_stranger(self, source):
+        return in_thread(contextvars.Context(), self.read, Service(source))
+
+    def test_a_transaction_of_another_thread_inside_an_object(self):
+        self.as_stranger(self.pool)
+        for change, expected in (OTHER, "other shoe"), ("UPDATE item SET name = 'pump'", "pump"):
+            with self.pool.connection() as connection, connection.transaction(force_rollback=True):
+                connection.execute(change)
+                self.assertEqual(self.as_stranger(connection), expected)
+                with self.outcomes(redis=1):
+                    self.assertEqual(self.as_stranger(self.pool), "shoe")
+        self.assert_reason("another thread or task")
+
+    def test_the_search_runs_no_code_of_an_object_and_ends(self):
+        class Lazy:
+            def __getattr__(_, name):
+                asked.append(name)
+                raise AttributeError(name)
+
+        asked, service = [], Service(self.pool)
+        service.layers.others = [Lazy(), self, sys.modules]
+        with self.outcomes(miss=1, redis=1):
+            self.assertEqual([self.read(service), self.read(service)], ["shoe"] * 2)
+        self.assertEqual(asked, [])
+
+
 class Tasks(Case):
     async def asyncSetUp(self):
         self.pool = pool = await self.enterAsyncContext(asyncpg.create_pool(min_size=2))
@@ -190,6 +237,20 @@ class Tasks(Case):
             with self.outcomes(redis=1), self.without_postgres():
                 self.assertEqual(await self.name(), "other shoe")
             self.assertEqual(await asyncio.create_task(job()), "shoe")
+
+    async def test_a_connection_inside_an_object(self):
+        async def take():
+            await (connection := await self.pool.acquire()).execute(OTHER)
+            return connection
+
+        @self.cache.memoize()
+        async def read(service):
+            return await service.layers.parts["source"]().fetchval(NAME)
+
+        await read(Service(self.pool))
+        connection = await asyncio.create_task(take())
+        self.addAsyncCleanup(self.pool.release, connection)
+        self.assertEqual(await read(Service(connection)), "other shoe")
 
     async def test_a_blocking_cache_stores_its_first_value(self):
         connection = self.enterContext(psycopg.connect(autocommit=True))

@@ -4,9 +4,11 @@ Objects are recognized by the names of their classes.  No driver is imported tha
 application has not imported itself.
 """
 import functools
+import gc
 import importlib
 import sys
 import threading
+from types import FunctionType, ModuleType
 from typing import Any, Callable
 
 from .._session import Session, Tracker, thread_for_caller, sessions
@@ -40,6 +42,7 @@ KINDS = {
 }
 OF_SQLALCHEMY = ("engine", "sqlalchemy", "sessionmaker")
 DRIVERS = ("psycopg2", "psycopg", "asyncpg")     # each is a kind, a package and a module here
+MOST_SEARCHED = 500     # objects behind the arguments of a call
 
 _pending = set(DRIVERS)     # those that have no hooks for the whole process so far
 _installing = threading.Lock()
@@ -106,6 +109,20 @@ def session_of(connection: Any, tracker: Tracker) -> Session | None:
 def known_session(connection: Any) -> Session | None:
     connection = _driver_connection(connection)
     return sessions.get(connection) if kind_of(connection) else None
+
+
+def lent_within(objects: list[Any]) -> list[Session]:
+    """An object that is not plain data may hold a transaction at any depth."""
+    found = list(objects)
+    for each in found:
+        if kind_of(each) == "sqlalchemy" and not callable(each):
+            found += _hooks_for("sqlalchemy").begun(each)
+        elif len(found) < MOST_SEARCHED and kind_of(each) in ("", "asyncpg proxy") and not (
+                issubclass(type(each), (type, ModuleType))):
+            parts = each.__closure__ or () if type(each) is FunctionType else gc.get_referents(each)
+            found += filter(gc.is_tracked, parts)
+    lent = [sessions.get(each) for each in found if kind_of(each) in DRIVERS]
+    return [each for each in lent if each and each.user]
 
 
 def lends(source: object) -> bool:

@@ -8,7 +8,7 @@ from typing import Any, AsyncIterator, Callable, Iterator
 
 from .._interrupts import tolerated
 from .._load import Load, open_loads
-from .._stable import Opaque
+from .._stable import Opaque, items_of
 
 OLD_OBJECTS = ("Its Session has given it an object from before the call, which may be out of"
                " date. Give it a Session of its own.")
@@ -168,6 +168,14 @@ def is_async(source: Any) -> bool:
 
 def engines(source: Any) -> dict[int, Any]:
     return {id(each.dialect): each for each in _binds(_plain(source))}
+
+
+def begun(source: Any) -> list[Any]:
+    """The drivers' connections that a Session or Connection has now.  Any thread may ask."""
+    if isinstance(plain := _plain(source), _orm().Session):
+        parts = items_of(getattr(plain.get_transaction(), "_connections", {}))
+        return [driver for _, each in parts for driver in begun(each[0])]
+    return [getattr(getattr(plain, "_dbapi_connection", None), "driver_connection", None)]
 
 
 def _connections(plain: Any) -> list[Any]:
