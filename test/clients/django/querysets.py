@@ -104,7 +104,8 @@ class Reads(Shop):
             float=float("inf"), big=-2**63, address="::1", json={"a": [1.0, None, "é"]},
             text="'\\%s\U0001f600", time=datetime.time(1, 2, 3, 4), uuid=uuid.uuid4(),
             grid=[[1, None], [3, 4]], uuids=[uuid.uuid4()], addresses=["10.0.0.1"],
-            store={"a": None, "b": "c"}, integers=(1, None), decimals=(decimal.Decimal("0.5"), 2),
+            store={"a": None, "b": "c"}, integers=(1, None),
+            decimals=(decimal.Decimal("0.5"), decimal.Decimal(2)),
             dates=(moment.date(), None), moments=(None, moment))
         Sample.objects.bulk_create([Sample(**values), Sample()])
 

@@ -133,7 +133,7 @@ test('a scope keeps tenants apart', async () => {
 
 test("a function on its caller's connection sees that transaction and its settings", async () => {
   const app = application({ pool: { max: 1 } });
-  const name = app.cache.memoize((client, id) => app.name(id, client), { key: (_, id) => id });
+  const name = app.cache.memoize((client, id) => app.name(id, client), { key: (_, id) => id, name: 'name' });
   const note = app.cache.memoize((client) => app.one('SELECT count(*) FROM note', [], client),
     { key: () => 0, name: 'notes' });
   await inTransaction(app, async (client) => {
@@ -250,7 +250,7 @@ test('functions with one name have entries of their own', async () => {
 
 test('a damaged or foreign entry is replaced', async () => {
   const app = application();
-  const name = app.cache.memoize((id) => app.name(id));
+  const name = app.cache.memoize((id) => app.name(id), { name: 'name' });
   await name(2);
   const [hat] = await entries();
   await name(1);

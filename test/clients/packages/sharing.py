@@ -37,8 +37,8 @@ def inner():
 def outer(query):
     return inner() + query.shop
 user.set(sys.argv[1])
-Query = dataclasses.make_dataclass("Query", ["most"], namespace=dict(shop=sys.argv[2]))
-print(outer(Query(5)), cache.stats()["misses"] == 0)
+made = dataclasses.make_dataclass("Query", ["most"], namespace=dict(shop=sys.argv[2]))
+print(outer(made(5)), cache.stats()["misses"] == 0)
 """
 INSTALLED = """class Tenant:
     def __init__(self, number):
