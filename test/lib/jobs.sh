@@ -61,7 +61,7 @@ mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; /:54[12]/d; s/^/plain:/'
-	echo days:{single,topologies,upgrade,plants}
+	echo days:{single,topologies,upgrade,plants} tenancy:{python,node}
 	echo sidecar:{scenes,start,compare} tap:080 history shop plain:installcheck tap:{044,276,010}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,deciding,templates,spans,events,mirrors,idle}
 	echo django:{commands,sharing,tasks,many_to_many,gateways}
@@ -98,6 +98,7 @@ mlc_tier_third-releases()
 {
 	local release
 
+	echo long:tenancy:{python,node} tenancy:1.10:{python,node}
 	echo django:{suite,crawl,frameworks,migrators} clients:{examples,prisma,jest,debian-pg,cluster}
 	echo "long:sites:${MLC_RELEASES[-1]}"
 	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"
@@ -249,7 +250,7 @@ mlc_jobs_with_needs()			# JOB...
 				days:upgrade | days:new) echo "build-release:${MLC_RELEASES[-1]}" ;;
 				sites:*) echo "build-release:${job#*:}" ;;
 				clients:alchemy | clients:spans | clients:sessions | tap:410) echo fetch:npm fetch:sqlalchemy ;;
-				clients:* | events-on:* | history | tap:323 | tap:405 | tap:645 | tap:661) echo fetch:npm ;;
+				clients:* | tenancy:* | events-on:* | history | tap:323 | tap:405 | tap:645 | tap:661) echo fetch:npm ;;
 				django:many_to_many | django:suite*) echo fetch:django ;;
 			esac
 		done

@@ -1,0 +1,112 @@
+"""Each tenant gets what it gets with the cache off, and hits where the manual promises them.
+
+A case runs in processes of its own: once with the cache off, and once with it on.
+"""
+import os
+import pathlib
+import pickle
+import sys
+import traceback
+import unittest
+
+import psycopg
+
+import django_site
+import driver_sites
+import plan
+from callers import CALLERS, WIDTH
+from mlctest import LONG, PATIENCE, TIMEOUTS, main, quiesce
+
+URL = os.environ["MLC_REDIS_URL"]
+SITES = {"django": django_site.Site, "psycopg": driver_sites.Psycopg,
+         "sqlalchemy": driver_sites.Alchemy}
+# A statement is stored when it repeats, and PostgreSQL may first ask for a longer key.
+ROUNDS = 4
+
+sites = []      # A site is never cleaned up, but ends with its process.
+
+
+def in_fork(function, *args):
+    reading, writing = os.pipe()
+    if (child := os.fork()) == 0:
+        try:
+            with open(writing, "wb") as pipe:
+                try:
+                    pickle.dump((function(*args), ""), pipe)
+                except BaseException:
+                    pickle.dump((None, traceback.format_exc()), pipe)
+        finally:
+            os._exit(0)
+    os.close(writing)
+    with open(reading, "rb") as pipe:
+        value, error = pickle.load(pipe)
+    os.waitpid(child, 0)
+    if error:
+        raise RuntimeError(error)
+    return value
+
+
+def play(site, serve, rounds):
+    """Returns each request with its answers, and those that had no hit in the end."""
+    (requests, dice), answers, missed = plan.requests_of(site.case), [], []
+    for _ in range(rounds):
+        left = dice.sample(requests, len(requests))
+        while left:
+            together, left = left[:(count := dice.randint(1, WIDTH))], left[count:]
+            answers += zip(together, serve(together))
+    for request in requests if site.is_on else ():
+        runs, stats = len(site.runs), site.cache.stats()
+        answers += zip([request], serve([request]))
+        hits = site.cache.stats()["hits"] - stats["hits"]
+        is_hit = len(site.runs) == runs and hits >= len(request.expected())
+        if site.case.promises_hit(request) and not is_hit:
+            missed.append((request, site.cache.uncached(), site.cache.stats()))
+    return answers, missed
+
+
+def run(case, is_on):
+    options = {"enabled": is_on, "release": str(case), "steady": True, "timeout": PATIENCE,
+               "lease": PATIENCE}
+    sites.append(site := SITES[case.library](case, URL, options))
+    site.is_on, rounds = is_on, ROUNDS if is_on else 1
+
+    def worker(serve):
+        site.after_fork()
+        return play(site, serve, rounds)
+
+    with CALLERS[case.caller](site, lambda: site.start(case.start == "warm")) as serve:
+        return in_fork(worker, serve) if case.caller == "fork" else play(site, serve, rounds)
+
+
+class Tenants(unittest.TestCase):
+    def __init__(self, case):
+        super().__init__("compare")
+        self.case = case
+
+    def id(self):
+        return str(self.case)
+
+    def compare(self):
+        if self.case.connections == "pgbouncer" and "MLC_POOLER" not in os.environ:
+            self.skipTest("there is no pgbouncer")
+        off = dict(in_fork(run, self.case, False)[0])
+        self.assertEqual(off, {request: request.expected() for request in off})
+        answers, missed = in_fork(run, self.case, True)
+        for request, found in answers:
+            self.assertEqual(found, off[request],
+                             f"it differs from the answer with the cache off: {request}")
+        self.assertFalse(missed[:1], f"{len(missed)} requests have no hit")
+
+
+def load_tests(*_):
+    with psycopg.connect(autocommit=True) as session:
+        session.execute("CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache"
+                        f" OPTIONS (url '{URL}', {TIMEOUTS})")
+        session.execute(pathlib.Path(__file__).with_name("schema.sql").read_text())
+        quiesce(session.execute)
+    words = set(sys.argv[1:])
+    cases = plan.all_cases() if LONG or words else plan.sample()
+    return unittest.TestSuite(Tenants(case) for case in cases if words <= set(case))
+
+
+main(argv=sys.argv[:1])
