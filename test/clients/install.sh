@@ -32,7 +32,7 @@ make_installation()				# from-packages|from-git DIR
 	"$MLC_PYTHON" -m venv --system-site-packages --without-pip venv
 	venv/bin/python -m pip install "${offline[@]}" "$python"
 	echo '{}' >package.json
-	npm install --silent --cache "$MLC_WORK/npm-cache" "$node"
+	npm install --silent --allow-git=root --cache "$MLC_WORK/npm-cache" "$node"
 	[ "$(find . -name py.typed -o -name index.d.ts | wc -l)" = 2 ] || mlc_die "the types do not come $1"
 )
 

@@ -98,7 +98,7 @@ mlc_tier_third-releases()
 {
 	local release
 
-	echo long:tenancy:{python,node} tenancy:1.10:{python,node}
+	echo clients:newest long:tenancy:{python,node} tenancy:1.10:{python,node}
 	echo django:{suite,crawl,frameworks,migrators} clients:{examples,prisma,jest,debian-pg,cluster}
 	echo "long:sites:${MLC_RELEASES[-1]}"
 	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"

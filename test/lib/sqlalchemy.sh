@@ -1,12 +1,12 @@
 # shellcheck shell=bash
 # test/lib/sqlalchemy.sh
 #	  SQLAlchemy 2 for the tests.  Debian 12 has only 1.4, so there the package of
-#	  Debian 13, which is pure Python, is unpacked into MLC_CACHE.  apt checks it
-#	  against the archive's keys, with lists of its own.
+#	  Debian 13, which is pure Python, is unpacked into MLC_CACHE.
 #
 # Source test/lib/env.sh first, and call mlc_work.
 
 . "$MLC_TOP/test/lib/cache.sh"
+. "$MLC_TOP/test/lib/debian.sh"
 
 # Sets "sqlalchemy_path" to a directory for PYTHONPATH, or to nothing if none is needed.
 # Where there is none to be had, it ends the job as skipped.
@@ -24,20 +24,6 @@ find_sqlalchemy()
 }
 
 fetch_sqlalchemy()				# DIR
-(
-	local apt package work=$MLC_WORK/sqlalchemy
-
-	mkdir -p "$work"/{lists/partial,archives/partial,parts}
-	cd "$work" || exit
-	echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $(mlc_mirror "") trixie main" \
-		>sources.list
-	apt=(-qq -o Dir::Etc::sourcelist="$work/sources.list" -o Dir::Etc::sourceparts="$work/parts"
-		-o Dir::State::lists="$work/lists" -o Dir::Cache="$work" -o APT::Sandbox::User=root
-		-o Acquire::Retries=3 -o Acquire::Languages=none)
-	apt-get "${apt[@]}" update || exit
-	apt-get "${apt[@]}" download python3-{sqlalchemy,typing-extensions}/trixie || exit
-	for package in *.deb; do
-		dpkg-deb -x "$package" tree || exit
-	done
-	mv tree/usr/lib/python3/dist-packages "$1" && "$MLC_PYTHON" -m compileall -q "$1"
-)
+{
+	mlc_unpack_from_debian "$1" trixie python3-{sqlalchemy,typing-extensions} && "$MLC_PYTHON" -m compileall -q "$1"
+}
