@@ -43,9 +43,8 @@ def in_tasks(start, serve):
     async def together(requests):
         return await asyncio.gather(*map(serve, requests))
 
-    with asyncio.Runner() as runner:
-        context = start(runner)
-        yield lambda requests: runner.run(together(requests), context=context)
+    context = start(runner := asyncio.Runner())     # it ends with the process
+    yield lambda requests: runner.run(together(requests), context=context)
 
 
 def tasks(site, start):
