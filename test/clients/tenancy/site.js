@@ -112,10 +112,14 @@ class Site {
     return tenants.run(tenant, () => Promise.resolve().then(() => (holds ? this.holding(work) : work(this.db))));
   }
 
-  /** Unless requests come one after the other, the call at start-up keeps its connection while they are served. */
+  /**
+   * A warm site first fills the cache through the pool. Unless requests come one after the other,
+   * its second call keeps a connection while they are served.
+   */
   async start(serveAll) {
     const { caller, start } = this.choice;
     const first = { tenant: 'north', cached: 'function', varies: false, holds: true };
+    if (start === 'warm') await this.serve({ ...first, tenant: 'public', holds: false });
     if (start === 'warm' && caller !== 'sequence') return this.serve(first, caller === 'inherited' ? serveAll : AsyncResource.bind(serveAll));
     if (start === 'warm') await this.serve(first);
     return serveAll();
