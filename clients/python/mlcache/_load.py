@@ -100,7 +100,6 @@ class Load:
     strays = False                      # has it left the role or search_path of its key?
     needs: Sequence[str] = ()           # settings that PostgreSQL has missed in its key
     expires = math.inf                  # by time.time()
-    unknown: Sequence[Any] = ()         # others' connections that had run nothing when it began
     takes_hits = True                   # has it a connection on which to register inner hits?
     over = False
 

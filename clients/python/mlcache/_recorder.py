@@ -319,8 +319,6 @@ class Recorder:
     async def _payload(self, load: Load, value: object) -> str:
         if not all(connection in sessions for connection in list(load.untracked)):
             load.spoil(UNTRACKED)
-        if any(session.known() for session in load.unknown):
-            load.spoil(NOT_ITS_OWN, passing=True)
         if load.used and not load.reason:
             try:
                 async with self._session(_usable(self._held())) as session:
@@ -400,8 +398,6 @@ class Recorder:
             run_hooks(alias)
         named = given.sessions
         others = self._others(given, held := named + self._held())
-        load.unknown = [each for each in others if not each.known()]
-        others = [each for each in others if each not in load.unknown]
         reports = {each: await self._report(load, each, each in named) for each in held + others}
         telling = [reports[each] if isinstance(each, Session) else each for each in given.found]
         own = [each for each in held if self.tracker in each.owners]
@@ -484,8 +480,6 @@ class Recorder:
         name, kind = f"{FORMAT}\0{self.gateway.options.release!r}\0{request.name}", "statement"
         if not request.statement:
             name += f"\0{request.spelled_scope}{self.surroundings()}"
-            if load.unknown:    # only a value that was computed without them will do
-                name += "\0beside unknown connections"
             kind = "response" if request.page else "function"
         name = hashlib.sha256(name.encode(errors="surrogatepass")).hexdigest()
         load.claims, spelled = self._claims(request, report)

@@ -131,14 +131,12 @@ class Inherited(Blocking):
         self.assert_reason("another thread or task")
 
     def test_a_connection_that_has_run_nothing(self):
+        connection = self.enterContext(psycopg.connect(options="-csearch_path=other"))
         self.name()
-        for path, expected in [("public", "shoe"), ("other", "other shoe")] * 2:
-            with psycopg.connect(options="-csearch_path=" + path) as connection:
-                self.cache.track(connection)
-                self.assertEqual(in_thread(self.as_chosen(connection), self.name), expected)
-        self.cache.track(self.enterContext(psycopg.connect()))
-        with self.outcomes(miss=1, redis=1):
-            self.twice(self.pool)
+        self.cache.track(connection)
+        self.assertEqual(self.twice(self.pool), ["shoe"] * 2)
+        self.assertEqual(self.twice(connection), ["other shoe"] * 2)
+        self.assert_reason("another thread or task")
 
     def test_a_new_thread_with_the_id_of_one_that_has_ended(self):
         def first():

@@ -76,7 +76,7 @@ class Case(NamedTuple):
             return True
         is_handed = request.reader != "itself" and request.passing != "argument"
         takes_its_own = self.is_lazy and not request.holds
-        if self.moment == "connect" and not takes_its_own and is_handed:
+        if self.moment == "connect" and (is_job or is_handed and not takes_its_own):
             return False    # nothing is known of a connection that has run nothing
         if self.has_scope(request.varies):
             return True
