@@ -11,7 +11,7 @@ import threading
 from types import FunctionType, ModuleType
 from typing import Any, Callable
 
-from .._session import Session, Tracker, thread_for_caller, sessions
+from .._session import Session, Tracker, sessions, thread_for_caller
 from .._stable import name_of
 from . import django
 from .hooks import INTERPOSED, interposer
@@ -120,7 +120,7 @@ def lent_within(objects: list[Any]) -> list[Session]:
         elif len(found) < MOST_SEARCHED and kind_of(each) in ("", "asyncpg proxy") and not (
                 issubclass(type(each), (type, ModuleType))):
             parts = each.__closure__ or () if type(each) is FunctionType else gc.get_referents(each)
-            found += filter(gc.is_tracked, parts)
+            found += list(filter(gc.is_tracked, parts))[:MOST_SEARCHED]
     lent = [sessions.get(each) for each in found if kind_of(each) in DRIVERS]
     return [each for each in lent if each and each.user]
 
