@@ -251,7 +251,7 @@ class Session:
 
     def is_given_back(self) -> bool:
         """Has it gone back to a pool that has no hook of ours?"""
-        return bool(self.is_with_django and not self.is_with_django())
+        return bool((is_there := self.is_with_django) and not is_there())
 
     def claim(self) -> None:
         """Makes it the caller's, until it goes back to its pool."""
@@ -289,8 +289,9 @@ def _caller() -> object:
 
 def callers_sessions() -> list[Session]:
     """Those that this thread or task has taken or used, or has inherited with its context."""
+    # The turn is compared last, since another thread may take the connection meanwhile.
     return [each for each, (turn, _) in _claims.get().items()
-            if each.turn == turn and not each.is_closed() and not each.is_given_back()]
+            if not each.is_closed() and not each.is_given_back() and each.turn == turn]
 
 
 def held_sessions() -> list[Session]:

@@ -5,6 +5,7 @@ test/clients/tenancy combines the usual ways to a connection.  These are the rar
 import asyncio
 import contextvars
 import dataclasses
+import itertools
 import os
 import sys
 import threading
@@ -15,6 +16,7 @@ import psycopg
 import psycopg_pool
 
 import mlcache
+from mlcache import _session
 from mlctest import main, until
 from recorded import OPTIONS, URL, Case
 
@@ -70,13 +72,24 @@ class Idle(Blocking):
         with self.outcomes(miss=1, redis=1):
             self.assertEqual([self.name(), self.name()], ["shoe"] * 2)
 
-    def test_a_connection_that_listens(self):
-        listener = self.cache.track(self.enterContext(psycopg.connect(autocommit=True)))
-        listener.execute(OTHER)
-        self.as_chosen(listener).run(self.name)
-        listener.execute("LISTEN news")
-        with self.outcomes(miss=1, redis=1):
-            self.assertEqual([self.name(), self.name()], ["shoe"] * 2)
+    def test_a_connection_that_another_thread_takes_at_any_moment(self):
+        """Django's pool has no hook, so a connection is released only when it is taken again."""
+        def switch(*_):
+            if next(events) == moment:
+                session.release()
+
+        connection = self.cache.track(self.enterContext(psycopg.connect(autocommit=True)))
+        session = _session.sessions[connection]
+        for moment in itertools.count():
+            session.release()
+            connection.execute(NAME)
+            session.is_with_django, events = lambda: False, itertools.count()
+            sys.setprofile(switch)
+            held = _session.held_sessions()
+            sys.setprofile(None)
+            self.assertEqual(held, [], moment)
+            if next(events) <= moment:
+                break
 
 
 class Inherited(Blocking):
