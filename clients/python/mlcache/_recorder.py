@@ -402,8 +402,10 @@ class Recorder:
         telling = [reports[each] if isinstance(each, Session) else each for each in given.found]
         own = [each for each in held if self.tracker in each.owners]
         beside = [reports[each] for each in others if self.tracker in each.owners]
+        if not (working := [each for each in own if not each.listens()]):
+            beside += [reports[each] for each in own]   # it may use one that listens, or not
         if not given.alone or not telling:
-            telling += [reports[each] for each in own if not each.listens()]
+            telling += [reports[each] for each in working]
         load.takes_hits = bool(_usable(own)) or all(each.listens() for each in own + others)
         if beside and not telling and is_exhausted(self.io.database):
             telling = [None]    # whoever has the pool's connections may be waiting for this call

@@ -72,6 +72,20 @@ class Idle(Blocking):
         with self.outcomes(miss=1, redis=1):
             self.assertEqual([self.name(), self.name()], ["shoe"] * 2)
 
+    def test_a_connection_that_listens_may_be_used_or_not(self):
+        given = self.cache.memoize()(lambda _: self.name.__wrapped__())
+        with self.pool.connection() as listener:
+            for read in self.name, lambda: given(self.pool):
+                read()
+            listener.execute(OTHER)
+            self.as_chosen(listener).run(self.name)
+            listener.execute("LISTEN news")
+            for read in self.name, lambda: given(self.pool):
+                self.assertEqual([read(), self.as_chosen(listener).run(read)],
+                                 ["shoe", "other shoe"])
+            with self.pool.connection() as working, self.outcomes(redis=1):
+                self.assertEqual(self.as_chosen(working).run(self.name), "shoe")
+
     def test_a_connection_that_another_thread_takes_at_any_moment(self):
         """Django's pool has no hook, so a connection is released only when it is taken again."""
         def switch(*_):
