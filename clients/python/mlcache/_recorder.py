@@ -356,7 +356,8 @@ class Recorder:
     def _others(self, given: Given, held: Sequence[Session]) -> list[Session]:
         """Other threads' and tasks' connections that the function may use.  Django's it cannot."""
         is_django = drivers.kind_of(self.io.database) == "django"
-        inherited = [] if given.alone and given.found else callers_sessions()
+        inherited = [each for each in callers_sessions()
+                     if not (given.alone and given.found) or each.known() and not each.may_hit()]
         return [each for each in (*inherited, *given.others) if not (
             each in held or each.listens() or each.connection is self.io.own_connection
             or is_django and each.is_with_django)]

@@ -146,6 +146,16 @@ class Inherited(Blocking):
             self.assertEqual(self.twice(self.pool, name, self.pool), ["shoe"] * 2)
             self.assertEqual(self.twice(connection, name, self.pool), ["other shoe"] * 2)
 
+    def test_its_writes_count_beside_another_pool_among_the_arguments(self):
+        name = self.cache.memoize()(lambda _: self.name.__wrapped__())
+        replica = self.cache.track(self.new_pool())
+        self.twice(replica, name, replica)
+        with self.pool.connection() as connection, connection.transaction(force_rollback=True):
+            with self.outcomes(redis=2):
+                self.twice(replica, name, replica)
+            connection.execute("UPDATE item SET name = 'pump'")
+            self.assertEqual(self.twice(connection, name, replica), ["pump"] * 2)
+
     def test_a_thread_does_not_wait_for_the_connection_of_its_starter(self):
         self.pool.timeout = 0.01
         name = self.cache.memoize()(lambda _: self.name.__wrapped__())
