@@ -37,9 +37,9 @@ async def observe(session: Session, query: Any, execute: Callable[[Any], Awaitab
                 query = query.as_string(session.connection)
             if not isinstance(query, (str, bytes)) and not hasattr(query, "interpolations"):
                 spoil(UNRECORDED)
-            # The BEGIN that comes before a statement is no part of its value.
-            loads = tuple(load for load in open_loads()
-                          if not load.request.statement or load.request.label in str(query))
+            # A pool's empty ping, or the BEGIN before a statement, is no part of a value.
+            loads = tuple(load for load in open_loads() if query not in ("", ";") and (
+                not load.request.statement or load.request.label in str(query)))
         return await record(session, loads, query, execute)
     except BaseException:
         spoil(FAILED_STATEMENT, passing=True)

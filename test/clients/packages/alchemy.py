@@ -114,6 +114,13 @@ class Scenarios:
             done(lock.release())
 
     @scenario
+    def test_memoize_on_a_pool_that_pings(self):
+        engine, self.cache = self.install(pool={"pool_pre_ping": True})
+        read = self.memoized(lambda: (self.scalar(NAME, engine), os.urandom(8)), vary=())
+        self.scalar(NAME, engine)       # a new connection is not pinged
+        self.assertEqual(read(), read())
+
+    @scenario
     def test_memoize_and_the_role_that_a_listener_sets(self):
         def take_role(session, transaction, connection):
             connection.execute(text("SET LOCAL ROLE " + os.environ["MLC_ROLE"]))    # in no key
