@@ -51,19 +51,25 @@ const hasPrivateFields = (prototype) => !PLAIN.includes(prototype)
 const isInSight = (value) => typeof value === 'object' && !isProxy(value) && !hasPrivateFields(Object.getPrototypeOf(value))
   && Reflect.ownKeys(value).length === Object.keys(value).length + Number(Array.isArray(value));
 
+/** What was lent when an opaque object was first seen, and may be its own. @type {WeakMap<object, unknown[]>} */
+const lentAtFirst = new WeakMap();
+
 /**
  * What a function may use without taking it from the pool. `given` are the sessions in its arguments,
  * `held` all that it may reach, and `foreign` says where the other pools and clients in its arguments lead.
- * Any of the `others` may hide in `suspects`: the objects that cannot be seen into, and the classes of the rest.
- * @param {Sessions} sessions @param {unknown[]} args @param {boolean} mayReachAny
+ * Those in `hidden` may lie in `suspects`: the objects that cannot be seen into, and the classes of the rest.
+ * @param {Sessions} sessions @param {unknown[]} args @param {boolean} mayReachAny @param {WeakSet<object>} cleared
  */
-function reachable(sessions, args, mayReachAny) {
+function reachable(sessions, args, mayReachAny, cleared) {
+  const lent = [...sessions.lent].filter(isAtWork);
   const [given, foreign, suspects] = /** @type {[Session[], unknown[], object[]]} */ ([[], [], []]);
   walk(args, (value, isSearched) => {
     if (Object(value) !== value || ArrayBuffer.isView(value)) return false;
     const isOfDriver = value instanceof EventEmitter && ('connectionParameters' in value || isPool(/** @type {any} */ (value)));
     if (!isOfDriver) {
-      suspects.push(isSearched && isInSight(value) ? Object.getPrototypeOf(value) : value);
+      const suspect = isSearched && isInSight(value) ? Object.getPrototypeOf(value) : value;
+      if (suspect === value && !lentAtFirst.has(value)) lentAtFirst.set(value, lent.map(({ lending }) => lending));
+      if (!PLAIN.includes(suspect)) suspects.push(suspect);
       return true;
     }
     const [session, { options, connectionParameters: to = options }] = [sessionOf(value), /** @type {any} */ (value)];
@@ -71,10 +77,10 @@ function reachable(sessions, args, mayReachAny) {
     else if (to !== sessions.pool.options) foreign.push([to?.host, to?.port, to?.database, to?.user, to?.options]);
     return false;
   });
-  const lent = [...sessions.lent].filter(isAtWork);
   const held = [...new Set([...given, ...heldSessions(sessions), ...mayReachAny ? lent : []])];
   const others = given.length > 0 ? [] : lent.filter((session) => !held.includes(session));
-  return { given, held, foreign, others, suspects: suspects.filter((each) => !PLAIN.includes(each)) };
+  const hidden = others.filter(({ lending }) => suspects.some((each) => !cleared.has(each) || lentAtFirst.get(each)?.includes(lending)));
+  return { given, held, foreign, hidden, suspects };
 }
 
 module.exports = { heldSessions, noteLending, reachable };

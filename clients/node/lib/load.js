@@ -50,7 +50,6 @@ class Load {
   keyedBy = [];
   /** The digests of what other such functions gave inside it; see nested.js. @type {Map<string, string>} */
   borrowed = new Map();
-  hasQueried = false;
   hasUsedHidden = false;
   choosesTenant = false;
   isOpen = false;
@@ -97,7 +96,6 @@ class Load {
 
   /** @param {Lending | null} lending That of a connection on which it runs a statement. */
   uses(lending) {
-    this.hasQueried = true;
     if (this.lendings.has(lending)) return;
     this.hasUsedHidden = true;
     this.skip('It uses a connection that was taken before the call, and is not among its arguments.');

@@ -89,14 +89,23 @@ test('an argument that cannot be seen into may be a transaction', async () => {
   }
 });
 
-test('an object is not cleared by a run that has not queried, or by one before its transaction', async () => {
+test('an object is not cleared by a run before its transaction', async () => {
   const app = application();
   let on = app.pool;
   const work = () => on;
-  const name = app.cache.memoize((handle, id) => id && app.name(id, handle()), { key: (_, id) => id });
-  await app.caches(() => name(work, 1), 'shoe');
+  const name = app.cache.memoize((handle) => app.name(1, handle()), { key: () => 0 });
+  await app.caches(() => name(work), 'shoe');
   on = await hiddenWrite(app);
-  assert.deepEqual([await name(work, 0), await name(work, 1)], [0, 'boot']);
+  assert.equal(await name(work), 'boot');
+});
+
+test('a transaction is not cleared by a run that reads past it', async () => {
+  const app = application();
+  const name = app.cache.memoize((handle, id) => app.name(id, id === 1 ? handle() : app.pool), { key: (_, id) => id });
+  await app.caches(() => name(() => app.pool, 1), 'shoe');
+  const client = await hiddenWrite(app);
+  const tx = () => client;
+  assert.deepEqual([await name(tx, 2), await name(tx, 1)], ['hat', 'boot']);
 });
 
 test('a transaction that the caller holds does not stand for one in its arguments', async () => {
