@@ -4,8 +4,7 @@
 // connect() leaves a note in its caller's context. Other work that the same caller starts may
 // see it too, so it can tell when to pass the cache by, but never whose entry to use.
 // The note does not reach a caller that has awaited something before connect() was called for it,
-// as with a helper, Prisma, or Knex without a callback. Then only its arguments can tell,
-// and any that is not plain data may hide a connection.
+// as with a helper, Prisma, or Knex without a callback. Then only its arguments can tell.
 const { EventEmitter } = require('node:events');
 const { isProxy } = require('node:util/types');
 const { OwnStorage } = require('./context');
@@ -78,7 +77,8 @@ function reachable(sessions, args, mayReachAny, cleared) {
     return false;
   });
   const held = [...new Set([...given, ...heldSessions(sessions), ...mayReachAny ? lent : []])];
-  const others = given.length > 0 ? [] : lent.filter((session) => !held.includes(session));
+  // A client in the arguments stands for hidden ones, but an idle one does not stand for a transaction.
+  const others = lent.filter((other) => !held.includes(other) && !given.some((own) => own.isInTransaction || !other.isInTransaction));
   const hidden = others.filter(({ lending }) => suspects.some((each) => !cleared.has(each) || lentAtFirst.get(each)?.includes(lending)));
   return { given, held, foreign, hidden, suspects };
 }

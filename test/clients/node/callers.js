@@ -108,6 +108,17 @@ test('a transaction is not cleared by a run that reads past it', async () => {
   assert.deepEqual([await name(tx, 2), await name(tx, 1)], ['hat', 'boot']);
 });
 
+test('an idle client in the arguments does not stand for a transaction beside it', async () => {
+  const app = application();
+  const name = app.cache.memoize(({ handle }) => app.name(1, handle()), { key: () => 0 });
+  const idle = await app.connect();
+  const other = await Promise.resolve().then(app.connect);
+  await other.query('SET search_path = pg_catalog');
+  await app.caches(() => name({ idle, handle: () => idle }), 'shoe');
+  const client = await hiddenWrite(app);
+  assert.equal(await name({ idle, handle: () => client }), 'boot');
+});
+
 test('a transaction that the caller holds does not stand for one in its arguments', async () => {
   const app = application();
   const name = app.cache.memoize((handle) => app.name(1, handle()), { key: () => 0 });
