@@ -42,9 +42,9 @@ const heldSessions = (sessions) => current()
 
 const PLAIN = [null, ...[Object, Array, Date, Map, Set].map(({ prototype }) => prototype)];
 
-/** Compilers turn `#` into a call of a helper with "private" in its name. @param {any} prototype @returns {boolean} */
+/** Compilers turn `#` into calls of helpers, such as __classPrivateFieldGet. @param {any} prototype @returns {boolean} */
 const hasPrivateFields = (prototype) => !PLAIN.includes(prototype)
-  && (/\.#|private/i.test(String(prototype.constructor)) || hasPrivateFields(Object.getPrototypeOf(prototype)));
+  && (/\.#|_(?:class_?)?private_?(?:field|add)/i.test(String(prototype.constructor)) || hasPrivateFields(Object.getPrototypeOf(prototype)));
 
 /** Does an object keep all its state in properties that walk() visits? @param {any} value */
 const isInSight = (value) => typeof value === 'object' && !isProxy(value) && !hasPrivateFields(Object.getPrototypeOf(value))

@@ -41,6 +41,7 @@ async function hiddenWrite(app) {
 
 test('data keeps its hits beside a transaction of somebody else', async () => {
   class Model {
+    isPrivate = false;
     constructor(fields) {
       Object.assign(this, fields);
     }
