@@ -48,7 +48,8 @@ const hasPrivateFields = (prototype) => !PLAIN.includes(prototype)
 
 /** Does an object keep all its state in properties that walk() visits? @param {any} value */
 const isInSight = (value) => typeof value === 'object' && !isProxy(value) && !hasPrivateFields(Object.getPrototypeOf(value))
-  && Reflect.ownKeys(value).length === Object.keys(value).length + Number(Array.isArray(value));
+  && Reflect.ownKeys(value).length === Object.keys(value).length + Number(Array.isArray(value))
+  && Object.keys(value).every((name) => !Object.getOwnPropertyDescriptor(value, name)?.get);
 
 /** What was lent when an opaque object was first seen, and may be its own. @type {WeakMap<object, unknown[]>} */
 const lentAtFirst = new WeakMap();
