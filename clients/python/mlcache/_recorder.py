@@ -354,13 +354,12 @@ class Recorder:
         return [each for each in held if each.is_callers() or each.known()]
 
     def _others(self, given: Given, held: Sequence[Session]) -> list[Session]:
-        """Other threads' and tasks' connections that the function may use.  Django's it cannot."""
-        is_django = drivers.kind_of(self.io.database) == "django"
+        """Those of other threads and tasks, which can prevent a hit but never decide a key."""
         inherited = [each for each in callers_sessions()
                      if not (given.alone and given.found) or each.known() and not each.may_hit()]
         return [each for each in (*inherited, *given.others) if not (
             each in held or each.listens() or each.connection is self.io.own_connection
-            or is_django and each.is_with_django)]
+            or each.is_with_django)]    # Django refuses to use another thread's
 
     def _can_wait_for(self, session: Session) -> bool:
         return self.is_async or not session.is_async
@@ -382,11 +381,7 @@ class Recorder:
             yield drivers.session_of(connection, self.tracker)
 
     async def _identify(self, load: Load, given: Given) -> Report | None:
-        """Whose value is it?  If the cache must be passed by, sets the outcome instead.
-
-        Only a connection that the caller holds decides that, or else one that is borrowed now.
-        One of another thread or task can only prevent a hit.
-        """
+        """Whose value is it?  If the cache must be passed by, sets the outcome instead."""
         if self.missing_until and time.monotonic() < self.missing_until:
             load.outcome = "unavailable"
             return None
