@@ -75,18 +75,20 @@ test('an argument that cannot be seen into may be a transaction', async () => {
   const ways = [
     [(on) => new Derived(on), (handle) => handle.on()],
     [(on) => new Compiled(on), (handle) => handle.on()],
+    [(on) => ({ get on() { return on; } }), (handle) => handle.on],
     [(on) => ({ [hidden]: on }), (handle) => handle[hidden]],
     [(on) => Object.defineProperty({}, 'on', { value: on }), (handle) => handle.on],
     [(on) => [...Array.from({ length: 2000 }, () => ({})), { on }], (handle) => handle.at(-1).on],
   ];
   const app = application();
+  const names = ways.map(([, unwrap], at) => app.cache.memoize((handle) => app.name(1, unwrap(handle)), { key: () => 0, name: `way ${at}` }));
+  const dbs = ways.map(([wrap]) => wrap(app.pool));
+  for (const [at, name] of names.entries()) await app.caches(() => name(dbs[at]), 'shoe');
   const client = await hiddenWrite(app);
-  for (const [at, [wrap, unwrap]] of ways.entries()) {
-    const name = app.cache.memoize((handle) => app.name(1, unwrap(handle)), { key: () => 0, name: `way ${at}` });
-    const db = wrap(app.pool);
-    await app.caches(() => name(db), 'shoe');
-    await app.refuses(async () => assert.equal(await name(wrap(client)), 'boot'), new RegExp(`way ${at}":{"An argument may be a transaction`));
-    assert.equal(await app.tripsOf(() => name(db)), 0);
+  for (const [at, name] of names.entries()) {
+    await app.caches(() => name(dbs[at]), 'shoe');
+    await app.refuses(async () => assert.equal(await name(ways[at][0](client)), 'boot'), new RegExp(`way ${at}":{"An argument may be a transaction`));
+    assert.equal(await app.tripsOf(() => name(dbs[at])), 0);
   }
 });
 
@@ -123,11 +125,12 @@ test('an idle client in the arguments does not stand for a transaction beside it
 test('a transaction that the caller holds does not stand for one in its arguments', async () => {
   const app = application();
   const name = app.cache.memoize((handle) => app.name(1, handle()), { key: () => 0 });
-  const [client, own] = [await hiddenWrite(app), await app.connect()];
+  const own = await app.connect();
   afterTest(() => own.query('ROLLBACK'));
   await own.query('BEGIN');
   const ofOwn = () => own;
   await app.caches(() => name(ofOwn), 'shoe');
+  const client = await hiddenWrite(app);
   assert.equal(await name(() => client), 'boot');
 });
 
