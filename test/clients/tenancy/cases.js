@@ -23,11 +23,13 @@ async function run(choice, isOn) {
           await Promise.all(left.splice(0, choice.caller === 'sequence' ? 1 : dice.pick([1, 2, WIDTH])).map(serve));
         }
       }
+      // In those rounds, a request may always have run beside a writer, and stored nothing.
+      for (const request of isOn ? requests : []) await serve(request);
       for (const request of isOn ? requests : []) {
-        const [{ runs }, { hits }] = [site, site.cache.stats()];
+        const [{ runs }, { hits }, began] = [site, site.cache.stats(), performance.now()];
         await serve(request);
         const isHit = site.runs === runs && site.cache.stats().hits - hits >= plan.expected(request).length;
-        if (plan.promisesHit(choice, request) && !isHit) missed.push(JSON.stringify([request, site.cache.uncached()]));
+        if (plan.promisesHit(choice, request, site.mayHaveIdled(began)) && !isHit) missed.push(JSON.stringify([request, site.cache.uncached()]));
       }
     });
   } finally {

@@ -72,9 +72,10 @@ function requestsOf(choice) {
 const expected = ({ tenant, writes, job }) => [...job ? expected(job) : [], writes ? `${tenant} has written` : tenant];
 
 /** Follows "Node" and "Your own writes" in docs/reference/memoize.md. */
-function promisesHit(choice, { tenant, cached, holds, writes, job }) {
+function promisesHit(choice, { tenant, cached, holds, writes, job }, isBesideIdle) {
   if (writes) return false;
   if (cached === 'query') return true;
+  if (isBesideIdle && !['itself', 'object'].includes(choice.handle)) return false;
   if (job && choice.moment === 'connect') return false; // Nothing is known of a connection that has run nothing.
   // Another connection that may be the caller's must agree with it, and a hidden one with the pool.
   const isAmongOthers = Boolean(job) || (choice.start === 'warm' && choice.caller !== 'sequence');

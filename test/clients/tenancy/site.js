@@ -125,6 +125,12 @@ class Site {
     return serveAll();
   }
 
+  /** May a transaction have been idle for a second: that of the start, or of a request that has run since `began`? */
+  mayHaveIdled(began) {
+    const { caller, moment, start } = this.choice;
+    return moment === 'transaction' && ((start === 'warm' && caller !== 'sequence') || performance.now() - began >= 1000);
+  }
+
   async close() {
     await this.cache.close();
     await Promise.all([this.raw.end(), this.redis.quit()]);
