@@ -355,11 +355,12 @@ class Recorder:
 
     def _others(self, given: Given, held: Sequence[Session]) -> list[Session]:
         """Those of other threads and tasks, which can prevent a hit but never decide a key."""
+        is_django = drivers.kind_of(self.io.database) == "django"   # it asks where its queries run
         inherited = [each for each in callers_sessions()
                      if not (given.alone and given.found) or each.known() and not each.may_hit()]
         return [each for each in (*inherited, *given.others) if not (
             each in held or each.listens() or each.connection is self.io.own_connection
-            or each.is_with_django)]    # Django refuses to use another thread's
+            or is_django and each.is_with_django)]
 
     def _can_wait_for(self, session: Session) -> bool:
         return self.is_async or not session.is_async

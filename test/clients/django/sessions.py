@@ -3,7 +3,7 @@ import os
 import unittest
 
 from common import PATIENT, TWO_LINES, Case, Session, manage, start
-from mlctest import main, until
+from mlctest import PATIENCE, main, until
 
 STANDBY, POOLER = os.environ["MLC_STANDBY"], os.environ.get("MLC_POOLER")
 Case.session = sql = start("sessions", f"""
@@ -13,17 +13,20 @@ DATABASES["tenants"] = dict(main, ENGINE="tenants")
 DATABASES["connecting"] = dict(main, ENGINE="connecting")
 DATABASES["wrapping"] = dict(main, ENGINE="wrapping")
 DATABASES["pooling"] = dict(main, ENGINE="pooling")
+DATABASES["apart"] = dict(main)
 DATABASES["clerk"] = dict(main, USER="clerk")
 if {bool(POOLER)}:
     DATABASES["pooled"] = dict(main, HOST="{POOLER}", DISABLE_SERVER_SIDE_CURSORS=True)
 """)
 
 if True:    # models can be imported only now
+    from asgiref.sync import async_to_sync, sync_to_async
     from django.conf import settings
     from django.db import connection, connections, transaction
     from django.db.backends.signals import connection_created
     from django.db.models.functions import Now
     from django.test import override_settings
+    from mlcache import Cache, Options
     from mlcache.django import get_cache, memoize, stats
     from shop.models import Maker, Tag
 
@@ -91,6 +94,32 @@ class Tenants(Case):
         connection_created.connect(greet, type(connections["pooling"]))
         self.assertEqual([visit(tenant)[0] for tenant in "abab"], list("abab"))
         self.assertEqual(get_cache("pooling").stats()["reasons"].get("redis"), 2)
+
+    def test_a_coroutine_of_another_cache_that_reads_in_its_callers_thread(self):
+        def read():
+            with connections["apart"].cursor() as cursor:
+                cursor.execute("SELECT name FROM shop_tag ORDER BY name")
+                return [name for name, in cursor.fetchall()]
+
+        async def read_async():
+            return await sync_to_async(read)()
+
+        def check():
+            db.close()
+            self.assertEqual([read(), tags(), tags()], [["a", "b"]] * 3)
+            with transaction.atomic("apart"), db.cursor() as cursor:
+                cursor.execute("SET LOCAL ROLE clerk")
+                self.assertEqual(tags(), [])
+
+        own = (db := connections["apart"]).get_new_connection(db.get_connection_params())
+        own.autocommit = True
+        own.cursor().execute(f"SET timezone = '{db.timezone_name}'")
+        options = Options(vary=(), steady=True, timeout=PATIENCE)
+        cache = self.enterContext(Cache(os.environ["MLC_REDIS_URL"], own, options))
+        cache.track(db)
+        tags = async_to_sync(cache.memoize()(read_async))
+        check()
+        self.assertEqual(cache.stats()["hits"], 1, cache.uncached())
 
     def test_row_security_set_for_a_transaction(self):
         def visit(tenant):
