@@ -398,7 +398,8 @@ class Recorder:
         reports = {each: await self._report(load, each, each in named) for each in held + others}
         telling = [reports[each] if isinstance(each, Session) else each for each in given.found]
         own = [each for each in held if self.tracker in each.owners]
-        beside = [reports[each] for each in others if self.tracker in each.owners]
+        beside = [reports[each] for each in others
+                  if self.tracker in each.owners or self.aliases and each.is_with_django]
         if not (working := [each for each in own if not each.listens()]):
             beside += [reports[each] for each in own]   # it may use one that listens, or not
         if not given.alone or not telling:

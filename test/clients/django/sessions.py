@@ -120,6 +120,8 @@ class Tenants(Case):
         tags = async_to_sync(cache.memoize()(read_async))
         check()
         self.assertEqual(cache.stats()["hits"], 1, cache.uncached())
+        self.cached(lambda: makers("apart"))    # Django's own cache adopts the next connection
+        check()
 
     def test_row_security_set_for_a_transaction(self):
         def visit(tenant):
