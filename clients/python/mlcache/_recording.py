@@ -38,7 +38,7 @@ async def observe(session: Session, query: Any, execute: Callable[[Any], Awaitab
             if not isinstance(query, (str, bytes)) and not hasattr(query, "interpolations"):
                 spoil(UNRECORDED)
             # A pool's empty ping, or the BEGIN before a statement, is no part of a value.
-            loads = tuple(load for load in open_loads() if query not in ("", ";") and (
+            loads = tuple(load for load in open_loads() if query not in {"", ";"} and (
                 not load.request.statement or load.request.label in str(query)))
         return await record(session, loads, query, execute)
     except BaseException:
