@@ -51,16 +51,14 @@ const isInSight = (value) => typeof value === 'object' && !isProxy(value) && !ha
   && Reflect.ownKeys(value).length === Object.keys(value).length + Number(Array.isArray(value))
   && Object.keys(value).every((name) => !Object.getOwnPropertyDescriptor(value, name)?.get);
 
-/** What was lent when an opaque object was first seen, and may be its own. @type {WeakMap<object, unknown[]>} */
-const lentAtFirst = new WeakMap();
-
 /**
  * What a function may use without taking it from the pool. `given` are the sessions in its arguments,
  * `held` all that it may reach, and `foreign` says where the other pools and clients in its arguments lead.
  * Those in `hidden` may lie in `suspects`: the objects that cannot be seen into, and the classes of the rest.
- * @param {Sessions} sessions @param {unknown[]} args @param {boolean} mayReachAny @param {WeakSet<object>} cleared
+ * @param {Sessions} sessions @param {unknown[]} args @param {boolean} mayReachAny
+ * @param {WeakSet<object>} cleared @param {WeakMap<object, unknown[]>} lentAtFirst
  */
-function reachable(sessions, args, mayReachAny, cleared) {
+function reachable(sessions, args, mayReachAny, cleared, lentAtFirst) {
   const lent = [...sessions.lent].filter(isAtWork);
   const [given, foreign, suspects] = /** @type {[Session[], unknown[], object[]]} */ ([[], [], []]);
   walk(args, (value, isSearched) => {

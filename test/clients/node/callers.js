@@ -108,6 +108,7 @@ test('a transaction is not cleared by a run that reads past it', async () => {
   await app.caches(() => name(() => app.pool, 1), 'shoe');
   const client = await hiddenWrite(app);
   const tx = () => client;
+  await application().cache.memoize(() => 0, { key: () => 0 })(tx); // Another cache sees it first.
   assert.deepEqual([await name(tx, 2), await name(tx, 1)], ['hat', 'boot']);
 });
 
