@@ -76,8 +76,8 @@ function reachable(sessions, args, mayReachAny, cleared, lentAtFirst) {
     return false;
   });
   const held = [...new Set([...given, ...heldSessions(sessions), ...mayReachAny ? lent : []])];
-  // A client in the arguments stands for hidden ones, but an idle one does not stand for a transaction.
-  const others = lent.filter((other) => !held.includes(other) && !given.some((own) => own.isInTransaction || !other.isInTransaction));
+  // A client at work in the arguments stands for hidden ones, but an idle one does not stand for a transaction.
+  const others = lent.filter((other) => !held.includes(other) && !given.filter(isAtWork).some((own) => own.isInTransaction || !other.isInTransaction));
   const hidden = others.filter(({ lending }) => suspects.some((each) => !cleared.has(each) || lentAtFirst.get(each)?.includes(lending)));
   return { given, held, foreign, hidden, suspects };
 }

@@ -123,6 +123,17 @@ test('an idle client in the arguments does not stand for a transaction beside it
   assert.equal(await name({ idle, handle: () => client }), 'boot');
 });
 
+test('a client that listens stands for no other connection in the arguments', async () => {
+  const app = application();
+  const user = app.cache.memoize(({ handle }) => app.one(USER, [], handle()), { key: () => 0 });
+  const listener = await app.connect();
+  await listener.query('LISTEN news');
+  await app.caches(() => user({ listener, handle: () => app.pool }), database);
+  const client = await Promise.resolve().then(app.connect);
+  await client.query(`SET ROLE ${database}_b`);
+  assert.equal(await user({ listener, handle: () => client }), `${database}_b`);
+});
+
 test('a transaction that the caller holds does not stand for one in its arguments', async () => {
   const app = application();
   const name = app.cache.memoize((handle) => app.name(1, handle()), { key: () => 0 });
