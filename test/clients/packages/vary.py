@@ -234,9 +234,9 @@ class Vary(Told):
         with self.outcomes(miss=1, redis=1):
             self.assertEqual(repr(read()), repr(read()))
 
-    def run_program(self, vary, end, suffix, *options):
+    def run_program(self, vary, end, suffix, *options, program=PROGRAM):
         file = pathlib.Path(os.environ["MLC_WORK"], "told.py")
-        file.write_text(PROGRAM.replace("VARY", vary).replace("END", end))
+        file.write_text(program.replace("VARY", vary).replace("END", end))
         return subprocess.run([sys.executable, *options, file, suffix], text=True, check=True,
                               capture_output=True, timeout=PATIENCE)
 
@@ -245,6 +245,13 @@ class Vary(Told):
                 "1", "b", "miss"), ("2", "a", "miss"):
             done = self.run_program("()", end, suffix)
             self.assertEqual(done.stdout + done.stderr, f"shoe{suffix}{end} {outcome} False\n")
+
+    def test_a_statement_in_bytes_is_not_compared_with_text(self):
+        """python -bb makes an error of that."""
+        program = PROGRAM.replace(repr(NAME), repr(NAME.encode()))
+        for outcome in "miss", "redis":
+            done = self.run_program("()", "1", "a", "-bb", program=program)
+            self.assertEqual(done.stdout + done.stderr, f"shoea1 {outcome} False\n")
 
     def test_what_a_decorator_encloses_counts(self):
         """Each cache stands for a process.  A library's lock does not keep them from sharing."""
