@@ -17,7 +17,7 @@ import psycopg_pool
 
 import mlcache
 from mlcache import _session
-from mlctest import main, until
+from mlctest import PATIENCE, main, until
 from recorded import OPTIONS, URL, Case
 
 NAME = "SELECT name FROM item WHERE id = 1"
@@ -53,8 +53,10 @@ class Blocking(Case):
         self.name = name
 
     def new_pool(self, size=2, **options):
-        return self.enterContext(psycopg_pool.ConnectionPool(
+        pool = self.enterContext(psycopg_pool.ConnectionPool(
             min_size=size, kwargs={"autocommit": True}, open=True, **options))
+        pool.wait(PATIENCE)     # until then it may have no connection to spare
+        return pool
 
     def as_chosen(self, source):
         context = contextvars.copy_context()
