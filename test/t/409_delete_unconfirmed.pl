@@ -248,13 +248,28 @@ sub holds_after { return $t->sql("BEGIN; SET LOCAL client_min_messages = error; 
 
 is(holds_after("$rows; $mapping;"), 'holds: 1', 'a new login ends no hold that the keys have caused');
 is(holds_after("$wrong_login $needs_login $right_login"), 'holds: 1', '...also after a url that could not be checked');
-is(holds_after("ALTER SERVER redis OPTIONS (SET url '$url'); $wrong_login $needs_login $right_login"),
-	'holds: 0', '...but one for a check that has failed');
-like($t->messages("ALTER SERVER redis OPTIONS (SET url '$url')"), qr/WARNING:  .*now counts as confirmed.*5 have none/s,
-	'a url that passes the check warns');
-is(findings(), 0, '...that it ends the hold');
+
+my $passing_url = "ALTER SERVER redis OPTIONS (SET url '$url');";
+my $confirm = "SELECT FROM mlcache.confirm('session:{id}');";
+
+is(holds_after("$confirm $wrong_login $needs_login $right_login"), 'holds: 0', '...but one for a check that has failed');
+is(holds_after("$confirm $passing_url"), 'holds: 0', 'a confirmed rule stays so at a url that passes the check');
+is(holds_after("$confirm ALTER SERVER redis OPTIONS (SET url '$url.none'); $passing_url"),
+	'holds: 1', 'such a url confirms no rule, even if its check had merely failed');
+
+my $second = "CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=4', namespace 'second');";
+
+sub only_on { return "SELECT FROM mlcache.set_servers('session:{id}', '{$_[0]}');" }
+
+is(holds_after($second), 'holds: 2', 'nor does a new server, which may be a copy too');
+is(holds_after(only_on('redis') . $second . only_on('second')), 'holds: 2', '...or one that the rule moves to');
+is(holds_after(only_on('redis') . $second . only_on('second') . $confirm . only_on('redis') . $confirm . only_on('second')),
+	'holds: 0', 'a rule that was confirmed on each server stays so');
+like($t->messages($passing_url), qr/WARNING:  cache rule 'session:\{id\}' stays unconfirmed/, 'a url that passes the check warns');
+is(findings(), 1, '...that the rule stays unconfirmed');
 $t->wait_for('the state to go', sub { !has_state() });
 is($t->present(@logins), $all, '...and they stay when that Redis is left');
+$t->apply($confirm);
 
 $t->put('talk:1');
 my $purge = $t->hold('relay-purge');

@@ -653,28 +653,43 @@ carry_over(const MlcMeetings *before, const MlcServer *server)
 	return ids;
 }
 
-/* The reason of the rule's hold on this server, if a sample of its keys has given it.  Else NULL. */
-static char *
-sampled_reason(const MlcRule *rule, const char *server)
+/* Did the rule go to a server of this name before? */
+static bool
+went_to(const MlcMeetings *before, int32 id, const char *server)
 {
-	List	   *rows;
-
-	if (!mlc_unconfirmed_on(rule->id, server))
-		return NULL;
-	rows = mlc_spi_run(psprintf("SELECT reason FROM mlcache.held_rule WHERE rule = %d AND server = %s AND reason ~ '" OF_THE_KEYS "'",
-								rule->id, mlc_spi_text(server)));
-	return rows != NIL ? ((char **) linitial(rows))[0] : NULL;
+	foreach_ptr(MlcRule, rule, before->rules)
+	{
+		if (rule->id == id)
+			return mlc_rule_names(rule->servers, rule->nservers, server);
+	}
+	return false;
 }
 
-/* The new Redis may be a copy of the last, in which cached rows have come to outnumber the logins. */
-static void
-warn_of_dropped_hold(const MlcRule *rule, const char *server, const char *reason)
+/*
+ * Returns why a sample of its keys has made the rule unconfirmed on this server, or NULL.  A server that
+ * is new to the rule may be a copy of any that the rule went to, so it takes over their reasons.
+ */
+static char *
+sampled_reason(const MlcMeetings *before, const MlcRule *rule, const MlcServer *server)
 {
-	ereport(WARNING,
-			(errcode(ERRCODE_WARNING),
-			 errmsg("cache rule '%s' now counts as confirmed on server \"%s\"", rule->key, server),
-			 errdetail("The matching keys at the new url have passed mlcache's check. So every purge now deletes all matching keys, including the purge at detach. At the old url, the check had said: %s", reason),
-			 errhint("If this Redis has the same keys, check with mlcache.preview() that the template matches only cached rows.")));
+	bool		is_new = true;
+
+	if (mlc_unconfirmed_servers(rule->id) == NIL)
+		return NULL;
+	foreach_ptr(MlcServer, was, before->servers)
+	{
+		if (was->serverid == server->serverid)
+			is_new = !went_to(before, rule->id, was->name);
+	}
+	foreach_ptr(void, each, mlc_spi_run(psprintf("SELECT server, reason FROM mlcache.held_rule"
+												 " WHERE rule = %d AND reason ~ '" OF_THE_KEYS "'", rule->id)))
+	{
+		char	  **row = each;
+
+		if (strcmp(row[0], server->name) == 0 || (is_new && went_to(before, rule->id, row[0])))
+			return row[1];
+	}
+	return NULL;
 }
 
 /*
@@ -709,7 +724,7 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 			continue;
 		if (is_known && !(has_new_login && mlc_unconfirmed_on(rule->id, server->name)))
 			continue;
-		earlier = sampled_reason(rule, server->name);
+		earlier = sampled_reason(before, rule, server);
 		if (is_known && earlier)
 			continue;
 		sample = sample_stored(rule, server->serverid, outage);
@@ -717,18 +732,21 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 			outage = sample->error;
 		if (sample->message == NULL && is_known)
 			release(rule, server->name);
-		else if (sample->message == NULL)
-			mlc_unconfirmed_set(rule->id, server->name, NULL);
-		else if (can_hold(rule))
+		else if (sample->message && can_hold(rule))
 			hold(rule, sample);
-		else if (sample->error == NULL)
+		else if (sample->message && sample->error == NULL)
 			report(WARNING, sample);
 
-		/* If the keys could not be judged, their earlier hold stays. */
-		if (earlier && sample->message == NULL)
-			warn_of_dropped_hold(rule, server->name, earlier);
-		else if (earlier && !sample->lacks_rows)
+		/*
+		 * A new url confirms nothing.  It may lead to a copy in which cached
+		 * rows have come to outnumber the logins.
+		 */
+		if (earlier && !sample->lacks_rows)
 			mlc_unconfirmed_set(rule->id, server->name, earlier);
+		if (sample->message == NULL && !is_known && can_hold(rule) && mlc_unconfirmed_on(rule->id, server->name))
+			ereport(WARNING,
+					(errmsg("cache rule '%s' stays unconfirmed on server \"%s\"", rule->key, server->name),
+					 errhint("%s", mlc_unconfirmed_advice(rule->key))));
 	}
 	return outage ? NIL : met;
 }
