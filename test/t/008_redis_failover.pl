@@ -13,6 +13,15 @@ my $port = MlcRedis::free_port();
 my $t = MlcTest->new('redis_failover', cold => 1500, redis => [ '--port', $port ]);
 my $log = $t->log_position;
 my $generation = 0;
+my $address = $t->redis->socket . '.address';
+
+# The url stays, as at a hosted service.  At a new one, a promoted replica would be purged.
+sub switch_address
+{
+	unlink $address;
+	symlink $t->redis->socket, $address or die "symlink: $!";
+	return;
+}
 
 # A replica of the server in use, in step with it.
 sub new_replica
@@ -38,7 +47,7 @@ sub promote
 	$while->() if $while;
 	$t->{redis} = $replica;
 	$port = $replica->{port};
-	$t->sql("ALTER SERVER redis OPTIONS (SET url '" . $replica->url . "')");
+	switch_address();
 }
 
 # Waits until the relay has armed the server it was sent to.
@@ -51,8 +60,10 @@ sub wait_armed_since
 
 # ---------- under load ----------
 
+switch_address();
+$t->sql("ALTER SERVER redis OPTIONS (SET url 'unix://$address')");
 $t->set_conf("mlcache.redelivery_window = '10min'");
-$t->wait_applied;
+$t->quiesce;
 $t->start_load;
 for my $n (1 .. 2)
 {

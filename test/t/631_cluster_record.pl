@@ -87,6 +87,15 @@ is(survivors(sub {
 	$t->without_relay(sub { $cluster->hand_over((masters())[0]) });
 }), 2, 'a move, and later a failover while no relay runs, purge nothing');
 is(survivors(sub { $t->without_relay(\&shorten_url) }), 2, 'nor does a new url');
+for my $master (0, 1)
+{
+	is(survivors(sub {
+		$t->without_relay(sub {
+			$cluster->hand_over((masters())[$master]);
+			$t->sql("ALTER SERVER redis OPTIONS (SET url '" . $cluster->url . '/' x (1 - $master) . "')");
+		});
+	}), 1, "but there a promoted replica is purged, master $master");
+}
 
 for my $skip ($t->with_and_without('record-number'))
 {

@@ -1,5 +1,5 @@
 # A Redis that was copied key by key can have a state that is newer than its entries, so it is purged.
-# A promoted replica and a restarted Redis are still caught up, even if the application calls RESTORE.
+# At the same url, a promoted replica and a restarted Redis are caught up, even if the application calls RESTORE.
 use strict;
 use warnings;
 use FindBin;
@@ -109,15 +109,17 @@ sub is_kept_after_move
 	return $is_kept;
 }
 
-# The application has called RESTORE, so the replica counts that too.
+# By default the application has called RESTORE, so the replica counts that too.
 sub promoted_replica
 {
+	my ($how) = @_;
 	my $replica = new_redis('--replicaof', '127.0.0.1', $t->redis->{port});
 
 	$t->wait_for('replication', sub { $replica->info('replication', 'master_link_status') eq 'up' });
 	$t->put('product:1');
-	by_restore($t->redis, $t->redis, 'product:1');
-	$t->wait_for('the call', sub { $replica->command(qw(INFO commandstats)) =~ /cmdstat_restore:/ });
+	($how // \&by_restore)->($t->redis, $t->redis, 'product:1');
+	$t->put('mark:' . $generation);
+	$t->wait_for('the call', sub { $replica->command('EXISTS', 'mark:' . $generation) });
 	$replica->command(qw(REPLICAOF NO ONE));
 	return $replica;
 }
@@ -190,12 +192,13 @@ ok(!is_kept_after_move(sub { $t->without_relay(sub { by_address($unseen) }) }, $
 $t->put('product:1');
 ok(is_kept_after(sub { by_url($t->redis) }), 'another url of the same Redis purges nothing');
 ok(!is_kept_after_move(\&by_url, restart(copy(\&by_restore, new_redis()))), 'a copy at a new url is purged, even after its restart');
-ok(!is_kept_after_move(\&by_url, copy(\&by_restore, promoted_replica())), '...or if it has once been a replica');
+ok(!is_kept_after_move(\&by_url, copy(\&by_commands, promoted_replica(\&by_commands))), '...or if it has once been a replica');
 
 my $slow = copy(\&by_restore, new_redis());
 
 $slow->command('HSET', 'mlc:state:' . $t->ns, applied => '000000010000000000000001') == 0 or die 'the state has no such field';
 ok(!is_kept_after_move(\&by_url, $slow), '...or if the slot has passed its state');
+ok(!is_kept_after_move(\&by_url, promoted_replica(\&by_commands)), 'so is a promoted replica, which looks the same');
 is($t->present(@logins), join(',', @logins), 'those purges spare an unconfirmed rule too');
 
 # ---------- a cluster ----------

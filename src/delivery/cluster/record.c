@@ -203,11 +203,10 @@ mlc_record_examine(MlcMaster *master, bool replaced)
 	MlcRecord  *record = &master->group->record;
 	MlcNodeStatus *was;
 	MlcReply   *number = mlc_target_call(&master->target, number_call(master->group, NO_RECORD));
-	bool		is_new_url = record->number == NO_RECORD;
 
 	if (number == NULL)
 		return false;
-	if (is_new_url && number->integer != NO_RECORD)
+	if (record->number == NO_RECORD && number->integer != NO_RECORD)
 		inherit(master->group, number->integer);
 	was = mlc_node_find(record->nodes, master->status.process);
 	master->status.foreign_keys = was ? was->foreign_keys : 0;
@@ -229,7 +228,7 @@ mlc_record_examine(MlcMaster *master, bool replaced)
 		master->purge_reason = "It is a new master, and got keys before the relay knew of it.";
 	else if (number->integer < record->number && !MLC_FAULT_SKIP("record-number"))
 		master->purge_reason = "It holds no state from after the last change of the cluster.";
-	else if (is_new_process(master, was) && mlc_copied_is_possible(&master->target, is_new_url))
+	else if (is_new_process(master, was) && mlc_copied_is_possible(&master->target, MLC_NOTE_CLUSTER))
 		master->purge_reason = MLC_COPIED_REASON;
 	return true;
 }

@@ -6,7 +6,7 @@
  * A snapshot, an AOF and a replica hold the keys of one moment, so the state in them tells which
  * changes they lack.  A copy that is made key by key can have a state that is newer than its entries.
  * So the record of a server (redis/visit.c) names the process that the relay has last served, and any
- * other process must show how it got its keys.  A cluster's record names its own (cluster/record.c).
+ * other process at that url must show how it got its keys.  A cluster's record names its own (cluster/record.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -14,7 +14,6 @@
 
 #include "delivery/deliver/copied.h"
 #include "redis/node.h"
-#include "redis/visit.h"
 
 /* A REPLICAOF that has never worked leaves the offset 1.  A restart keeps an offset, but not the count of bytes. */
 static bool
@@ -25,33 +24,38 @@ was_promoted(const MlcReply *info)
 }
 
 bool
-mlc_copied_is_possible(MlcTarget *target, bool is_new_url)
+mlc_copied_is_possible(MlcTarget *target, MlcVisitNote record)
 {
-	MlcReply   *info = mlc_command_simple(target->conn, "INFO", "replication", "stats", "commandstats", NULL);
-	bool		has_restored;
+	char	   *last = mlc_visit_note(target->server, record);
+	MlcReply   *info;
 
-	if (target->lacked_library || info == NULL || info->type != MLC_REPLY_STRING)
+	/* At a new url, a promotion or a restart may have come before the copy. */
+	if (last == NULL || last[0] == '\0' || target->lacked_library)
 		return true;
-
-	/*
-	 * This also finds RESTORE-ASKING, which is how a node of a cluster sends
-	 * keys.
-	 */
-	has_restored = strstr(info->str, "\ncmdstat_restore") != NULL;
+	info = mlc_command_simple(target->conn, "INFO", "replication", "stats", "commandstats", NULL);
+	if (info == NULL || info->type != MLC_REPLY_STRING)
+		return true;
 
 	/*
 	 * A replica counts its master's calls too, so in a failover they prove
 	 * nothing.
 	 */
 	if (was_promoted(info))
-		return is_new_url && has_restored;
+		return false;
 
 	/* A snapshot holds our function library too, so nobody has to bring that. */
 	if (strstr(info->str, "\ncmdstat_function|load") || strstr(info->str, "\ncmdstat_function|restore"))
 		return true;
 
+	/*
+	 * The nodes of a cluster send keys by RESTORE-ASKING, which this finds
+	 * too.
+	 */
+	if (strstr(info->str, "\ncmdstat_restore"))
+		return true;
+
 	/* After an empty start, only commands can have brought the state. */
-	return is_new_url || has_restored || !mlc_node_may_have_loaded_keys(target->conn);
+	return !mlc_node_may_have_loaded_keys(target->conn);
 }
 
 /* Names the process and the state in it.  Without INFO, a reloaded library counts as another process. */
@@ -67,14 +71,12 @@ describe(MlcTarget *target)
 bool
 mlc_copied_examine(MlcTarget *target)
 {
-	char	   *last = mlc_visit_note(target->server, MLC_NOTE_PROCESS);
-
 	/* The records of releases before 1.10 name no process. */
-	if (target->server->options.nseeds > 0 || last == NULL)
+	if (target->server->options.nseeds > 0 || mlc_visit_note(target->server, MLC_NOTE_PROCESS) == NULL)
 		return false;
 	if (mlc_visit_search_note(MLC_NOTE_PROCESS, describe(target)) != NULL)
 		return false;
-	return mlc_copied_is_possible(target, last[0] == '\0');
+	return mlc_copied_is_possible(target, MLC_NOTE_PROCESS);
 }
 
 void

@@ -11,11 +11,15 @@
 #include "postgres.h"
 
 #include "delivery/deliver/target.h"
+#include "redis/visit.h"
 
 #define MLC_COPIED_REASON "It is another Redis than before, and its keys may have been copied one by one."
 
-/* The target has a state, but is not the process that the relay gave it to.  May the state be a copy? */
-extern bool mlc_copied_is_possible(MlcTarget *target, bool is_new_url);
+/*
+ * The target has a state, but is not the process that the relay gave it to.  May the state be a copy?
+ * "record" is the note that names the processes which the relay has served at this url.
+ */
+extern bool mlc_copied_is_possible(MlcTarget *target, MlcVisitNote record);
 
 /*
  * The same for a single Redis, which may also be the process that the relay knows.  Call it before the
