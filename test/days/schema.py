@@ -30,6 +30,8 @@ IDS = [*range(1, 64), *range(200, 205)]
 
 # Keys that belong to no row.  The logins match the template of the table member.
 LOGINS = [f"member:{n}" for n in range(1000, 1140)]
+# Rows of that table that exist only while a step needs more cached rows than logins.
+WARM = range(2000, 2600)
 FOREIGN = ["session:9f8e", "page:import_lock", "item:042", "stock:7:lock", "member:count"]
 CROWD = [f"session:{n}" for n in range(20_000)]
 

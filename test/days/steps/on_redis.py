@@ -7,7 +7,7 @@ import time
 import redis
 
 from redis_node import Node
-from schema import CANARIES, STEP, TABLES, WAITING, keys
+from schema import CANARIES, STEP, TABLES, WAITING, WARM, keys
 from step import step
 from topologies import Cluster, Sentinel, Single
 from waiting import until
@@ -124,6 +124,11 @@ def copy_keys(source: Node, target: Node, names: list[str]) -> None:
     writes.execute()
 
 
+def change_url(world: World, new: Node) -> None:
+    single(world).new_address(new)
+    world.admin(f"ALTER SERVER redis OPTIONS (SET {world.redis.location})")
+
+
 @step("Moving to a Redis", ["url", "address", "restarted"], needs="single", calm=True)
 def copy_redis(world: World, switch: str) -> None:
     """Copies Redis key by key.  A row changes after its key is copied, and before the state is."""
@@ -136,8 +141,7 @@ def copy_redis(world: World, switch: str) -> None:
         new.stop()
         new.start()
     if switch == "url":
-        single(world).new_address(new)
-        world.admin(f"ALTER SERVER redis OPTIONS (SET {world.redis.location})")
+        change_url(world, new)
     else:
         purges = "SELECT purges FROM mlcache.stat_servers"
         before = world.admin(purges)
@@ -146,6 +150,42 @@ def copy_redis(world: World, switch: str) -> None:
         # The manual says that a copy passes for a snapshot if it gets the library from a
         # session, and then restarts before this.
         until("the copy is purged", lambda: world.admin(purges) != before)
+
+
+@step("Moving to a Redis", ["empty", "snapshot", "replica", "copy", "detached"],
+      needs="single", calm=True)
+def new_url(world: World, how: str) -> None:
+    """Moves to another Redis, in which cached rows outnumber the logins.
+
+    With "copy", that Redis was promoted before it got its keys one by one.  With "detached", the
+    rule that matches the logins is detached after the move, and attached again.
+    """
+    old, new = world.redis.masters[0], world.redis.new_node()
+    warm = keys("member", WARM)
+    world.sql("INSERT INTO member (id) SELECT unnest(%s)", list(WARM))
+    world.await_quiet()
+    world.redis.pipeline([("SET", key, "{}") for key in warm])
+    if how != "empty":
+        new.follow(old)
+        new("REPLICAOF", "NO", "ONE")
+    if how in ("snapshot", "detached"):
+        new("SAVE")
+        new.stop()
+        new.start()
+    world.sql(f"UPDATE item SET n = DEFAULT WHERE id = {WAITING}")
+    if how == "copy":
+        world.await_quiet()
+        for state in old("KEYS", "mlc:state*"):
+            if old("TYPE", state) == "hash":
+                new.client.hset(state, mapping=old.client.hgetall(state))
+    change_url(world, new)
+    if how == "empty":
+        world.log_in()
+    world.await_quiet()
+    world.sql(f"DELETE FROM member WHERE id >= {WARM[0]}")
+    if how == "detached":
+        world.await_quiet()
+        world.apply_rules("SELECT mlcache.detach('member')")
 
 
 def squeeze(world: World, policy: str) -> None:
