@@ -329,7 +329,8 @@ MLC_FINDING(STANDBY_IGNORED, "standby not waited for", RULES, WARNING, ALERT, 60
 			"again.")
 MLC_FINDING(DELETED_EARLY, "deleted early", RULES, WARNING, ALERT, 60,
 			"Deletions that [wait for a standby or an older transaction](guarantees.md#the-action-delete) have "
-			"filled `mlcache.relay_work_mem`, and were sent early. The finding also appears if such deletions may have been lost, "
+			"filled `mlcache.relay_work_mem` or kept half of the WAL that the slot may keep, and were sent early. "
+			"The finding also appears if such deletions may have been lost, "
 			"in the upgrade from 1.9 or with the last writes of a Redis that has crashed or failed over.")
 
 #undef MLC_FINDING

@@ -1,5 +1,6 @@
 # The slot keeps a commit while its deletion waits for a late reader, even beside dead catalog rows or
 # much WAL.  So no restart, new connection or new option loses that deletion, and none costs a purge.
+# Only above half of the limit on WAL is the deletion sent early.
 use strict;
 use warnings;
 use FindBin;
@@ -160,6 +161,47 @@ my $before = unlinks();
 $reader->quit;
 $t->quiesce;
 cmp_ok(unlinks() - $before, '<=', 2, 'the deletions that have waited for one reader go together');
+
+# ---------- the limit on WAL ----------
+
+sub early { return $t->sql("SELECT detail FROM mlcache.health() WHERE finding = 'deleted early'") }
+
+# Each deletion is recent, so sending it early would free no WAL.
+my $import = transaction();
+
+limit('mlcache.slot_max_retained', 32);
+$import->query_safe("SELECT FROM pg_logical_emit_message(true, 'filler', repeat('x', 20000000))");
+$t->apply("SELECT mlcache.invalidate('fence')");
+$t->apply($update);
+$t->pass_delays;
+$t->put(@pages);
+$import->quit;
+$t->quiesce;
+is($t->present(@pages) . early(), '', 'a deletion keeps waiting while an open import is what holds the WAL');
+limit('mlcache.slot_max_retained', 'DEFAULT');
+
+for my $case ([ 'max_slot_wal_keep_size', '20ms', 'a reader' ], [ 'mlcache.slot_max_retained', '10min', 'its delay' ])
+{
+	my ($setting, $delay, $name) = @$case;
+
+	limit($setting, 64);
+	$reader = transaction();
+	$t->apply($update);
+	$t->pass_delays;
+	$t->delays($delay);
+	$t->apply($update) if $delay ne '20ms';
+	$t->put(@pages, 'page:unchanged');
+
+	my $lsn = $t->sql('SELECT pg_current_wal_lsn()');
+
+	fill_wal() for 1 .. 8;
+	$t->is_soon(sub { $t->slot("restart_lsn > '$lsn'") }, 't', "above half of $setting, a deletion that waits for $name lets the slot go");
+	is($t->present(@pages, 'page:unchanged'), 'page:unchanged', '...and is sent early');
+	like(early(), qr/half of.*max_slot_wal_keep_size/, '...which the finding explains');
+	$reader->quit;
+	$t->delays('20ms');
+	limit($setting, 'DEFAULT');
+}
 $t->stop;
 
 # ---------- a cluster ----------

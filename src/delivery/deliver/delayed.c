@@ -10,14 +10,19 @@
  * that settles late (settle.c) is held in one more queue, until the last delay after it settles.
  * That queue never pauses delivery.
  *
+ * The slot keeps a commit until its last deletion (pending.c).  Losing the slot would purge every
+ * rule, so a deletion stops waiting when it holds too much WAL.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "base/clock.h"
 #include "base/delays.h"
 #include "base/guc.h"
 #include "base/list.h"
+#include "delivery/decode/slot.h"
 #include "delivery/deliver/delayed.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/pending.h"
@@ -58,30 +63,55 @@ typedef struct MlcRepeats
 	Size		bytes;			/* in the queues of the delays */
 	Size		held_bytes;
 	MlcVersion	timed_from;		/* what "pending" would be without HELD */
+	XLogRecPtr	keep_wal_from;	/* older commits hold too much WAL */
 	int64		stepped_at;
 	int64		told_at;
 } MlcRepeats;
 
-static bool
-must_make_room(const MlcRepeats *repeats)
+/*
+ * Above half of its limit, the slot is to let go of all but the last quarter, as it does of the
+ * redelivery window.  Later deletions go on waiting, since an open import may be what holds the WAL.
+ */
+static XLogRecPtr
+first_wal_to_keep(void)
 {
-	return repeats->held_bytes > (Size) mlc_relay_work_mem * 1024;
+	uint64		limit = mlc_slot_retention_limit();
+
+	return mlc_slot_retained() > limit / 2 ? GetXLogWriteRecPtr() - limit / 4 : InvalidXLogRecPtr;
 }
 
-/* When the head of a queue is due.  The setting may have lost that queue's delay. */
+/* When a repetition's wait in a queue is over.  The setting may have lost that queue's delay. */
+static int64
+end_of_wait(const Repetition *repetition, int queue)
+{
+	int			last = mlc_delete_delays.n - 1;
+
+	if (queue == HELD)
+		return mlc_settle_due(&repetition->settling, repetition->sent_at);
+	return repetition->sent_at + (last < 0 ? 0 : mlc_delete_delays.ms[Min(queue, last)]);
+}
+
+/* Says what keeps a repetition from waiting any longer, or returns NULL. */
+static const char *
+reason_to_hurry(const MlcRepeats *repeats, const Repetition *repetition, int queue)
+{
+	if (repetition->before.lsn < repeats->keep_wal_from)
+		return "have kept half of the WAL that max_slot_wal_keep_size or mlcache.slot_max_retained allows";
+	if (queue == HELD && repeats->held_bytes > (Size) mlc_relay_work_mem * 1024)
+		return "have filled mlcache.relay_work_mem";
+	return NULL;
+}
+
+/* When the head of a queue is due. */
 static int64
 due_at(MlcRepeats *repeats, int queue)
 {
-	int			last = mlc_delete_delays.n - 1;
-	int			delay = last < 0 ? 0 : mlc_delete_delays.ms[Min(queue, last)];
 	Repetition *head;
 
 	if (dlist_is_empty(&repeats->queues[queue]))
 		return PG_INT64_MAX;
 	head = dlist_head_element(Repetition, node, &repeats->queues[queue]);
-	if (queue < HELD)
-		return head->sent_at + delay;
-	return must_make_room(repeats) ? repeats->stepped_at : mlc_settle_due(&head->settling, head->sent_at);
+	return reason_to_hurry(repeats, head, queue) ? repeats->stepped_at : end_of_wait(head, queue);
 }
 
 static int64
@@ -237,17 +267,15 @@ hold_if_late(MlcDestination *destination, const Repetition *done)
 	repeats->held_bytes += GetMemoryChunkSpace(copy);
 }
 
-static void
-end_hold(MlcDestination *destination, Repetition *held)
-{
-	destination->repeats->held_bytes -= GetMemoryChunkSpace(held);
-	if (mlc_settle_due(&held->settling, held->sent_at) > destination->repeats->stepped_at)
-		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name,
-								  "The deletions that wait for a standby or an older transaction have filled mlcache.relay_work_mem. The oldest were sent early, so their keys can keep old rows.",
-								  "Raise that setting. " MLC_PENDING_EARLY_ADVICE);
-}
-
 /* ---- deleting ---- */
+
+static void
+report_early(const MlcDestination *destination, const char *reason)
+{
+	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name,
+							  psprintf("The deletions that wait to be repeated %s. The oldest were sent early, so their keys can keep old rows.", reason),
+							  "Raise that setting. " MLC_PENDING_EARLY_ADVICE);
+}
 
 static void
 unlink_keys(MlcDestination *destination, List *keys, MlcOwed owed)
@@ -308,6 +336,7 @@ run_queue(MlcDestination *destination, int queue, List *targets)
 	bool		is_last = queue + 1 >= mlc_delete_delays.n;
 	List	   *keys = NIL;
 	List	   *finished = NIL;
+	const char *early = NULL;
 
 	while (due_at(repeats, queue) <= repeats->stepped_at && list_length(keys) < KEYS_A_STEP)
 	{
@@ -317,8 +346,10 @@ run_queue(MlcDestination *destination, int queue, List *targets)
 		owed.before = mlc_pending_earlier(owed.before, due->before);
 		for (int at = 0; !due->is_purge && at < due->len; at += (int) strlen(due->names + at) + 1)
 			keys = lappend(keys, due->names + at);
+		if (end_of_wait(due, queue) > repeats->stepped_at)
+			early = reason_to_hurry(repeats, due, queue);
 		if (queue == HELD)
-			end_hold(destination, due);
+			repeats->held_bytes -= GetMemoryChunkSpace(due);
 		else if (is_last)
 		{
 			repeats->bytes -= GetMemoryChunkSpace(due);
@@ -329,6 +360,8 @@ run_queue(MlcDestination *destination, int queue, List *targets)
 		else
 			dlist_push_tail(&repeats->queues[queue + 1], node);
 	}
+	if (early)
+		report_early(destination, early);
 	if (keys != NIL)
 		unlink_keys(destination, keys, owed);
 	foreach_ptr(Repetition, done, finished)
@@ -371,6 +404,7 @@ step(MlcDestination *destination)
 	show_deadline(destination, missed.due != 0 ? missed.due : next_due(repeats));
 	forget_finished_purges(repeats, first->frontier->held);
 	repeats->stepped_at = mlc_clock_ms();
+	repeats->keep_wal_from = first_wal_to_keep();
 	if (repeats->stepped_at >= repeats->told_at + TELL_PAUSE)
 		move_pending(destination, missed.before);
 	foreach_ptr(MlcTarget, target, destination->targets)
