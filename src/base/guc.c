@@ -239,7 +239,7 @@ mlc_guc_define(void)
 
 	DefineCustomIntVariable("mlcache.purge_threshold",
 							"How many changes of one transaction the relay delivers one by one.",
-							"Past it the rule with the most changes is purged, so that later commits need not wait. Unless it is set, more are delivered where a purge would cost more.",
+							"Past it the rule with the most changes is purged, so that later commits need not wait. Unless it is set, up to 250,000 removals or 60,000 values are delivered.",
 							&mlc_purge_threshold, 50000, 1, PG_INT32_MAX,
 							PGC_SIGHUP, 0, NULL, NULL, NULL);
 

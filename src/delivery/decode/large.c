@@ -5,7 +5,7 @@
  *
  * PostgreSQL replays a transaction in one call at its commit record, and all later
  * commits wait for that.  So rows are counted as they are queued.  Past the limit,
- * unless cost.c finds a purge dearer, the table with the most rows is cut off: its further
+ * unless cost.c allows more, the table with the most rows is cut off: its further
  * rows are dropped, and the plugin purges its rules at the first row that it sees of it.
  *
  * Bytes are counted too.  PostgreSQL spills a transaction to disk, but then reads back 4,096
