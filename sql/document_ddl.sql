@@ -39,6 +39,13 @@ CALL removed('UPDATE film SET year = 2000 WHERE id = 2');
 CALL removed('ALTER TABLE other ALTER n TYPE bigint USING n - 1');
 SELECT mlcache.get('page:2');
 
+-- A statement removes nothing unless one of its commands changes something.
+SET client_min_messages = warning;
+CALL removed('ALTER TABLE film ADD IF NOT EXISTS year int NOT NULL DEFAULT 0, DROP IF EXISTS missing');
+CALL removed('ALTER TABLE film ADD IF NOT EXISTS year int, ADD IF NOT EXISTS extra int');
+CALL removed('ALTER TABLE film ADD IF NOT EXISTS year int, DROP IF EXISTS extra');
+RESET client_min_messages;
+
 -- What would hide changes from the query is refused.
 ALTER TABLE review ENABLE ROW LEVEL SECURITY;
 ALTER TABLE review SET UNLOGGED;

@@ -90,7 +90,8 @@ for ([ "CREATE OR REPLACE FUNCTION shop.tax() RETURNS int STABLE LANGUAGE plpgsq
 }
 
 start_over();
-is(unseen('CREATE TEMP TABLE scratch (n int); CREATE INDEX ON shop.item (id); COMMENT ON TABLE shop.item IS NULL'), '',
+is(unseen('CREATE TEMP TABLE scratch (n int); CREATE INDEX ON shop.item (id); COMMENT ON TABLE shop.item IS NULL;'
+		  . ' SET client_min_messages = warning; ALTER TABLE shop.item ADD IF NOT EXISTS id int'), '',
 	'DDL that can change no query is not warned');
 is($t->present('price:1'), 'price:1', '...and purges nothing');
 
