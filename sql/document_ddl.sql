@@ -81,6 +81,33 @@ CALL removed($$SELECT mlcache.detach_query('page:{id}');
 	SELECT mlcache.attach_query('page:{id}', 'SELECT title FROM film WHERE id = {id}')$$);
 CALL removed($$UPDATE film SET title = 'Dos' WHERE id = 2$$);
 
+-- A query follows the row type of a relation whose rows it does not read, however it comes by that type.
+CREATE TABLE shape (a int);
+CREATE TABLE unused (a int);
+CREATE VIEW outline AS SELECT 1 AS a;
+CREATE VIEW shaped AS SELECT to_json(json_populate_record(NULL::shape, '{}')) AS shape;
+CREATE FUNCTION by_name() RETURNS json STABLE LANGUAGE plpgsql AS 'DECLARE r shape%ROWTYPE; BEGIN r.a := 1; RETURN to_json(r); END';
+CREATE FUNCTION by_result(OUT r shape) STABLE LANGUAGE plpgsql AS 'BEGIN r.a := 1; END';
+CREATE FUNCTION by_call() RETURNS json STABLE LANGUAGE sql AS 'SELECT to_json(by_result())';
+CREATE FUNCTION show(expression text) RETURNS void LANGUAGE sql AS $$
+	SELECT mlcache.detach_query('page:{id}');
+	SELECT FROM mlcache.attach_query('page:{id}', format('SELECT %s AS shown FROM film WHERE id = {id}', expression), reads => '{film}') $$;
+SELECT show($$to_json(json_populate_record(NULL::shape, '{}'))$$);
+CALL removed('ALTER TABLE shape ADD b int');
+CALL removed('ALTER TABLE unused ADD b int');
+SELECT show('(TABLE shaped)');
+CALL removed('ALTER TABLE shape RENAME b TO c');
+CALL removed('ALTER TABLE shape DROP c');
+SELECT show('by_call()');
+CALL removed('ALTER TABLE shape ADD d int');
+SELECT show($$json_populate_record(NULL::outline, '{}')$$);
+CALL removed('CREATE OR REPLACE VIEW outline AS SELECT 1 AS a, 2 AS b');
+SELECT show('by_name()');
+DROP VIEW shaped;
+DROP FUNCTION by_call, by_result;
+CALL removed('ALTER TABLE shape ADD e int');
+CALL removed('ALTER TABLE unused ADD c int');
+
 -- attach() cannot make a rule that passes for a document's.
 SELECT mlcache.attach('film', key => 'fake:{id}', loader => '-- document 1');
 

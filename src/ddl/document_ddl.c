@@ -42,6 +42,7 @@
 #include "commands/dbcommands.h"
 #include "commands/extension.h"
 #include "ddl/carrier.h"
+#include "ddl/depend.h"
 #include "ddl/detach_hint.h"
 #include "ddl/document.h"
 #include "ddl/document_ddl.h"
@@ -175,16 +176,39 @@ note_name(DdlChange *change, Oid schema, char *name)
 		change->names = lappend(change->names, makeRangeVar(get_namespace_name(schema), name, -1));
 }
 
+/* Returns the schemas of the type and its users. */
+static List *
+note_users_of_type(DdlChange *change, Oid type)
+{
+	if (change->retyped == NULL)
+		change->retyped = new_object_addresses();
+	return mlc_obstacles_add_dependents(change->retyped, TypeRelationId, type);
+}
+
 static void
 note_altered_type(DdlChange *change, Oid type)
 {
 	Form_pg_type form = mlc_catalog_form(TypeRelationId, NULL, type);
 
-	if (change->retyped == NULL)
-		change->retyped = new_object_addresses();
-	change->schemas = list_concat_unique_oid(change->schemas, mlc_obstacles_add_dependents(change->retyped, TypeRelationId, type));
+	change->schemas = list_concat_unique_oid(change->schemas, note_users_of_type(change, type));
 	if (form)
 		note_name(change, form->typnamespace, NameStr(form->typname));
+}
+
+/*
+ * A query may use the row type of a relation that it does not read.  Mostly only the array type
+ * depends on a row type, and then we need not look at every document.
+ */
+static void
+note_relation(DdlChange *change, Oid relid)
+{
+	Oid			type = get_rel_type_id(relid);
+
+	change->relations = lappend_oid(change->relations, relid);
+	if (!OidIsValid(type))
+		return;
+	if (list_length(mlc_depend_on(TypeRelationId, type)) > 1 || mlc_depend_on(TypeRelationId, get_array_type(type)) != NIL)
+		(void) note_users_of_type(change, type);
 }
 
 /* No query can call the function of a trigger. */
@@ -212,14 +236,14 @@ note_function(DdlChange *change, Oid function)
 static void
 note_object(DdlChange *change, Oid class, Oid object, bool altered)
 {
+	ListCell   *lc;
+
 	switch (class)
 	{
 		case RelationRelationId:
-			change->relations = lappend_oid(change->relations, object);
 			note_name(change, get_rel_namespace(object), get_rel_name(object));
-			if (altered)
-				change->relations = list_concat(change->relations,
-												find_all_inheritors(object, NoLock, NULL));
+			foreach(lc, altered ? find_all_inheritors(object, NoLock, NULL) : list_make1_oid(object))
+				note_relation(change, lfirst_oid(lc));
 			if (altered && get_rel_relkind(object) == RELKIND_COMPOSITE_TYPE)
 				note_altered_type(change, get_rel_type_id(object));
 			break;
@@ -309,11 +333,18 @@ read_change(EventTriggerData *event, DdlChange *change)
 	return change->anything || change->retyped || change->mends || change->relations != NIL || change->functions != NIL;
 }
 
-/* Has a relation got a name that the body of one of its functions has? */
+/* Does the body of one of its functions name a changed relation as a type, or have a name that a relation has got? */
 static bool
 is_named_in_body(const MlcRule *rule, const DdlChange *change)
 {
-	foreach_ptr(MlcUse, use, change->names != NIL ? mlc_uses_of_rule(rule)->all : NIL)
+	MlcUses    *uses;
+
+	if (change->names == NIL)
+		return false;
+	uses = mlc_uses_of_rule(rule);
+	if (list_length(list_difference_oid(uses->row_types, change->relations)) < list_length(uses->row_types))
+		return true;
+	foreach_ptr(MlcUse, use, uses->all)
 	{
 		const char *used = use->class == RelationRelationId && use->in_text ? get_rel_name(use->object) : NULL;
 
