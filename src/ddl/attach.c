@@ -31,6 +31,7 @@
 #include "ddl/attach.h"
 #include "ddl/capacity.h"
 #include "ddl/carrier.h"
+#include "ddl/depend.h"
 #include "ddl/firing.h"
 #include "ddl/holder.h"
 #include "ddl/locks.h"
@@ -481,6 +482,7 @@ attach_rule(void *arg)
 	(void) mlc_segment_relay(MyDatabaseId, true);
 	mlc_xact_wake_at_commit();
 	mlc_capacity_warn();
+	mlc_depend_warn_of_shared_names(rule);
 	if (rule->consistency == MLC_STRONG)
 		mlc_subscription_warn_strong(attach->relid);
 }

@@ -22,7 +22,9 @@
 #include "base/fault.h"
 #include "base/hash.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_authid.h"
 #include "catalog/pg_cast.h"
+#include "catalog/pg_database.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_operator.h"
@@ -41,6 +43,7 @@
 #include "rule/succession.h"
 #include "rule/types.h"
 #include "rule/uses.h"
+#include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/formatting.h"
 #include "utils/lsyscache.h"
@@ -304,6 +307,32 @@ rule_shows_names(const MlcRule *rule, const List *classes)
 			return true;
 	}
 	return type_shows_names(get_rel_type_id(rule->relid), classes);
+}
+
+/* Roles and databases belong to all databases, and their DDL is seen only in the one where it runs. */
+void
+mlc_depend_warn_of_shared_names(const MlcRule *rule)
+{
+	List	   *shared = list_make2_oid(AuthIdRelationId, DatabaseRelationId);
+	List	   *types = rule->loader ? mlc_uses_of_rule(rule)->naming : NIL;
+	FormData_pg_attribute column;
+	ListCell   *lc;
+
+	for (int attnum = 1; !rule->loader && !rule->tag && mlc_catalog_column(rule->relid, attnum, &column); attnum++)
+	{
+		if (rule->ncolumns == 0 || mlc_rule_names_column(rule, NameStr(column.attname)))
+			types = lappend_oid(types, column.atttypid);
+	}
+	foreach(lc, types)
+	{
+		if (!type_shows_names(lfirst_oid(lc), shared))
+			continue;
+		ereport(WARNING,
+				(errmsg("the values of '%s' can hold the name of a role or database, in type %s", rule->key, format_type_be(lfirst_oid(lc))),
+				 errdetail("They keep the old name if the role or database is renamed or dropped from another database."),
+				 errhint("Leave that column out, or call mlcache.invalidate_pattern() after such a command.")));
+		return;
+	}
 }
 
 /* What the rule has cached may be wrong once this transaction commits. */

@@ -29,6 +29,9 @@ extern void mlc_depend_dropping(Oid classid, Oid objectid);
 /* Notes that an object is about to lose its name, by a rename or by being dropped. */
 extern void mlc_depend_name_going(Oid classid, Oid objectid);
 
+/* Warns if the values of a new or altered rule can print the name of a role or database. */
+extern void mlc_depend_warn_of_shared_names(const MlcRule *rule);
+
 /* At each event of the transaction.  Purges the rules if it is about to commit. */
 extern void mlc_depend_xact_event(bool committing);
 

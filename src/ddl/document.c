@@ -979,6 +979,7 @@ mlc_document_attach(const MlcDeclaration *declaration, int how)
 	sources = complete(rule, tables, how);
 	mlc_capacity_warn();
 	mlc_formats_warn(rule, draft->query);
+	mlc_depend_warn_of_shared_names(rule);
 	return sources;
 }
 
@@ -1079,6 +1080,7 @@ mlc_document_alter(const MlcDeclaration *declaration, int how)
 	mlc_document_empty(rule);
 	if (draft)
 		mlc_formats_warn(rule, draft->query);
+	mlc_depend_warn_of_shared_names(rule);
 	return sources;
 }
 

@@ -1,4 +1,5 @@
 # A column of regrole or regdatabase prints a name, so a rename must leave no cache with the old one.
+# A rename from another database is not noticed, so attach warns of such a column.
 use strict;
 use warnings;
 use FindBin;
@@ -25,6 +26,28 @@ SQL
 	$t->apply("ALTER $kind old_name RENAME TO new_name");
 	is($t->sql($result), 'new_name', '...and the new name after a rename');
 	is($t->sql($entry), 'new_name', '...and so does an entry');
+}
+
+$t->sql(<<'SQL');
+CREATE DOMAIN member AS regrole;
+CREATE TABLE report (id int PRIMARY KEY, title text, readers member[], kind regclass);
+CREATE TABLE privilege (id int PRIMARY KEY, acl aclitem[])
+SQL
+for ([ "attach('report', 'r:{id}')", 1 ],
+	[ "attach('report', 'r:{id}', action => 'delete')", 1 ],
+	[ "attach('privilege', 'r:{id}')", 1 ],
+	[ "attach('report', 'r:{id}', columns => '{title, kind}')", 0 ],
+	[ "attach('report', tag => 'reports')", 0 ],
+	[ "attach('report', 'r:{id}', loader => 'SELECT readers::text FROM report WHERE id = \$1')", 1 ],
+	[ "attach('report', 'r:{id}', loader => 'SELECT title FROM report WHERE id = \$1')", 0 ],
+	[ "attach_query('r:{id}', 'SELECT readers FROM report WHERE id = {id}')", 1 ],
+	[ "attach_query('r:{id}', 'SELECT title, kind FROM report WHERE id = {id}')", 0 ])
+{
+	my ($call, $warnings) = @$_;
+	my $said = $t->messages("BEGIN; SELECT mlcache.$call; ROLLBACK");
+
+	like($said, $warnings ? qr/WARNING:  .*'r:\{id\}' can hold the name of a role or database/ : qr/\A(?!.*(WARNING|ERROR))/s,
+		$call . ($warnings ? ' warns' : ' does not warn'));
 }
 
 $t->stop;
