@@ -31,6 +31,12 @@ INSERT INTO ticket_1 VALUES (101);
 INSERT INTO ticket_2a VALUES (201);
 SELECT * FROM events();
 
+-- these change only harmless columns of the catalogs
+ALTER TABLE ticket ALTER seat SET STATISTICS 5, ALTER seat SET STORAGE MAIN, ALTER seat SET COMPRESSION pglz;
+ALTER TABLE ticket_old ALTER seat SET (n_distinct = 2), ALTER seat SET NOT NULL, ALTER seat SET DEFAULT '';
+GRANT SELECT (seat) ON ticket TO PUBLIC;
+SELECT * FROM events();
+
 -- one with rows takes the entries along, also if this transaction wrote them
 BEGIN ISOLATION LEVEL REPEATABLE READ;
 CREATE TABLE ticket_3 (LIKE ticket INCLUDING ALL);

@@ -43,6 +43,24 @@ VACUUM FULL a, b, p, m;
 CREATE INDEX CONCURRENTLY ON a (id);
 SELECT quiesce(), changed();
 
+-- nor do changes of harmless columns and rows of the catalogs
+CREATE TABLE public.k (id int NOT NULL, b_id int CONSTRAINT link REFERENCES b, note text, CONSTRAINT low CHECK (id < 9));
+CREATE UNIQUE INDEX k_id ON k (id);
+INSERT INTO k VALUES (1, 1);
+ALTER TABLE k ADD later int DEFAULT 1, ADD CONSTRAINT high CHECK (id > 0) NOT VALID;
+SELECT mlcache.watch('k');
+INSERT INTO probe VALUES ('k', 'TABLE k');
+CALL voids('ALTER TABLE k VALIDATE CONSTRAINT high');
+CALL voids('ALTER TABLE k RENAME CONSTRAINT low TO lower');
+CALL voids('ALTER TABLE k DROP CONSTRAINT link');
+CALL voids('ALTER TABLE k CLUSTER ON k_id, REPLICA IDENTITY USING INDEX k_id');
+CALL voids('ALTER TABLE k ADD UNIQUE USING INDEX k_id');
+CALL voids('CREATE TRIGGER same BEFORE UPDATE ON k FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()');
+VACUUM FULL k;
+SELECT quiesce(), changed();
+DELETE FROM probe WHERE name = 'k';
+DROP TABLE k;
+
 -- columns and tables
 CALL voids('ALTER TABLE a ADD w int DEFAULT 7');
 CALL voids('ALTER TABLE a RENAME w TO x');

@@ -8,6 +8,9 @@
  * and the work of other sessions make no difference.  Nor do the statistics that
  * ANALYZE and CREATE INDEX write in place.
  *
+ * Every column of a row counts unless it is listed as harmless, so a column that a new
+ * PostgreSQL adds can cost hits, but leaves nothing stale.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -30,6 +33,7 @@
 #include "catalog/pg_trigger.h"
 #include "catalog/pg_type.h"
 #include "commit/definition.h"
+#include "model/glob.h"
 #include "utils/acl.h"
 #include "utils/array.h"
 #include "utils/datum.h"
@@ -37,6 +41,19 @@
 #include "utils/fmgrprotos.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
+
+/*
+ * These say how rows are stored or written, or sum up other rows that we compare.
+ * test/t/348_results_unknown.pl lists all other columns.
+ */
+#define HARMLESS_IN_CLASS \
+	"relpages reltuples relallvisible relallfrozen relfrozenxid relminmxid relrewrite relam reltablespace reltoastrelid " \
+	"reloftype relreplident relnatts relchecks relhasindex relhasrules relhastriggers relhassubclass"
+#define HARMLESS_IN_ATTRIBUTE \
+	"attstattarget attoptions attfdwoptions attcacheoff attstorage attcompression atthasmissing attmissingval " \
+	"atthasdef attidentity attgenerated attislocal attinhcount"
+#define HARMLESS_IN_CONSTRAINT "conname connamespace conparentid conislocal coninhcount"
+#define HARMLESS_IN_INDEX "indisprimary indisclustered indisreplident indcheckxmin"
 
 /* Some of the catalog rows that define a relation. */
 typedef struct Aspect
@@ -49,10 +66,10 @@ typedef struct Aspect
 	bool		only_losses;	/* a new row changes no result */
 
 	/*
-	 * The columns to compare, ended by 0.  With none, every write of a row
-	 * counts, also one that is undone later in the transaction.
+	 * Patterns of the columns that are not compared.  With NULL, every write
+	 * of a row counts, also one that is undone later in the transaction.
 	 */
-	AttrNumber	columns[10];
+	const char *harmless;
 } Aspect;
 
 static Snapshot registered = NULL;
@@ -78,11 +95,17 @@ is_watch_trigger(HeapTuple row)
 	return ((Form_pg_trigger) GETSTRUCT(row))->tgfoid == mlc_extras_watch_function();
 }
 
-/* The planner leaves out a table whose CHECK contradicts the query. */
+/*
+ * The planner leaves out a table whose valid constraints contradict the query.  It proves nothing
+ * from the kinds that are named here.
+ */
 static bool
-is_check(HeapTuple row)
+may_shape_plans(HeapTuple row)
 {
-	return ((Form_pg_constraint) GETSTRUCT(row))->contype == CONSTRAINT_CHECK;
+	Form_pg_constraint constraint = (Form_pg_constraint) GETSTRUCT(row);
+
+	return constraint->convalidated && constraint->contype != CONSTRAINT_FOREIGN &&
+		constraint->contype != CONSTRAINT_EXCLUSION && constraint->contype != CONSTRAINT_TRIGGER;
 }
 
 /* It also leaves out a join that can match only one row. */
@@ -113,28 +136,22 @@ is_virtual_expression(HeapTuple row)
 }
 
 static const Aspect aspects[] = {
-	{MLC_CHANGED_OTHER, RelationRelationId, ClassOidIndexId, Anum_pg_class_oid, NULL, false,
-		{Anum_pg_class_relname, Anum_pg_class_relnamespace, Anum_pg_class_relowner, Anum_pg_class_relacl,
-			Anum_pg_class_relpersistence, Anum_pg_class_relrowsecurity, Anum_pg_class_relforcerowsecurity,
-	Anum_pg_class_relispartition, Anum_pg_class_relfilenode}},
-	{MLC_CHANGED_OTHER, RelationRelationId, ClassOidIndexId, Anum_pg_class_oid, is_view, false, {Anum_pg_class_reloptions}},
-	{MLC_CHANGED_OTHER, RelationRelationId, ClassOidIndexId, Anum_pg_class_oid, is_materialized_view, false, {0}},
+	{MLC_CHANGED_OTHER, RelationRelationId, ClassOidIndexId, Anum_pg_class_oid, NULL, false, HARMLESS_IN_CLASS " reloptions"},
+	{MLC_CHANGED_OTHER, RelationRelationId, ClassOidIndexId, Anum_pg_class_oid, is_view, false, HARMLESS_IN_CLASS},
+	{MLC_CHANGED_OTHER, RelationRelationId, ClassOidIndexId, Anum_pg_class_oid, is_materialized_view, false, NULL},
 	{MLC_CHANGED_COLUMNS, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, NULL, false,
-	{Anum_pg_attribute_attname, Anum_pg_attribute_atttypid, Anum_pg_attribute_atttypmod, Anum_pg_attribute_attcollation}},
-	{MLC_CHANGED_COLUMNS, AttrDefaultRelationId, AttrDefaultIndexId, Anum_pg_attrdef_adrelid, is_virtual_expression, false, {0}},
-	{MLC_CHANGED_OTHER, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, NULL, false,
-	{Anum_pg_attribute_attnotnull, Anum_pg_attribute_attacl}},
-	{MLC_CHANGED_OTHER, RewriteRelationId, RewriteRelRulenameIndexId, Anum_pg_rewrite_ev_class, NULL, false, {0}},
-	{MLC_CHANGED_OTHER, PolicyRelationId, PolicyPolrelidPolnameIndexId, Anum_pg_policy_polrelid, NULL, false, {0}},
-	{MLC_CHANGED_OTHER, InheritsRelationId, InheritsRelidSeqnoIndexId, Anum_pg_inherits_inhrelid, NULL, false, {0}},
-	{MLC_CHANGED_OTHER, InheritsRelationId, InheritsParentIndexId, Anum_pg_inherits_inhparent, NULL, false, {0}},
-	{MLC_CHANGED_OTHER, ConstraintRelationId, ConstraintRelidTypidNameIndexId, Anum_pg_constraint_conrelid, is_check, true,
-	{Anum_pg_constraint_oid}},
-	{MLC_CHANGED_OTHER, IndexRelationId, IndexIndrelidIndexId, Anum_pg_index_indrelid, is_unique, true,
-	{Anum_pg_index_indexrelid}},
-	{MLC_CHANGED_EXPRESSIONS, IndexRelationId, IndexIndrelidIndexId, Anum_pg_index_indrelid, has_expression, false,
-	{Anum_pg_index_indexrelid}},
-	{MLC_CHANGED_WATCH, TriggerRelationId, TriggerRelidNameIndexId, Anum_pg_trigger_tgrelid, is_watch_trigger, false, {0}}
+	HARMLESS_IN_ATTRIBUTE " attnotnull attacl"},
+	{MLC_CHANGED_COLUMNS, AttrDefaultRelationId, AttrDefaultIndexId, Anum_pg_attrdef_adrelid, is_virtual_expression, false, NULL},
+	{MLC_CHANGED_OTHER, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, NULL, false, HARMLESS_IN_ATTRIBUTE},
+	{MLC_CHANGED_OTHER, RewriteRelationId, RewriteRelRulenameIndexId, Anum_pg_rewrite_ev_class, NULL, false, NULL},
+	{MLC_CHANGED_OTHER, PolicyRelationId, PolicyPolrelidPolnameIndexId, Anum_pg_policy_polrelid, NULL, false, NULL},
+	{MLC_CHANGED_OTHER, InheritsRelationId, InheritsRelidSeqnoIndexId, Anum_pg_inherits_inhrelid, NULL, false, NULL},
+	{MLC_CHANGED_OTHER, InheritsRelationId, InheritsParentIndexId, Anum_pg_inherits_inhparent, NULL, false, NULL},
+	{MLC_CHANGED_OTHER, ConstraintRelationId, ConstraintRelidTypidNameIndexId, Anum_pg_constraint_conrelid, may_shape_plans, true,
+	HARMLESS_IN_CONSTRAINT},
+	{MLC_CHANGED_OTHER, IndexRelationId, IndexIndrelidIndexId, Anum_pg_index_indrelid, is_unique, true, HARMLESS_IN_INDEX},
+	{MLC_CHANGED_EXPRESSIONS, IndexRelationId, IndexIndrelidIndexId, Anum_pg_index_indrelid, has_expression, false, HARMLESS_IN_INDEX},
+	{MLC_CHANGED_WATCH, TriggerRelationId, TriggerRelidNameIndexId, Anum_pg_trigger_tgrelid, is_watch_trigger, false, NULL}
 };
 
 void
@@ -288,10 +305,15 @@ is_same(const Aspect *aspect, TupleDesc desc, HeapTuple was, HeapTuple is)
 {
 	if (ItemPointerEquals(&was->t_self, &is->t_self))
 		return true;
-	for (const AttrNumber *attnum = aspect->columns; *attnum != 0; attnum++)
-		if (!is_same_column(desc, was, is, *attnum))
+	if (aspect->harmless == NULL)
+		return false;
+	for (int i = 0; i < desc->natts; i++)
+	{
+		if (!is_same_column(desc, was, is, (AttrNumber) (i + 1)) &&
+			!mlc_glob_match_any(aspect->harmless, NameStr(TupleDescAttr(desc, i)->attname)))
 			return false;
-	return aspect->columns[0] != 0;
+	}
+	return true;
 }
 
 static bool
