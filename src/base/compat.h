@@ -170,6 +170,13 @@ mlc_json_is_valid(const char *text, size_t len)
 #define ATTRIBUTE_GENERATED_VIRTUAL 'v'
 #endif
 
+/* Can no row have a NULL in this column?  From PostgreSQL 18 on, old rows may break a NOT NULL that is not valid. */
+#if PG_VERSION_NUM >= 180000
+#define MLC_HAS_NO_NULLS(desc, attnum) (TupleDescCompactAttr(desc, (attnum) - 1)->attnullability == ATTNULLABLE_VALID)
+#else
+#define MLC_HAS_NO_NULLS(desc, attnum) (TupleDescAttr(desc, (attnum) - 1)->attnotnull)
+#endif
+
 /* PostgreSQL 17 has a setting that turns all event triggers off.  Needs commands/event_trigger.h. */
 #if PG_VERSION_NUM >= 170000
 #define MLC_EVENT_TRIGGERS_ON event_triggers

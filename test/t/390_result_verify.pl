@@ -271,6 +271,18 @@ for my $plans ('', 'SET enable_seqscan = off; SET enable_hashagg = off; SET enab
 	}
 }
 
+SKIP:
+{
+	skip 'NOT NULL NOT VALID needs PostgreSQL 18', 2 if $node->pg_version < 18;
+	my $top = 'SELECT id FROM invoice ORDER BY number DESC LIMIT 1';
+
+	sql('CREATE TABLE invoice (id int, number int UNIQUE); INSERT INTO invoice SELECT generate_series(1, 9);'
+		  . ' ALTER TABLE invoice ADD NOT NULL number NOT VALID');
+	start_over();
+	isnt(ask(session(cpu_index_tuple_cost => 1000), $top), ask(session(seq_page_cost => 1000), $top), 'two plans choose among NULLs');
+	is(outcome(), 'inconclusive=1', 'and those tie, although a constraint forbids new ones');
+}
+
 # ---- a standby ----
 
 start_over();

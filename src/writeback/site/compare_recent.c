@@ -143,7 +143,7 @@ mlc_recent_undo(const MlcRecentCell *cell, const MlcSiteColumn *column, const ch
 	amount = mlc_sum_subtract(amount, cell->added);
 
 	/* A sum that seems to have been zero may have been NULL. */
-	*exact &= column->attribute->attnotnull || strpbrk(amount, "123456789") != NULL;
+	*exact &= column->has_no_nulls || strpbrk(amount, "123456789") != NULL;
 	return mlc_sum_trim(column->merge.type, amount);
 }
 

@@ -10,6 +10,7 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "base/catalog.h"
+#include "base/compat.h"
 #include "commands/trigger.h"
 #include "executor/executor.h"
 #include "writeback/merge/owner.h"
@@ -32,12 +33,14 @@ static List *opened = NIL;
 static const MlcSiteTable *disguised_as = NULL;
 
 static void
-add_column(MlcSiteTable *table, Form_pg_attribute attribute)
+add_column(MlcSiteTable *table, TupleDesc desc, int attnum)
 {
+	Form_pg_attribute attribute = TupleDescAttr(desc, attnum - 1);
 	MlcSiteColumn *column = &table->columns[table->ncolumns];
 
 	column->number = table->ncolumns++;
 	column->attribute = attribute;
+	column->has_no_nulls = MLC_HAS_NO_NULLS(desc, attnum);
 	column->merge.name = NameStr(attribute->attname);
 	column->merge.attnum = attribute->attnum;
 	column->merge.typmod = attribute->atttypmod;
@@ -104,7 +107,7 @@ mlc_site_table_describe_as(const MlcMergeTable *merge)
 	table->columns = palloc0(desc->natts * sizeof(MlcSiteColumn));
 	for (int i = 0; i < merge->nkeys; i++)
 	{
-		add_column(table, TupleDescAttr(desc, merge->keys[i].attnum - 1));
+		add_column(table, desc, merge->keys[i].attnum);
 		keys = bms_add_member(keys, merge->keys[i].attnum);
 	}
 	for (int i = 0; i < desc->natts; i++)
@@ -112,7 +115,7 @@ mlc_site_table_describe_as(const MlcMergeTable *merge)
 		Form_pg_attribute attribute = TupleDescAttr(desc, i);
 
 		if (!attribute->attisdropped && !attribute->attgenerated && !bms_is_member(i + 1, keys))
-			add_column(table, attribute);
+			add_column(table, desc, i + 1);
 	}
 	return table;
 }

@@ -38,6 +38,7 @@ typedef struct MlcSiteColumn
 {
 	MlcMergeColumn merge;		/* "last" if it has no rule */
 	Form_pg_attribute attribute;
+	bool		has_no_nulls;
 	bool		has_rule;
 	int			number;			/* its place in MlcSiteTable.columns */
 	FmgrInfo	input;			/* these are looked up when first needed */

@@ -15,6 +15,7 @@
 
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
@@ -185,9 +186,7 @@ scan_is_unique(const PlannedStmt *stmt, Plan *plan, const Bitmapset *keys)
 	/* A unique index allows many NULLs, and they tie. */
 	for (int column = 1; column <= RelationGetNumberOfAttributes(table); column++)
 	{
-		bool		is_not_null = TupleDescAttr(RelationGetDescr(table), column - 1)->attnotnull;
-
-		if (is_not_null && bms_is_member(column, key_columns))
+		if (MLC_HAS_NO_NULLS(RelationGetDescr(table), column) && bms_is_member(column, key_columns))
 			columns = bms_add_member(columns, column);
 	}
 	foreach(lc, RelationGetIndexList(table))
