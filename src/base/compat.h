@@ -506,6 +506,16 @@ mlc_my_proc_number(void)
 #define MLC_IS_JSON_QUERY(node) false
 #endif
 
+/* The other nodes of expressions that came after PostgreSQL 15, and that only combine their operands. */
+#if PG_VERSION_NUM >= 170000
+#define MLC_NEWER_PLAIN_NODES \
+	T_JsonValueExpr, T_JsonConstructorExpr, T_JsonIsPredicate, T_JsonBehavior, T_WindowFuncRunCondition
+#elif PG_VERSION_NUM >= 160000
+#define MLC_NEWER_PLAIN_NODES T_JsonValueExpr, T_JsonConstructorExpr, T_JsonIsPredicate
+#else
+#define MLC_NEWER_PLAIN_NODES
+#endif
+
 /* Is a backslash special in a plain string?  Never in PostgreSQL 19.  Needs parser/parser.h. */
 #if PG_VERSION_NUM >= 190000
 #define MLC_STRINGS_HAVE_ESCAPES false

@@ -74,5 +74,31 @@ b: INSERT INTO t VALUES (3, -1)
 a!
 SCENES
 
+# ---------- expression nodes ----------
+
+my @expressions = (
+	'greatest(v, w), coalesce(v, w), nullif(v, w), v IS DISTINCT FROM w, v IN (1, 2), v IS NULL OR (v = 1) IS TRUE',
+	'CASE v WHEN 1 THEN 2 END, (ARRAY[v])[w], ARRAY[v]::text[], (v, w) < (w, v), (SELECT (x).v FROM (SELECT u AS x FROM u OFFSET 0) s)',
+	'v::text COLLATE "C" < \'a\', v IN (SELECT v FROM u), EXISTS (SELECT FROM u WHERE u.v = t.v), to_jsonb(ROW(v, w)), v::checked',
+	'rank() OVER (ORDER BY v ROWS 1 PRECEDING), (SELECT array_agg(DISTINCT v ORDER BY v) FILTER (WHERE v > 0) FROM u)',
+	'(SELECT grouping(v) FROM u GROUP BY ROLLUP (v) LIMIT 1), (SELECT heir::u FROM heir), xmlcomment(v::text) IS DOCUMENT',
+	$major >= 16 ? q{JSON_OBJECT('v': v::text FORMAT JSON), JSON_ARRAY(v), v::text IS JSON, (SELECT JSON_ARRAYAGG(v) FROM u)} : (),
+	$major >= 17 ? q{JSON_VALUE(to_jsonb(v), '$' RETURNING int DEFAULT 0 ON ERROR), JSON_SERIALIZE(JSON_SCALAR(v)),}
+	  . q{ (SELECT n FROM JSON_TABLE(to_jsonb(v), '$' COLUMNS (n int PATH '$')))} : ());
+
+MlcScenes::run(join "\n", "# the known nodes are cached", 'a: CREATE TABLE heir () INHERITS (u)',
+	q{a: CREATE FUNCTION is_small(n int) RETURNS boolean IMMUTABLE RETURN (WITH one AS (SELECT 1 AS k) SELECT n < 9 FROM one a JOIN one b USING (k) UNION SELECT true LIMIT 1)},
+	'a: CREATE DOMAIN checked AS int CHECK (is_small(n => VALUE))',
+	map { ("a: SELECT $_ FROM t ORDER BY id", 'a=') } @expressions);
+
+MlcScenes::run(<<'SCENES');
+# a node that is not known is refused
+a: SELECT set_config('mlcache.fault_points', current_setting('mlcache.fault_points') || ',observe-known-node=skip', false) IS NULL
+a: SELECT greatest(v, w) FROM t
+a!
+a: SELECT coalesce(v, w) FROM t
+a=
+SCENES
+
 $node->stop;
 done_testing();

@@ -535,6 +535,28 @@ judge_range_function(JudgePass *pass, RangeTblFunction * function)
 	return function->funcexpr;
 }
 
+/* Does the node's value depend on nothing but its operands, and the functions that it names? */
+static bool
+is_plain_node(const Node *node)
+{
+	static const NodeTag plain[] = {
+		T_List, T_TargetEntry, T_BoolExpr, T_ScalarArrayOpExpr, T_NullTest, T_BooleanTest, T_DistinctExpr,
+		T_NullIfExpr, T_CoalesceExpr, T_MinMaxExpr, T_CaseExpr, T_CaseWhen, T_CaseTestExpr, T_RowCompareExpr,
+		T_ArrayExpr, T_SubscriptingRef, T_FieldSelect, T_FieldStore, T_ConvertRowtypeExpr, T_CollateExpr,
+		T_CoerceToDomainValue, T_NamedArgExpr, T_XmlExpr, T_Aggref, T_GroupingFunc, T_WindowFunc,
+		T_SubLink, T_SubPlan, T_AlternativeSubPlan, T_FromExpr, T_JoinExpr, T_RangeTblRef, T_SetOperationStmt,
+		T_SortGroupClause, T_WindowClause, T_CommonTableExpr, T_CTESearchClause, T_CTECycleClause,
+		MLC_NEWER_PLAIN_NODES
+	};
+
+	if (IsA(node, MinMaxExpr) && MLC_FAULT_SKIP("observe-known-node"))
+		return false;
+	for (size_t i = 0; i < lengthof(plain); i++)
+		if (nodeTag(node) == plain[i])
+			return true;
+	return false;
+}
+
 /* Tree walker that judges all calls and types.  Stops when the budget is spent. */
 static bool
 judge_node(Node *node, void *arg)
@@ -594,6 +616,8 @@ judge_node(Node *node, void *arg)
 		default:
 			if (MLC_IS_JSON_QUERY(node))
 				judge_new_value(pass, exprType(node), true);
+			else if (!is_plain_node(node))
+				mlc_recording_refuse(MLC_WHY_UNKNOWN_NODE);
 	}
 	return expression_tree_walker(node, judge_node, pass);
 }
