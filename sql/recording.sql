@@ -16,8 +16,10 @@ CREATE FUNCTION key_of(VARIADIC fields text[]) RETURNS text LANGUAGE sql AS $$
 	SELECT left(encode(sha256(string_agg(convert_to(field, 'UTF8') || '\x00', '' ORDER BY i)), 'hex'), 32)
 	FROM unnest(fields) WITH ORDINALITY f(field, i)
 $$;
-SELECT right(mlcache.begin_recording('a'), 32) = key_of('value', current_user, 'a');
-SELECT right(mlcache.begin_recording('', '{b.c=d=e,f.g}', page => true), 32) = key_of('page', current_user, '', 'b.c=d=e', 'f.g');
+SET TimeZone = 'Asia/Tokyo';
+SELECT right(mlcache.begin_recording('a'), 32) = key_of('value', current_user, 'a', 'TimeZone=Asia/Tokyo');
+SELECT right(mlcache.begin_recording('', '{b.c=d=e,timezone=UTC,f.g}', page => true), 32) = key_of('page', current_user, '', 'b.c=d=e', 'timezone=UTC', 'f.g');
+RESET TimeZone;
 SELECT mlcache.begin_recording('a', '{b.c}') <> mlcache.begin_recording('ab.c');
 
 -- one query string is one transaction
@@ -90,22 +92,35 @@ SELECT FROM mlcache.begin_recording('a', '{app.tenant=7}') \; SELECT FROM mlcach
 SELECT current_setting('app.tenant') \; SELECT reason FROM mlcache.end_recording(:'a') \;
 SELECT fill FROM mlcache.end_recording(:'tenant');
 
--- a time zone of the session's own belongs in the scope of a load that computes in it
+-- the key has the time zone, whether or not the scope names it, and the statements must run in that zone
 SET TimeZone = 'Asia/Tokyo';
-CREATE FUNCTION day_of(at timestamptz) RETURNS date LANGUAGE plpgsql AS 'BEGIN RETURN at::date; END';
-CREATE FUNCTION stamp() RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN localtimestamp; END';
-CREATE FUNCTION refusal(expression text, scope text[] DEFAULT NULL) RETURNS text LANGUAGE plpgsql AS $$
+SELECT mlcache.begin_recording('a') AS tokyo \gset
+SELECT mlcache.begin_recording('a', '{TimeZone=Asia/Tokyo}') = :'tokyo';
+SET TimeZone = 'America/Lima';
+SELECT mlcache.begin_recording('a') = :'tokyo';
+CREATE FUNCTION day_in_tokyo() RETURNS date SET TimeZone = 'Asia/Tokyo' RETURN to_timestamp(0)::date;
+CREATE FUNCTION refusal(statements text[], scope text[]) RETURNS text LANGUAGE plpgsql SET TimeZone = 'America/Lima' AS $$
 DECLARE
-	key text := mlcache.begin_recording('a', scope, '1 min');
+	key text := mlcache.begin_recording('a', scope);
+	statement text;
 BEGIN
-	EXECUTE 'SELECT ' || expression;
+	FOREACH statement IN ARRAY statements LOOP
+		EXECUTE statement;
+	END LOOP;
 	RETURN (mlcache.end_recording(key)).reason;
 END $$;
-SELECT e, refusal(e), refusal(e, '{TimeZone=Asia/Tokyo}')
-FROM unnest(ARRAY['now()::date', 'current_date', 'day_of(now())', 'stamp()', $$now() AT TIME ZONE 'UTC'$$, 'current_timestamp']) e;
+\set day '''SELECT to_timestamp(0)::date'''
+\set move '''SET LOCAL TimeZone = ''''Asia/Tokyo'''''''
+\set call '''SELECT set_config(''''TimeZone'''', ''''Asia/Tokyo'''', true)'''
+SELECT refusal(ARRAY[:day, 'SELECT day_in_tokyo()', :day], NULL);
+SELECT refusal(ARRAY[:move, :day, 'SET LOCAL TimeZone = ''America/Lima'''], NULL);
+SELECT refusal(ARRAY[:move, :day], '{TimeZone=Asia/Tokyo}');
+SELECT refusal(ARRAY[:call, :day], '{TimeZone=Asia/Tokyo}');
+SELECT refusal(ARRAY[:day, :move], '{TimeZone=Asia/Tokyo}');
+SELECT refusal(ARRAY[:call || ' FROM item'], '{TimeZone=Asia/Tokyo}');
 SELECT count(*) FROM mlcache.explain_reads('SELECT to_timestamp(0)::date');
 RESET TimeZone;
-DROP FUNCTION day_of, stamp, refusal;
+DROP FUNCTION day_in_tokyo, refusal;
 SELECT quiesce();
 
 -- any role records, but only its own keys, and guesses no secret
@@ -127,8 +142,9 @@ SELECT reason FROM mlcache.end_recording(mlcache.begin_recording('a'), ARRAY['#r
 SELECT reason FROM mlcache.end_recording(mlcache.begin_recording('a'), ARRAY[:'b'], repeat('f', 24));
 
 -- pages
-SELECT surrogate_keys = ARRAY['#p:' || key_of('page', current_user, '/'), '#p']
-FROM mlcache.end_recording(mlcache.begin_recording('/', page => true));
+SET TimeZone = UTC;
+SELECT surrogate_keys = ARRAY['#p:' || key_of('page', current_user, '/', 'TimeZone=UTC'), '#p']
+FROM mlcache.end_recording(mlcache.begin_recording('/', '{TimeZone=UTC}', page => true));
 SELECT surrogate_keys IS NULL FROM mlcache.end_recording(mlcache.begin_recording('/', page => true), keep => false);
 
 -- malformed arguments

@@ -13,9 +13,6 @@ CREATE LANGUAGE other HANDLER plpgsql_call_handler;
 CREATE FUNCTION alien() RETURNS int STABLE LANGUAGE other AS 'BEGIN RETURN 1; END';
 CREATE FUNCTION tenant() RETURNS text STABLE LANGUAGE plpgsql AS $$ BEGIN RETURN current_setting('app.tenant'); END $$;
 CREATE FUNCTION pinned() RETURNS text SET app.tenant = b RETURN tenant();
-CREATE FUNCTION day(t timestamptz) RETURNS date STABLE LANGUAGE plpgsql AS 'BEGIN RETURN t; END';
-CREATE FUNCTION day_in_lima(t timestamptz) RETURNS date SET TimeZone = 'America/Lima' RETURN day(t);
-CREATE FUNCTION folded_day() RETURNS date IMMUTABLE RETURN day(to_timestamp(0));
 CREATE FUNCTION frozen() RETURNS bigint IMMUTABLE LANGUAGE sql AS 'SELECT count(*) FROM item';
 CREATE FUNCTION logs() RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE LOG 'called'; RETURN 1; END $$;
 CREATE FUNCTION asserts() RETURNS int LANGUAGE plpgsql AS 'BEGIN ASSERT false; RETURN 1; END';
@@ -58,10 +55,6 @@ SELECT why('SELECT pinned()'), why('SELECT pinned(), tenant()');
 SET mlcache.fault_points = 'reader-epoch=skip';
 SELECT why('SELECT pinned(), tenant()');
 RESET mlcache.fault_points;
-
--- The time zone counts in a conversion that no plan shows, and in a folded call.
-SELECT sql, why(sql) FROM unnest(ARRAY['SELECT day_in_lima(to_timestamp(0))', 'SELECT day(to_timestamp(0))',
-	'SELECT day_in_lima(to_timestamp(0)), day(to_timestamp(0))', 'SELECT folded_day()']) sql;
 
 -- A loader that skips assertions needs that in its key.
 SET plpgsql.check_asserts = off;

@@ -829,8 +829,8 @@ enter_function(UseScope scope, HeapTuple tuple)
 }
 
 /* Of built-in functions.  Those that need no time zone are immutable, or take nothing. */
-bool
-mlc_uses_needs_zone(Form_pg_proc form)
+static bool
+needs_zone(Form_pg_proc form)
 {
 	bool		needs = form->pronargs > 0 && form->prorettype == TIMESTAMPTZOID;
 
@@ -845,7 +845,7 @@ bool
 mlc_uses_needs_today(Form_pg_proc form)
 {
 	return form->provolatile == PROVOLATILE_STABLE && form->prorettype == TIMETZOID && form->pronargs > 0 &&
-		mlc_type_parts(form->proargtypes.values[form->pronargs - 1]).time && !mlc_uses_needs_zone(form);
+		mlc_type_parts(form->proargtypes.values[form->pronargs - 1]).time && !needs_zone(form);
 }
 
 /* Notes the locale settings that a built-in function reads, and that no disguise pins. */
@@ -881,7 +881,7 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 		note_seen(scope, mlc_opaque_sees(NameStr(form->proname)));
 		note_opaque(scope, tuple);
 		note_locale(scope->uses, form);
-		scope->uses->zone |= mlc_uses_needs_zone(form);
+		scope->uses->zone |= needs_zone(form);
 		if (!scope->in_text && mlc_uses_needs_today(form))
 			scope->uses->clock = "the zone of a time without a date";
 	}

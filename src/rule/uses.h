@@ -88,9 +88,6 @@ extern MlcReasonCode mlc_uses_obstacle(MlcOpaque kind);
 /* Does this built-in function give a time without a date the offset that its zone has today? */
 extern bool mlc_uses_needs_today(Form_pg_proc form);
 
-/* Does this built-in function compute in the session's time zone? */
-extern bool mlc_uses_needs_zone(Form_pg_proc form);
-
 /* What the loader of a rule uses, or the query of a document. */
 extern MlcUses *mlc_uses_of_rule(const MlcRule *rule);
 

@@ -45,6 +45,15 @@ is($app->read('sum', price(1), price(2)), 'filled: 11,2', 'a row of the first st
 $db->change(raise(2));
 is($app->read('sum', price(1), price(2)), 'filled: 11,12', 'and so does one of the last');
 
+my $begin = "SELECT mlcache.begin_recording('zoned')";
+my $key_in_utc = $db->sql("ALTER DATABASE shop SET TimeZone = 'Etc/UTC'; $begin");
+
+is($db->sql("SET TimeZone = UTC; $begin"), $key_in_utc, "a session that sets its database's zone keeps the key");
+isnt($db->sql("SET TimeZone = 'Asia/Tokyo'; $begin"), $key_in_utc, 'and another zone has another');
+$db->sql("ALTER ROLE CURRENT_USER IN DATABASE shop SET TimeZone = 'Asia/Tokyo'");
+isnt($db->sql($begin), $key_in_utc, "so has a role's zone");
+$db->sql('ALTER ROLE CURRENT_USER IN DATABASE shop RESET ALL; ALTER DATABASE shop RESET TimeZone');
+
 like($app->read('early', price(3), { elsewhere => raise(3) }), qr/changed.*: 13$/,
 	'a change before the end of the recording is found there');
 is($app->call(name => 'late', loads => [ [ price(3) ] ], before_fill => raise(3)), 'refused: 23',

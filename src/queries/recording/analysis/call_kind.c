@@ -169,23 +169,6 @@ mlc_call_kind(Oid function, const MlcReason **reason)
 	return kind;
 }
 
-bool
-mlc_call_kind_needs_zone(Oid function)
-{
-	/* Every call in every plan comes here, and few need the zone. */
-	static bool is_zoneless[FirstNormalObjectId];
-	HeapTuple	row;
-
-	if (function >= FirstNormalObjectId || is_zoneless[function])
-		return false;
-	row = SearchSysCache1(PROCOID, ObjectIdGetDatum(function));
-	if (row == NULL)
-		return false;
-	is_zoneless[function] = !mlc_uses_needs_zone((Form_pg_proc) GETSTRUCT(row));
-	ReleaseSysCache(row);
-	return !is_zoneless[function];
-}
-
 int
 mlc_call_kind_sees(Oid function)
 {

@@ -39,9 +39,6 @@ typedef enum MlcCallKind
  */
 extern MlcCallKind mlc_call_kind(Oid function, const MlcReason **reason);
 
-/* Is this a built-in function that computes in the session's time zone? */
-extern bool mlc_call_kind_needs_zone(Oid function);
-
 /* The MLC_SEES_ bits for what a function of the kind OBSTACLE may know of its session. */
 extern int	mlc_call_kind_sees(Oid function);
 

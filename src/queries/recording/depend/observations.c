@@ -54,7 +54,6 @@ mlc_observations_attach(MlcRecording *recording)
 	observed->scratch = AllocSetContextCreate(recording->context, "mlcache observed",
 											  ALLOCSET_DEFAULT_SIZES);
 	observed->met = metset_create(recording->context, 16, NULL);
-	observed->first_epoch = mlc_scope_check_epoch;
 	observed->plans = mlc_inval_plans;
 	observed->values.context = recording->context;
 	observed->values.gives_up = mlc_budget_is_spent;

@@ -24,7 +24,6 @@ typedef struct MlcObservations
 	/* The load's plans */
 	uint32		mark;			/* put on the plans that have been judged */
 	uint64		epoch;			/* mlc_scope_check_epoch of that mark */
-	uint64		first_epoch;	/* mlc_scope_check_epoch at the start */
 	uint64		plans;			/* mlc_inval_plans at the start */
 	int			keyed_traits;	/* result of mlc_object_tags_keyed() */
 	const void *repeated;		/* the latest plan, if it had run before */
@@ -38,7 +37,6 @@ typedef struct MlcObservations
 	Oid			reads_hidden;	/* a function that has an
 								 * mlc_opaque_hidden_table() */
 	bool		sees_role;		/* reads current_user or session_user */
-	bool		sees_zone;		/* computes in the session's time zone */
 	bool		sees_any_setting;	/* runs code that may read any */
 	bool		runs_untrusted; /* C code that a plain statement must not run */
 	bool		sees_database;	/* reads the database's name */

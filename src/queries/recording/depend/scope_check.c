@@ -318,14 +318,19 @@ mlc_scope_check_plpgsql(MlcScopeCheck *check)
 const MlcReason *
 mlc_scope_check_zone(MlcScopeCheck *check)
 {
-	static const struct config_generic *zone = NULL;
-
-	if (zone == NULL)
-		zone = mlc_guc_find("TimeZone");
-	Assert(zone != NULL);
-	if (is_pinned(check, zone) || !mlc_keyed_is_own(zone))
+	/* Otherwise the key has the zone in which the recording began. */
+	if (!check->learns && mlc_scope_find(*check->scope, "TimeZone") == NULL)
 		return NULL;
-	return require_item(check, "TimeZone", "It computes in the session's own time zone");
+	return require_item(check, "TimeZone", "Any statement may compute in the time zone");
+}
+
+void
+mlc_scope_check_keep(MlcScopeCheck *check, const char *name)
+{
+	MemoryContext old = MemoryContextSwitchTo(check->context);
+
+	check->needed = lappend(check->needed, mlc_scope_item(name, mlc_scope_setting(name)));
+	MemoryContextSwitchTo(old);
 }
 
 /* Where each tenant has a schema, one name means another table for each. */

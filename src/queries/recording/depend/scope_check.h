@@ -43,8 +43,11 @@ extern const MlcReason *mlc_scope_check_role(MlcScopeCheck *check, bool login);
 /* The load runs a function in PL/pgSQL. */
 extern const MlcReason *mlc_scope_check_plpgsql(MlcScopeCheck *check);
 
-/* The load computes in the session's time zone, which its key does not hold by itself. */
+/* A statement of an application's recording starts, and must run in the time zone of its key. */
 extern const MlcReason *mlc_scope_check_zone(MlcScopeCheck *check);
+
+/* The key stands for the present value of this setting, although the scope does not list it. */
+extern void mlc_scope_check_keep(MlcScopeCheck *check, const char *name);
 
 /* The load reads this relation, which may have row security or be a tenant's own. */
 extern const MlcReason *mlc_scope_check_relation(MlcScopeCheck *check, Oid relid,

@@ -91,19 +91,6 @@ mlc_inputs_role(bool login)
 }
 
 void
-mlc_inputs_zone(void)
-{
-	foreach_recording(recording)
-	{
-		recording->observed->sees_zone = true;
-
-		/* The key of a query has all formats. */
-		if (recording->named)
-			mlc_recording_refuse_one(recording, mlc_scope_check_zone(recording->scope_check));
-	}
-}
-
-void
 mlc_inputs_plpgsql(void)
 {
 	foreach_recording(recording)

@@ -30,9 +30,6 @@ extern void mlc_inputs_setting(const char *name);
 /* The load reads session_user if "login" is true, and else current_user. */
 extern void mlc_inputs_role(bool login);
 
-/* The load computes in the session's time zone. */
-extern void mlc_inputs_zone(void);
-
 /* The load runs PL/pgSQL, which has settings of its own. */
 extern void mlc_inputs_plpgsql(void);
 

@@ -279,8 +279,6 @@ judge_call(Oid function, void *arg)
 	mlc_privileges_note_function(function);
 	if (function >= FirstNormalObjectId)
 		judge_library(pass, function);
-	else if (mlc_call_kind_needs_zone(function))
-		mlc_inputs_zone();
 
 	/* judge_setting_call() reads the arguments of a plain set_config(). */
 	if (function == F_SET_CONFIG && !mlc_recording_is_stamped(mlc_recording))
@@ -460,8 +458,6 @@ judge_keyword(JudgePass *pass, const SQLValueFunction *keyword)
 		}
 		else
 			mlc_inputs_now("the current time");
-		if (keyword->type != TIMESTAMPTZOID)
-			mlc_inputs_zone();
 	}
 	else if (keyword->op == SVFOP_CURRENT_SCHEMA)
 		(void) judge_call(F_CURRENT_SCHEMA, pass);

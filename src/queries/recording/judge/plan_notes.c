@@ -85,7 +85,6 @@ typedef enum NoteKind
 #define NOTED_UNSEEN 0x100		/* nobody has followed a folded call */
 #define NOTED_OTHER_FORMATS 0x200	/* formats changed after parsing */
 #define NOTED_PLPGSQL 0x400		/* a folded call has run PL/pgSQL */
-#define NOTED_ZONE 0x800		/* a folded call has computed in the time zone */
 #define NOTED_ANY_SETTING 0x1000	/* a folded call may have read any */
 #define NOTED_IMPURE 0x2000		/* a folded call may give another result later */
 #define NOTED_SENSITIVE (MLC_LITERAL_FORMATTED | MLC_LITERAL_ZONED)
@@ -414,8 +413,6 @@ note_folds(MlcPlanning *planning)
 	else
 		add_note(planning, NOTE_FOLDED, planning->folded);
 	add_note(planning, NOTE_WORST_FUNCTION, planning->worst_function);
-	if (observed->sees_zone)
-		planning->flags |= NOTED_ZONE;
 	if (observed->sees_any_setting)
 		planning->flags |= NOTED_ANY_SETTING;
 	if (OidIsValid(observed->reads_hidden))
@@ -861,8 +858,6 @@ mlc_plan_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 	judge_literals(flags);
 	if (flags & NOTED_PLPGSQL)
 		mlc_inputs_plpgsql();
-	if (flags & NOTED_ZONE)
-		mlc_inputs_zone();
 	if (flags & NOTED_ANY_SETTING)
 		mlc_inputs_setting("");
 	return called;

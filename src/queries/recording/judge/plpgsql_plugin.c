@@ -10,8 +10,7 @@
  * error.
  *
  * PL/pgSQL also converts values when it assigns or returns them.  No plan shows
- * that, so conversions that may read the clock or the time zone are found by their
- * types.
+ * that, so conversions that may read the clock are found by their types.
  *
  * Locks: none of ours.
  *
@@ -211,27 +210,10 @@ judge_expressions(CallFrame *frame, const PLpgSQL_expr *first, List *others)
 
 /* ---- conversions to dates and times, which no plan shows ---- */
 
-/* Depends on the time zone if timestamptz is converted from or to another date or time. */
-static void
-note_zone(Oid source, Oid target)
-{
-	Oid			other;
-
-	if (source == TIMESTAMPTZOID)
-		other = target;
-	else if (target == TIMESTAMPTZOID)
-		other = source;
-	else
-		return;
-	if (other == DATEOID || other == TIMESTAMPOID || other == TIMEOID || other == TIMETZOID)
-		mlc_inputs_zone();
-}
-
 /* Judges a conversion that may go through a text.  InvalidOid is an unknown type. */
 static void
 judge_conversion(Oid source, Oid target)
 {
-	note_zone(source, target);
 	if (OidIsValid(source))
 	{
 		if (source == target)
@@ -287,8 +269,6 @@ judge_value(CallFrame *frame, const PLpgSQL_expr *expression, Oid target)
 		return;
 	if (conversion_may_read_clock(expression))
 		judge_conversion(column_type(expression, 0), target);
-	else
-		note_zone(expression->expr_simple_type, target);
 }
 
 /* Judges the conversion of a query's columns to the fields of a composite type. */
@@ -618,10 +598,6 @@ judge_anew(CallFrame *frame, JudgedStatement *judged)
 	MemoryContext caller = MemoryContextSwitchTo(observed->scratch);
 
 	frame->is_new = mlc_observations_meet(observed, MLC_MET_STATEMENT, (uintptr_t) frame->pending);
-
-	/* The conversions may run in another time zone than before. */
-	if (observed->sees_zone && observed->first_epoch != mlc_scope_check_epoch)
-		frame->is_new = true;
 	frame->is_final = observed->values.passed == NIL;
 	MLC_BUDGETED(judge_statement(frame));
 	if (MLC_FAULT_SKIP("observe-again"))

@@ -273,11 +273,23 @@ judge_relations(const PlannedStmt *stmt, MlcMemo *memo)
 
 /* ---- statements ---- */
 
+/* Which expressions read the time zone is not tracked.  The key of a query has all formats anyway. */
+static void
+require_zone_of_key(void)
+{
+	foreach_recording(recording)
+	{
+		if (recording->named && mlc_recording_is_at_top(recording))
+			mlc_recording_refuse_one(recording, mlc_scope_check_zone(recording->scope_check));
+	}
+}
+
 void
 mlc_verdict_starting(QueryDesc *desc)
 {
 	PlannedStmt *stmt = desc->plannedstmt;
 	bool		is_read_set = mlc_recording_is_read_set(mlc_recording);
+	uint64		epoch = mlc_scope_check_epoch;
 
 	if (mlc_in_sandbox || !is_undecided())
 		return;
@@ -304,6 +316,10 @@ mlc_verdict_starting(QueryDesc *desc)
 		judge_relations(stmt, NULL);
 	if (mlc_observations())
 		mlc_observe_plan(stmt, desc->sourceText, desc->params, MLC_PLAN_STARTS);
+
+	/* A statement that only calls set_config() may be setting the zone. */
+	if (stmt->relationOids != NIL || epoch == mlc_scope_check_epoch)
+		require_zone_of_key();
 	mlc_observe_blame(desc->sourceText);
 }
 
