@@ -92,7 +92,7 @@ change(Scenario *s, const char *option)
 		CHOICE(transactions), CHOICE(strong), CHOICE(action), CHOICE(two_rows),
 		CHOICE(statement), CHOICE(positions), CHOICE(evict), CHOICE(l1), CHOICE(prepare), CHOICE(close),
 		CHOICE(standby), CHOICE(fresh), CHOICE(async), CHOICE(confirm), CHOICE(readers),
-		CHOICE(sync), CHOICE(pipeline), CHOICE(small),
+		CHOICE(sync), CHOICE(pipeline), CHOICE(small), CHOICE(application),
 		CHOICE(crashes), CHOICE(server), CHOICE(failovers), CHOICE(flushes),
 		CHOICE(promotions)
 #undef CHOICE

@@ -278,6 +278,7 @@ _Static_assert(sizeof(State) == 32, "a state has 32 bytes");
 	X(SMALL_STOPS, "the end of a small batch's call at a failed removal") \
 	X(SMALL_IDLE, "the rule that a small batch's call follows no unread reply") \
 	X(SMALL_RAISES, "the rule that a small batch's call raises applying") \
+	X(UNGUARDED_ONLY, "the rule that only an application's keys are removed without a publication") \
 	X(STANDBY_CHECK, "the standby's check") \
 	X(STANDBY_APPLYING, "applying in the standby's check") \
 	X(FLUSH_FIRST, "the flush of asynchronous commits before the fill") \
@@ -342,6 +343,7 @@ typedef enum Safeguard
 	X(STEP_FOLLOW, "relay: sends another batch before it reads replies") \
 	X(STEP_PASS, "relay: calls an earlier batch applied") \
 	X(STEP_APPLYING, "relay: publishes applying") \
+	X(STEP_UNPUBLISHED, "relay: sends a batch without a publication") \
 	X(STEP_COMMAND, "relay: one command") \
 	X(STEP_COALESCED, "relay: one command for the whole batch") \
 	X(STEP_SMALL, "relay: one call removes the key and publishes applied") \
@@ -416,6 +418,7 @@ typedef struct Scenario
 	int			pipeline;		/* several batches may be in flight */
 	int			small;			/* one call may remove and publish; a removal
 								 * may fail, in place of a crash */
+	int			application;	/* the key is an application's, under delete */
 	int			confirm;		/* the slot moves on: gaps can be too long */
 	int			readers;
 	int			crashes;		/* of the relay ... */

@@ -299,6 +299,11 @@ relay_steps(const State *s)
 		case RELAY_CHOSEN:
 			if (scenario->small)
 				small_batch_steps(s);
+			if (scenario->application || !KEEPS(UNGUARDED_ONLY))
+			{
+				n.relay.phase = RELAY_SENDING;
+				emit(&n, STEP_UNPUBLISHED, 0);
+			}
 			n.relay.applying = relay->to > relay->applying || !KEEPS(PUBLISH_CAS) ?
 				relay->to : relay->applying;
 			n.relay.phase = RELAY_SENDING;

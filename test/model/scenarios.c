@@ -113,6 +113,18 @@ Scenario	scenarios[] = {
 		.readers = 1,.crashes = 1,.failovers = 1,
 	},
 	{
+		.name = "application",
+		.words = "an application's key is removed without a publication, and removals fail",
+		.transactions = 3,.action = INVALIDATE,.pipeline = 1,.small = 1,.application = 1,
+		.readers = 1,.crashes = 2,.server = 1,
+	},
+	{
+		.name = "application-failover",
+		.words = "the same; Redis fails over, and the slot moves",
+		.transactions = 2,.action = INVALIDATE,.pipeline = 1,.small = 1,.application = 1,.confirm = 1,
+		.readers = 1,.crashes = 1,.failovers = 1,
+	},
+	{
 		.name = "standby",
 		.words = "eventual, the second reader loads on a standby",
 		.transactions = 3,.action = UPDATE,.standby = 1,
@@ -226,6 +238,7 @@ const Mutation mutations[] = {
 	{SMALL_STOPS, "small-l1"},
 	{SMALL_IDLE, "small-l1"},
 	{SMALL_RAISES, "small-l1"},
+	{UNGUARDED_ONLY, "small-standby"},
 	{PUBLISH_CAS, "standby"},
 	{NEW_NONCE, "eventual-replicate"},
 	{UPDATE_LO, "eventual-update"},
