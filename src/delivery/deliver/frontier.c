@@ -9,7 +9,8 @@
  *
  * A small batch of removals is one call with its own "applied".  If the removal fails, that
  * call publishes nothing.  Publications behind it repeat its "applied", and are refused
- * because they expect its "applying".
+ * because they expect its "applying".  Soon after a publication, a small batch of an
+ * application's keys has none (single.c).
  *
  * Now and then it also moves the deadline until which Redis serves the entries of read
  * sets.  That is a time on the clock of Redis, so a call that is delayed prolongs nothing.
@@ -19,6 +20,7 @@
 #include "postgres.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/guc.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/incomplete.h"
@@ -169,6 +171,14 @@ void
 mlc_frontier_publish(MlcTarget *target, MlcVersion applying)
 {
 	publish(target, NULL, target->frontier->applied, applying);
+}
+
+bool
+mlc_frontier_is_recent(const MlcTarget *target)
+{
+	if (MLC_FAULT_SKIP("relay-publication-age"))
+		return true;
+	return !TimestampDifferenceExceeds(target->frontier->published_at, GetCurrentTimestamp(), target->frontier->pause);
 }
 
 bool
