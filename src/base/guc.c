@@ -133,11 +133,13 @@ mlc_guc_pin(const char *name, const char *value)
 }
 
 bool
-mlc_guc_is_default(const char *name)
+mlc_guc_purge_threshold_is_set(void)
 {
-	const struct config_generic *setting = mlc_guc_find(name);
+	static const struct config_generic *setting = NULL;
 
-	return setting && setting->source == PGC_S_DEFAULT;
+	if (setting == NULL)
+		setting = mlc_guc_find("mlcache.purge_threshold");
+	return setting->source != PGC_S_DEFAULT;
 }
 
 bool

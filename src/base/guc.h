@@ -74,8 +74,8 @@ extern bool mlc_guc_synchronous_is_set(void);
 /* NULL if this session has no setting of that name, in any case.  Looks through all settings. */
 extern const struct config_generic *mlc_guc_find(const char *name);
 
-/* Has nobody set it, not even to its default value?  Looks through all settings. */
-extern bool mlc_guc_is_default(const char *name);
+/* Has somebody set it, if only to its default value? */
+extern bool mlc_guc_purge_threshold_is_set(void);
 
 /* Sets what any user may set, until the current nest level of settings ends. */
 extern void mlc_guc_pin(const char *name, const char *value);

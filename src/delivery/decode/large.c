@@ -5,7 +5,7 @@
  *
  * PostgreSQL replays a transaction in one call at its commit record, and all later
  * commits wait for that.  So rows are counted as they are queued.  Past the limit,
- * unless cost.c allows more, the table with the most rows is cut off: its further
+ * unless they are cheap enough, the table with the most rows is cut off: its further
  * rows are dropped, and the plugin purges its rules at the first row that it sees of it.
  *
  * Bytes are counted too.  PostgreSQL spills a transaction to disk, but then reads back 4,096
@@ -37,6 +37,7 @@
 #define LEAST_MEMORY (16 * 1024)	/* kB, however low mlcache.relay_work_mem
 									 * is */
 #define MOST_EXTRA_BYTES (48 * 1024 * 1024) /* queued past the limit */
+#define MOST_COST 1500000		/* 250,000 removals, or 60,000 values */
 
 typedef struct LargeTable
 {
@@ -64,7 +65,7 @@ typedef struct LargeTally
 	int64		rows;			/* of the tables that are not cut off */
 	Size		bytes;			/* that a replay may read back at once */
 	int			ncut;
-	MlcCost		cost;
+	int64		cost;			/* of all its rows */
 	Size		size;			/* of its queue in memory, at the last row */
 	Size		extra_bytes;	/* by which that has grown past the limit */
 	MlcRelFile	catalog;		/* the last one that it has written to */
@@ -81,6 +82,26 @@ mlc_large_limit(int purges)
 	int			limit = Max(mlc_purge_threshold >> Min(purges, 30), Min(mlc_purge_threshold, FEW_ROWS));
 
 	return Max(limit, mlc_large_cdn_backlog);
+}
+
+int
+mlc_large_cost(const MlcRule *rule)
+{
+	if (rule->tag != NULL || mlc_rule_is_indirect(rule))
+		return MLC_COST_DEAREST;
+	if (rule->action == MLC_OP_INVALIDATE)
+		return MLC_COST_REMOVAL;
+	return mlc_event_has_value(rule->action) ? MLC_COST_VALUE : MLC_COST_DEAREST;
+}
+
+/*
+ * A purge loses the entries of unchanged rows, and nobody knows what those cost to load.  So the
+ * default threshold gives way, up to what takes about half a second (test/bench/threshold.py).
+ */
+bool
+mlc_large_may_go_on(int64 cost)
+{
+	return cost <= MOST_COST && !mlc_guc_purge_threshold_is_set();
 }
 
 Size
@@ -204,14 +225,14 @@ is_too_large(LargeTally *tally, const MlcLargeRecord *record)
 	Size		size_before = tally->size;
 
 	tally->size = record->txn->total_size;
-	tally->cost.changes[record->cost] += record->rows;
+	tally->cost += (int64) record->cost * record->rows;
 	if (tally->rows <= mlc_large_limit(tally->ncut))
 		return false;
 
 	/* Wide rows spill to disk, and are read back even if a purge follows. */
 	if (tally->size > size_before)
 		tally->extra_bytes += tally->size - size_before;
-	return tally->extra_bytes > MOST_EXTRA_BYTES || !mlc_cost_favors_delivery(&tally->cost);
+	return tally->extra_bytes > MOST_EXTRA_BYTES || !mlc_large_may_go_on(tally->cost);
 }
 
 /* What was queued before a cut stays, so each cut leaves the other tables half of a reserve. */

@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "base/compat.h"
-#include "delivery/decode/cost.h"
+#include "model/rule.h"
 #include "replication/reorderbuffer.h"
 
 /* The most keys that a CDN of this database takes one by one; 0 without a CDN. */
@@ -19,6 +19,15 @@ extern int	mlc_large_cdn_backlog;
 
 /* How many changes a transaction delivers whatever it costs, once it has purged so many rules. */
 extern int	mlc_large_limit(int purges);
+
+/* What one change costs the relay.  The dearest runs a query, or walks a tag. */
+#define MLC_COST_REMOVAL 6
+#define MLC_COST_VALUE 25
+#define MLC_COST_DEAREST 30
+extern int	mlc_large_cost(const MlcRule *rule);
+
+/* Is a transaction that has passed mlc_large_limit() still delivered, if its changes cost so much? */
+extern bool mlc_large_may_go_on(int64 cost);
 
 /* The bytes that a wide value or record may take.  Rendering and sending make several copies. */
 extern Size mlc_large_row_limit(void);
@@ -34,7 +43,7 @@ typedef struct MlcLargeRecord
 	MlcRelFile	file;
 	Oid			table;			/* files with the same one count together */
 	int			rows;
-	MlcCostKind cost;			/* of each */
+	int			cost;			/* of each */
 	bool		is_certain;		/* if it is queued, the plugin gets to see it */
 	bool		any_number;		/* only bytes may cut its table off */
 	bool		is_stand_in;	/* for a record that cannot be queued */

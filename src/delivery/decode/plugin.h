@@ -13,7 +13,6 @@
 
 #include "postgres.h"
 
-#include "delivery/decode/cost.h"
 #include "model/event.h"
 #include "rule/rule.h"
 #include "utils/timestamp.h"
@@ -77,8 +76,8 @@ extern bool mlc_decode_reads_rows(Relation relation);
 /* Of one that is wanted: may many of its rows have one key? */
 extern bool mlc_decode_shares_keys(Relation relation);
 
-/* Of one that is wanted: the kind of its rule for which a purge pays first. */
-extern MlcCostKind mlc_decode_cost_kind(Relation relation);
+/* Of one that is wanted: what a changed row costs under its dearest rule. */
+extern int	mlc_decode_row_cost(Relation relation);
 
 /* The timeline that a position of WAL belongs to. */
 extern TimeLineID mlc_decode_timeline(XLogRecPtr lsn);
