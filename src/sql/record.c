@@ -17,8 +17,6 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
-#include "base/compat.h"
-#include "base/guc.h"
 #include "base/list.h"
 #include "base/utf8.h"
 #include "catalog/pg_type.h"
@@ -74,25 +72,6 @@ put_field(StringInfo fields, const char *text)
 	enlargeStringInfo(fields, (int) Min(mlc_utf8_length(text, len), MaxAllocSize));
 	fields->len += (int) mlc_utf8_encode(text, len, fields->data + fields->len);
 	appendStringInfoChar(fields, '\0');
-}
-
-/* Servers and drivers differ in whether they call it UTC or Etc/UTC. */
-static const char *
-zone_name(const char *zone)
-{
-	return strcmp(zone, "Etc/UTC") == 0 ? "UTC" : zone;
-}
-
-/*
- * Has the session the zone of its database?  A zone from the role or the connection's options
- * hides that one, so the answer is no.
- */
-static bool
-has_default_zone(void)
-{
-	if (mlc_guc_find("TimeZone")->reset_source > PGC_S_DATABASE)
-		return false;
-	return strcmp(zone_name(GetConfigOptionResetString("TimeZone")), zone_name(mlc_scope_setting("TimeZone"))) == 0;
 }
 
 /*
@@ -181,7 +160,7 @@ mlc_sql_begin_recording(PG_FUNCTION_ARGS)
 		scope = add_to_scope(scope, element);
 
 	/* Clients compute keys too, so the database's zone has no field. */
-	if (mlc_scope_find(scope, "TimeZone") == NULL && !has_default_zone())
+	if (mlc_scope_find(scope, "TimeZone") == NULL && !mlc_scope_has_default_zone())
 		elements = lappend(elements, psprintf("TimeZone=%s", mlc_scope_setting("TimeZone")));
 	compute_key(&load, role, name, elements);
 

@@ -16,6 +16,7 @@
 #include "postgres.h"
 
 #include "base/compat.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "miscadmin.h"
 #include "queries/recording/depend/keyed_settings.h"
@@ -99,6 +100,21 @@ mlc_scope_is_own(const char *name)
 			return mlc_keyed_is_own(settings->all[i]);
 	elog(ERROR, "there is no built-in setting \"%s\"", name);
 	return false;
+}
+
+/* Servers and drivers differ in whether they call it UTC or Etc/UTC. */
+static const char *
+zone_name(const char *zone)
+{
+	return strcmp(zone, "Etc/UTC") == 0 ? "UTC" : zone;
+}
+
+bool
+mlc_scope_has_default_zone(void)
+{
+	if (mlc_guc_find("TimeZone")->reset_source > PGC_S_DATABASE)
+		return false;
+	return strcmp(zone_name(GetConfigOptionResetString("TimeZone")), zone_name(mlc_scope_setting("TimeZone"))) == 0;
 }
 
 /* Does the setting belong into the result of mlc_scope_any_name()? */

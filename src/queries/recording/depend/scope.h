@@ -69,6 +69,9 @@ extern const MlcReason *mlc_scope_mismatch(List *scope);
  */
 extern bool mlc_scope_is_own(const char *name);
 
+/* Has the session its database's time zone?  False if one from its role or its connection's options hides that. */
+extern bool mlc_scope_has_default_zone(void);
+
 /* Returns the item of this name, ignoring case, or NULL. */
 extern const MlcScopeItem *mlc_scope_find(List *scope, const char *name);
 
