@@ -102,11 +102,26 @@ SELECT show('by_call()');
 CALL removed('ALTER TABLE shape ADD d int');
 SELECT show($$json_populate_record(NULL::outline, '{}')$$);
 CALL removed('CREATE OR REPLACE VIEW outline AS SELECT 1 AS a, 2 AS b');
+CREATE TYPE pair AS (first shape);
+BEGIN;
+SELECT show($$to_json(json_populate_record(NULL::pair, '{"first": {}}'))$$);
+SELECT mode FROM pg_locks WHERE pid = pg_backend_pid() AND relation = 'shape'::regclass;
+COMMIT;
+CALL removed('ALTER TABLE shape ADD f int');
+
+-- Such DDL does not wait for the attaching of other queries.
+BEGIN;
+ALTER TABLE shape DROP f;
+SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND relation = 'mlcache.document_source'::regclass AND mode = 'RowExclusiveLock';
+COMMIT;
 SELECT show('by_name()');
+DROP TYPE pair;
 DROP VIEW shaped;
 DROP FUNCTION by_call, by_result;
 CALL removed('ALTER TABLE shape ADD e int');
 CALL removed('ALTER TABLE unused ADD c int');
+CALL removed('DROP TABLE shape; CREATE TABLE shape (a int, g int)');
+CALL removed('DROP TABLE shape; CREATE TYPE shape AS (a int, h int)');
 
 -- attach() cannot make a rule that passes for a document's.
 SELECT mlcache.attach('film', key => 'fake:{id}', loader => '-- document 1');

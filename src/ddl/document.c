@@ -833,7 +833,11 @@ complete(const MlcRule *rule, List *tables, int how)
 	List	   *sources;
 	MlcObstacle obstacle;
 	bool		followed;
+	ListCell   *lc;
 
+	/* DDL on a relation that it uses as a type must wait until it sees us. */
+	foreach(lc, mlc_uses_of_rule(rule)->row_types)
+		mlc_locks_need_one(lfirst_oid(lc), AccessShareLock);
 	mlc_access_hand_over(rule, tables);
 	followed = mlc_document_follow(rule, mlc_document_read(rule), how | MLC_FOLLOW_BY_USER, &sources);
 	CommandCounterIncrement();

@@ -86,6 +86,7 @@ typedef struct DdlChange
 	bool		anything;		/* something whose uses are not tracked */
 	List	   *schemas;		/* of the types and functions that it has
 								 * changed, and their users */
+	bool		row_types;		/* that of a relation is in use */
 	bool		mends;			/* it makes something that a text may lack */
 	bool		removes;		/* it drops or alters something */
 	bool		owners;			/* the relations have new owners; if none is
@@ -176,39 +177,26 @@ note_name(DdlChange *change, Oid schema, char *name)
 		change->names = lappend(change->names, makeRangeVar(get_namespace_name(schema), name, -1));
 }
 
-/* Returns the schemas of the type and its users. */
-static List *
-note_users_of_type(DdlChange *change, Oid type)
-{
-	if (change->retyped == NULL)
-		change->retyped = new_object_addresses();
-	return mlc_obstacles_add_dependents(change->retyped, TypeRelationId, type);
-}
-
 static void
 note_altered_type(DdlChange *change, Oid type)
 {
 	Form_pg_type form = mlc_catalog_form(TypeRelationId, NULL, type);
 
-	change->schemas = list_concat_unique_oid(change->schemas, note_users_of_type(change, type));
+	if (change->retyped == NULL)
+		change->retyped = new_object_addresses();
+	change->schemas = list_concat_unique_oid(change->schemas, mlc_obstacles_add_dependents(change->retyped, TypeRelationId, type));
 	if (form)
 		note_name(change, form->typnamespace, NameStr(form->typname));
 }
 
-/*
- * A query may use the row type of a relation that it does not read.  Mostly only the array type
- * depends on a row type, and then we need not look at every document.
- */
-static void
-note_relation(DdlChange *change, Oid relid)
+/* Mostly only its array type depends on a row type.  A body that is a string may still name it. */
+static bool
+has_used_row_type(Oid relid)
 {
 	Oid			type = get_rel_type_id(relid);
 
-	change->relations = lappend_oid(change->relations, relid);
-	if (!OidIsValid(type))
-		return;
-	if (list_length(mlc_depend_on(TypeRelationId, type)) > 1 || mlc_depend_on(TypeRelationId, get_array_type(type)) != NIL)
-		(void) note_users_of_type(change, type);
+	return OidIsValid(type) &&
+		(list_length(mlc_depend_on(TypeRelationId, type)) > 1 || mlc_depend_on(TypeRelationId, get_array_type(type)) != NIL);
 }
 
 /* No query can call the function of a trigger. */
@@ -236,14 +224,14 @@ note_function(DdlChange *change, Oid function)
 static void
 note_object(DdlChange *change, Oid class, Oid object, bool altered)
 {
-	ListCell   *lc;
-
 	switch (class)
 	{
 		case RelationRelationId:
+			change->relations = lappend_oid(change->relations, object);
 			note_name(change, get_rel_namespace(object), get_rel_name(object));
-			foreach(lc, altered ? find_all_inheritors(object, NoLock, NULL) : list_make1_oid(object))
-				note_relation(change, lfirst_oid(lc));
+			if (altered)
+				change->relations = list_concat(change->relations,
+												find_all_inheritors(object, NoLock, NULL));
 			if (altered && get_rel_relkind(object) == RELKIND_COMPOSITE_TYPE)
 				note_altered_type(change, get_rel_type_id(object));
 			break;
@@ -254,6 +242,8 @@ note_object(DdlChange *change, Oid class, Oid object, bool altered)
 			change->mends |= !change->removes;
 			if (altered)
 				note_altered_type(change, object);
+			else
+				note_name(change, get_rel_namespace(get_typ_typrelid(object)), get_rel_name(get_typ_typrelid(object)));
 			break;
 		case CastRelationId:
 		case OperatorRelationId:
@@ -330,29 +320,40 @@ read_change(EventTriggerData *event, DdlChange *change)
 			change->schemas = list_append_unique_oid(change->schemas, OidIsValid(schema) ? schema : PG_CATALOG_NAMESPACE);
 		}
 	}
+	foreach(lc, change->relations)
+		change->row_types |= has_used_row_type(lfirst_oid(lc));
 	return change->anything || change->retyped || change->mends || change->relations != NIL || change->functions != NIL;
 }
 
-/* Does the body of one of its functions name a changed relation as a type, or have a name that a relation has got? */
+/* Has the command given the relation its name? */
 static bool
-is_named_in_body(const MlcRule *rule, const DdlChange *change)
+has_given_name(const DdlChange *change, Oid relid)
 {
-	MlcUses    *uses;
+	const char *own = get_rel_name(relid);
 
-	if (change->names == NIL)
-		return false;
-	uses = mlc_uses_of_rule(rule);
-	if (list_length(list_difference_oid(uses->row_types, change->relations)) < list_length(uses->row_types))
-		return true;
+	foreach_ptr(RangeVar, name, own ? change->names : NIL)
+	{
+		if (strcmp(own, name->relname) == 0 && get_rel_namespace(relid) == get_namespace_oid(name->schemaname, true))
+			return true;
+	}
+	return false;
+}
+
+/* Does it use a changed or new relation as a type, or has a relation got a name that the body of one of its functions has? */
+static bool
+meets_relation(const MlcUses *uses, const DdlChange *change)
+{
+	ListCell   *lc;
+
+	foreach(lc, uses->row_types)
+	{
+		if (list_member_oid(change->relations, lfirst_oid(lc)) || has_given_name(change, lfirst_oid(lc)))
+			return true;
+	}
 	foreach_ptr(MlcUse, use, uses->all)
 	{
-		const char *used = use->class == RelationRelationId && use->in_text ? get_rel_name(use->object) : NULL;
-
-		foreach_ptr(RangeVar, name, used ? change->names : NIL)
-		{
-			if (strcmp(used, name->relname) == 0 && get_rel_namespace(use->object) == get_namespace_oid(name->schemaname, true))
-				return true;
-		}
+		if (use->class == RelationRelationId && use->in_text && has_given_name(change, use->object))
+			return true;
 	}
 	return false;
 }
@@ -431,7 +432,9 @@ is_concerned(Renewal *renewal)
 		renewal->direct |= use->class == ProcedureRelationId && list_member_oid(change->functions, use->object);
 	if (renewal->direct || change->anything || (change->retyped && uses_any(rule, change->retyped)))
 		return true;
-	return row[1][0] == 't' && (may_see_schemas(rule, change->schemas) || is_named_in_body(rule, change));
+	if (row[1][0] == 't' && may_see_schemas(rule, change->schemas))
+		return true;
+	return (row[1][0] == 't' || change->row_types) && change->names != NIL && meets_relation(mlc_uses_of_rule(rule), change);
 }
 
 /* Keeps the document's functions from being replaced until this transaction ends. */
@@ -694,7 +697,7 @@ follow_document(MlcRule *rule, const DdlChange *change, const MlcViewAside *asid
 static bool
 may_concern_any(const DdlChange *change)
 {
-	if (change->anything || change->repairs || change->owners || change->retyped)
+	if (change->anything || change->repairs || change->owners || change->retyped || change->row_types)
 		return true;
 	return change->functions != NIL || change->schemas != NIL || !mlc_written_is_stored();
 }
