@@ -118,9 +118,12 @@ SELECT refusal(ARRAY[:move, :day], '{TimeZone=Asia/Tokyo}');
 SELECT refusal(ARRAY[:call, :day], '{TimeZone=Asia/Tokyo}');
 SELECT refusal(ARRAY[:day, :move], '{TimeZone=Asia/Tokyo}');
 SELECT refusal(ARRAY[:call || ' FROM item'], '{TimeZone=Asia/Tokyo}');
+SELECT refusal(ARRAY[:day || ', set_config(''app.tenant'', ''7'', true)', :move], '{TimeZone=Asia/Tokyo}');
+CREATE FUNCTION move_to(zone text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN PERFORM set_config('TimeZone', zone, true); END $$;
+SELECT refusal(ARRAY['SELECT move_to(''Asia/Tokyo'')', :day], '{TimeZone=Asia/Tokyo}');
 SELECT count(*) FROM mlcache.explain_reads('SELECT to_timestamp(0)::date');
 RESET TimeZone;
-DROP FUNCTION day_in_tokyo, refusal;
+DROP FUNCTION day_in_tokyo, move_to, refusal;
 SELECT quiesce();
 
 -- any role records, but only its own keys, and guesses no secret

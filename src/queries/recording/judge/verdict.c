@@ -22,12 +22,14 @@
 #include "access/xact.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "commands/prepare.h"
 #include "executor/executor.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
 #include "queries/recording/depend/object_cache.h"
 #include "queries/recording/depend/object_tags.h"
 #include "queries/recording/depend/privileges.h"
@@ -43,6 +45,7 @@
 #include "queries/shared/watched.h"
 #include "rule/types.h"
 #include "tcop/utility.h"
+#include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/rls.h"
@@ -273,13 +276,33 @@ judge_relations(const PlannedStmt *stmt, MlcMemo *memo)
 
 /* ---- statements ---- */
 
-/* Which expressions read the time zone is not tracked.  The key of a query has all formats anyway. */
+/* Does it only call set_config() or functions that return nothing, so that no result can show a time zone? */
+static bool
+only_prepares_session(const PlannedStmt *stmt)
+{
+	Result	   *plan = (Result *) stmt->planTree;
+
+	if (!IsA(plan, Result) || plan->resconstantqual || plan->plan.lefttree || stmt->subplans != NIL)
+		return false;
+	foreach_ptr(TargetEntry, column, plan->plan.targetlist)
+	{
+		FuncExpr   *call = (FuncExpr *) column->expr;
+
+		if (!IsA(call, FuncExpr))
+			return false;
+		if (call->funcresulttype != VOIDOID && (call->funcid != F_SET_CONFIG || contain_mutable_functions((Node *) call->args)))
+			return false;
+	}
+	return true;
+}
+
+/* Any expression may read the time zone.  The key of a query has all formats anyway. */
 static void
-require_zone_of_key(void)
+require_zone_of_key(const PlannedStmt *stmt)
 {
 	foreach_recording(recording)
 	{
-		if (recording->named && mlc_recording_is_at_top(recording))
+		if (recording->named && mlc_recording_is_at_top(recording) && !only_prepares_session(stmt))
 			mlc_recording_refuse_one(recording, mlc_scope_check_zone(recording->scope_check));
 	}
 }
@@ -289,7 +312,6 @@ mlc_verdict_starting(QueryDesc *desc)
 {
 	PlannedStmt *stmt = desc->plannedstmt;
 	bool		is_read_set = mlc_recording_is_read_set(mlc_recording);
-	uint64		epoch = mlc_scope_check_epoch;
 
 	if (mlc_in_sandbox || !is_undecided())
 		return;
@@ -316,10 +338,7 @@ mlc_verdict_starting(QueryDesc *desc)
 		judge_relations(stmt, NULL);
 	if (mlc_observations())
 		mlc_observe_plan(stmt, desc->sourceText, desc->params, MLC_PLAN_STARTS);
-
-	/* A statement that only calls set_config() may be setting the zone. */
-	if (stmt->relationOids != NIL || epoch == mlc_scope_check_epoch)
-		require_zone_of_key();
+	require_zone_of_key(stmt);
 	mlc_observe_blame(desc->sourceText);
 }
 
