@@ -51,7 +51,7 @@
 	"reloftype relreplident relnatts relchecks relhasindex relhasrules relhastriggers relhassubclass"
 #define HARMLESS_IN_ATTRIBUTE \
 	"attstattarget attoptions attfdwoptions attcacheoff attstorage attcompression atthasmissing attmissingval " \
-	"atthasdef attidentity attgenerated attislocal attinhcount"
+	"attndims atthasdef attidentity attgenerated attislocal attinhcount"
 #define HARMLESS_IN_CONSTRAINT "conname connamespace conparentid conislocal coninhcount"
 #define HARMLESS_IN_INDEX "indisprimary indisclustered indisreplident indcheckxmin"
 

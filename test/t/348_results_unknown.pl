@@ -23,7 +23,7 @@ my $major = $node->pg_version->major;
 my %counted = (
 	class => 'oid relname relnamespace reltype relowner relfilenode relisshared relpersistence relkind relrowsecurity'
 	  . ' relforcerowsecurity relispopulated relispartition relacl reloptions relpartbound',
-	attribute => 'attrelid attname atttypid attlen attnum attndims atttypmod attbyval attalign attnotnull attisdropped'
+	attribute => 'attrelid attname atttypid attlen attnum atttypmod attbyval attalign attnotnull attisdropped'
 	  . ' attcollation attacl',
 	constraint => 'oid contype condeferrable condeferred conenforced convalidated conrelid contypid conindid confrelid'
 	  . ' confupdtype confdeltype confmatchtype connoinherit conperiod conkey confkey conpfeqop conppeqop conffeqop'
