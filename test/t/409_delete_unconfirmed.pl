@@ -262,6 +262,8 @@ my $second = "CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '$u
 sub only_on { return "SELECT FROM mlcache.set_servers('session:{id}', '{$_[0]}');" }
 
 is(holds_after($second), 'holds: 2', 'nor does a new server, which may be a copy too');
+is(holds_after("$second DELETE FROM mlcache.held_rule WHERE server = 'second'; ALTER SERVER second OPTIONS (SET url '$url?db=5');"),
+	'holds: 2', '...or the new url of a server that had no hold');
 is(holds_after(only_on('redis') . $second . only_on('second')), 'holds: 2', '...or one that the rule moves to');
 is(holds_after(only_on('redis') . $second . only_on('second') . $confirm . only_on('redis') . $confirm . only_on('second')),
 	'holds: 0', 'a rule that was confirmed on each server stays so');

@@ -665,28 +665,18 @@ went_to(const MlcMeetings *before, int32 id, const char *server)
 	return false;
 }
 
-/*
- * Returns why a sample of its keys has made the rule unconfirmed on this server, or NULL.  A server that
- * is new to the rule may be a copy of any that the rule went to, so it takes over their reasons.
- */
+/* Why a sample of its keys has made the rule unconfirmed on this server, or on one that it may be a copy of.  Else NULL. */
 static char *
-sampled_reason(const MlcMeetings *before, const MlcRule *rule, const MlcServer *server)
+sampled_reason(const MlcMeetings *before, const MlcRule *rule, const char *server)
 {
-	bool		is_new = true;
-
 	if (mlc_unconfirmed_servers(rule->id) == NIL)
 		return NULL;
-	foreach_ptr(MlcServer, was, before->servers)
-	{
-		if (was->serverid == server->serverid)
-			is_new = !went_to(before, rule->id, was->name);
-	}
 	foreach_ptr(void, each, mlc_spi_run(psprintf("SELECT server, reason FROM mlcache.held_rule"
 												 " WHERE rule = %d AND reason ~ '" OF_THE_KEYS "'", rule->id)))
 	{
 		char	  **row = each;
 
-		if (strcmp(row[0], server->name) == 0 || (is_new && went_to(before, rule->id, row[0])))
+		if (strcmp(row[0], server) == 0 || went_to(before, rule->id, row[0]))
 			return row[1];
 	}
 	return NULL;
@@ -724,7 +714,7 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 			continue;
 		if (is_known && !(has_new_login && mlc_unconfirmed_on(rule->id, server->name)))
 			continue;
-		earlier = sampled_reason(before, rule, server);
+		earlier = sampled_reason(before, rule, server->name);
 		if (is_known && earlier)
 			continue;
 		sample = sample_stored(rule, server->serverid, outage);
