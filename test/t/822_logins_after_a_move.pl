@@ -176,6 +176,15 @@ loses_late_set(sub { $t->apply($change); switch_to(MlcRedis->new('late')->start)
 loses_late_set(sub { commit_with_move(MlcRedis->new('later')->start, "$change; SELECT mlcache.attach('spare', 'spare:{id}')") },
 	'...nor one of its own commit');
 
+my $added = MlcRedis->new('added')->start;
+
+loses_late_set(sub {
+	$t->apply($change);
+	switch_to($added, sub {
+		$t->messages("BEGIN; DROP SERVER redis; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $added->url . "'); COMMIT");
+	});
+}, 'nor does a new server');
+
 my ($unheard, $restarted) = map { MlcRedis->new($_)->start } 'unheard', 'restarted';
 
 loses_late_set(sub { $t->apply($change); switch_to($unheard, sub { $t->without_relay(new_url($unheard)) }) }, '...even while no relay runs');

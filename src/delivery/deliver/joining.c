@@ -39,6 +39,9 @@ typedef struct JoiningNote
 /* The notes' positions, for the targets that have been connected. */
 static XLogRecPtr joined_at[MLC_MAX_TARGETS];
 
+/* Has any target been live?  The record of a dropped server goes at once. */
+static bool has_served = false;
+
 /* That of a single Redis is empty. */
 static String *
 address_of(const MlcTarget *target)
@@ -146,13 +149,13 @@ void
 mlc_joining_begin(MlcTarget *target)
 {
 	JoiningNote note = read_note(target->server);
+	bool		had_another = has_served;
 
 	/* The record of an old url stays until the new one is live. */
 	foreach_ptr(MlcVisit, visit, mlc_visit_list(MyDatabaseId))
-	{
-		if (visit->serverid == target->server->serverid && visit->place != target->server->place)
-			mlc_visit_set_note(target->server, MLC_NOTE_MOVED, "yes");
-	}
+		had_another |= visit->place != target->server->place;
+	if (note.over == NIL && had_another)
+		mlc_visit_set_note(target->server, MLC_NOTE_MOVED, "yes");
 	if (note.over == NIL)
 		note.joined_at = mlc_wal_insert_end();
 	note.over = list_delete(note.over, address_of(target));
@@ -214,6 +217,7 @@ mlc_joining_note_live(const MlcServer *server)
 {
 	JoiningNote note;
 
+	has_served = true;
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
 		if (target->server == server && !mlc_target_is_live(target))

@@ -22,7 +22,7 @@ extern bool mlc_joining_is_pending(MlcTarget *target, bool has_state);
 extern void mlc_joining_begin(MlcTarget *target);
 extern void mlc_joining_end(MlcTarget *target);
 
-/* Did the server have another url before that purge? */
+/* Did the database use another Redis before that purge, by this server or by another? */
 extern bool mlc_joining_has_moved(const MlcServer *server);
 
 /* Is the slot known to have all changes that any target of the server lacks? */
