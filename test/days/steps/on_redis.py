@@ -168,8 +168,11 @@ def new_url(world: World, how: str) -> None:
     if how != "empty":
         new.follow(old)
         new("REPLICAOF", "NO", "ONE")
+        # Redis refuses to stop while it writes the first AOF after a full synchronization.
+        until("the AOF is written", lambda: not any(
+            new.client.info("persistence")[f"aof_rewrite_{state}"]
+            for state in ("scheduled", "in_progress")))
     if how in ("snapshot", "detached"):
-        new("SAVE")
         new.stop()
         new.start()
     world.sql(f"UPDATE item SET n = DEFAULT WHERE id = {WAITING}")
