@@ -116,17 +116,6 @@ visit_column(ObstacleWalk *walk, Oid relid, const AlterTableCmd * command)
 	}
 }
 
-/* PostgreSQL may refuse a new column with a default while a view uses the row type. */
-static void
-visit_views_of_row_type(ObstacleWalk *walk, Oid relid)
-{
-	foreach_ptr(FormData_pg_depend, dependent, mlc_catalog_forms(mlc_catalog_begin_dependents(TypeRelationId, get_rel_type_id(relid), 0)))
-	{
-		if (dependent->classid == RewriteRelationId)
-			visit(walk, dependent->classid, dependent->objid);
-	}
-}
-
 static void
 visit_altered(ObstacleWalk *walk, AlterTableStmt *stmt)
 {
@@ -136,7 +125,7 @@ visit_altered(ObstacleWalk *walk, AlterTableStmt *stmt)
 
 		walk->found.adds_column |= command->subtype == AT_AddColumn;
 		if (command->subtype != AT_AlterColumnType && command->subtype != AT_DropColumn &&
-			command->subtype != AT_DropConstraint && command->subtype != AT_AddColumn)
+			command->subtype != AT_DropConstraint)
 			continue;
 
 		/* This is the statement's own lock, and its check of ownership. */
@@ -146,10 +135,8 @@ visit_altered(ObstacleWalk *walk, AlterTableStmt *stmt)
 		walk->found.tables = list_append_unique_oid(walk->found.tables, relid);
 		if (command->subtype == AT_DropConstraint)
 			visit(walk, ConstraintRelationId, get_relation_constraint_oid(relid, command->name, true));
-		else if (command->subtype != AT_AddColumn)
+		else
 			visit_column(walk, relid, command);
-		else if (get_attnum(relid, castNode(ColumnDef, command->def)->colname) == InvalidAttrNumber)
-			visit_views_of_row_type(walk, relid);
 	}
 }
 
