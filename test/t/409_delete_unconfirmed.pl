@@ -265,8 +265,13 @@ is(holds_after($second), 'holds: 2', 'nor does a new server, which may be a copy
 is(holds_after("$second DELETE FROM mlcache.held_rule WHERE server = 'second'; ALTER SERVER second OPTIONS (SET url '$url?db=5');"),
 	'holds: 2', '...or the new url of a server that had no hold');
 is(holds_after(only_on('redis') . $second . only_on('second')), 'holds: 2', '...or one that the rule moves to');
-is(holds_after(only_on('redis') . $second . only_on('second') . $confirm . only_on('redis') . $confirm . only_on('second')),
-	'holds: 0', 'a rule that was confirmed on each server stays so');
+
+my $third_url = "ALTER SERVER second OPTIONS (SET url '$url?db=5');";
+
+is(holds_after($second . "DELETE FROM mlcache.held_rule WHERE server = 'second';" . only_on('second') . $third_url),
+	'holds: 2', '...even if the rule has left the server that has the logins');
+is(holds_after($second . only_on('second') . $confirm . $third_url . "DELETE FROM mlcache.held_rule WHERE server = 'redis';"),
+	'holds: 0', 'a rule that is confirmed after its move stays so');
 like($t->messages($passing_url), qr/WARNING:  cache rule 'session:\{id\}' stays unconfirmed/, 'a url that passes the check warns');
 is(findings(), 1, '...that the rule stays unconfirmed');
 $t->wait_for('the state to go', sub { !has_state() });

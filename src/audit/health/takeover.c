@@ -61,6 +61,9 @@
 /* The reason of a hold that ends with the rule's others. */
 #define PASSED "The check has passed here, but not on another server, which a purge would reach too."
 
+/* The reason of a hold that outlasts a confirmation. */
+#define LEFT "The rule was confirmed while it did not go to this server."
+
 /* Matches the reasons that judge() finds in the keys themselves.  It also fits those of older releases. */
 #define OF_THE_KEYS "^Of [0-9]+ |has too many keys"
 
@@ -396,11 +399,10 @@ mlc_takeover_confirm(const char *key)
 			foreign = rule->relid;
 			continue;
 		}
+
+		/* A server that the rule has left still keeps its keys. */
 		foreach_ptr(char, server, mlc_unconfirmed_servers(rule->id))
-		{
-			if (mlc_rule_names(rule->servers, rule->nservers, server))
-				mlc_unconfirmed_set(rule->id, server, NULL);
-		}
+			mlc_unconfirmed_set(rule->id, server, mlc_rule_names(rule->servers, rule->nservers, server) ? NULL : LEFT);
 		mlc_ddl_purge(rule);
 		count++;
 	}
@@ -653,33 +655,16 @@ carry_over(const MlcMeetings *before, const MlcServer *server)
 	return ids;
 }
 
-/* Did the rule go to a server of this name before? */
-static bool
-went_to(const MlcMeetings *before, int32 id, const char *server)
-{
-	foreach_ptr(MlcRule, rule, before->rules)
-	{
-		if (rule->id == id)
-			return mlc_rule_names(rule->servers, rule->nservers, server);
-	}
-	return false;
-}
-
-/* Why a sample of its keys has made the rule unconfirmed on this server, or on one that it may be a copy of.  Else NULL. */
+/* Why a sample of its keys has made the rule unconfirmed on any server, or NULL.  One Redis may be a copy of another. */
 static char *
-sampled_reason(const MlcMeetings *before, const MlcRule *rule, const char *server)
+sampled_reason(const MlcRule *rule)
 {
+	List	   *rows;
+
 	if (mlc_unconfirmed_servers(rule->id) == NIL)
 		return NULL;
-	foreach_ptr(void, each, mlc_spi_run(psprintf("SELECT server, reason FROM mlcache.held_rule"
-												 " WHERE rule = %d AND reason ~ '" OF_THE_KEYS "'", rule->id)))
-	{
-		char	  **row = each;
-
-		if (strcmp(row[0], server) == 0 || went_to(before, rule->id, row[0]))
-			return row[1];
-	}
-	return NULL;
+	rows = mlc_spi_run(psprintf("SELECT reason FROM mlcache.held_rule WHERE rule = %d AND reason ~ '" OF_THE_KEYS "' ORDER BY 1", rule->id));
+	return rows != NIL ? ((char **) linitial(rows))[0] : NULL;
 }
 
 /*
@@ -714,7 +699,7 @@ meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
 			continue;
 		if (is_known && !(has_new_login && mlc_unconfirmed_on(rule->id, server->name)))
 			continue;
-		earlier = sampled_reason(before, rule, server->name);
+		earlier = sampled_reason(rule);
 		if (is_known && earlier)
 			continue;
 		sample = sample_stored(rule, server->serverid, outage);
