@@ -299,11 +299,11 @@ only_prepares_session(const PlannedStmt *stmt)
 
 /* Any expression may read the time zone.  The key of a query has all formats anyway. */
 static void
-require_zone_of_key(const PlannedStmt *stmt)
+require_zone_of_key(void)
 {
 	foreach_recording(recording)
 	{
-		if (recording->named && mlc_recording_is_at_top(recording) && !only_prepares_session(stmt))
+		if (recording->named && mlc_recording_is_at_top(recording))
 			mlc_recording_refuse_one(recording, mlc_scope_check_zone(recording->scope_check));
 	}
 }
@@ -339,7 +339,8 @@ mlc_verdict_starting(QueryDesc *desc)
 		judge_relations(stmt, NULL);
 	if (mlc_observations())
 		mlc_observe_plan(stmt, desc->sourceText, desc->params, MLC_PLAN_STARTS);
-	require_zone_of_key(stmt);
+	if (!only_prepares_session(stmt))
+		require_zone_of_key();
 	mlc_observe_blame(desc->sourceText);
 }
 
@@ -456,6 +457,9 @@ mlc_verdict_utility(Node *statement)
 		case T_ClosePortalStmt:
 			break;
 		case T_PrepareStmt:
+			require_zone_of_key();
+			refuse_inside_function(statement);
+			break;
 		case T_DeallocateStmt:
 		case T_ConstraintsSetStmt:
 			refuse_inside_function(statement);
