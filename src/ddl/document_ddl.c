@@ -331,9 +331,9 @@ has_given_name(const DdlChange *change, Oid relid)
 {
 	const char *own = get_rel_name(relid);
 
-	foreach_ptr(RangeVar, name, own ? change->names : NIL)
+	foreach_ptr(RangeVar, name, change->names)
 	{
-		if (strcmp(own, name->relname) == 0 && get_rel_namespace(relid) == get_namespace_oid(name->schemaname, true))
+		if (own && strcmp(own, name->relname) == 0 && get_rel_namespace(relid) == get_namespace_oid(name->schemaname, true))
 			return true;
 	}
 	return false;
