@@ -176,14 +176,25 @@ loses_late_set(sub { $t->apply($change); switch_to(MlcRedis->new('late')->start)
 loses_late_set(sub { commit_with_move(MlcRedis->new('later')->start, "$change; SELECT mlcache.attach('spare', 'spare:{id}')") },
 	'...nor one of its own commit');
 
-my $added = MlcRedis->new('added')->start;
+for my $restarts (0, 1)
+{
+	my $added = MlcRedis->new("added$restarts")->start;
 
-loses_late_set(sub {
-	$t->apply($change);
-	switch_to($added, sub {
-		$t->messages("BEGIN; DROP SERVER redis; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $added->url . "'); COMMIT");
-	});
-}, 'nor does a new server');
+	loses_late_set(sub {
+		$t->apply($change);
+		$t->messages('DROP SERVER redis');
+		$t->wait_for('the record to go', sub { !(my @records = glob $t->node->data_dir . '/mlcache/*') });
+		if ($restarts)
+		{
+			my $relay = $t->relay_pid;
+
+			$t->sql("SELECT pg_terminate_backend($relay)");
+			$t->wait_for('the next relay', sub { $t->relay_pid !~ /^($relay)?$/ });
+			$t->apply("SELECT mlcache.invalidate('fence')");
+		}
+		switch_to($added, sub { $t->messages("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $added->url . "')") });
+	}, $restarts ? '...even if the relay restarts in between' : 'nor does a new server');
+}
 
 my ($unheard, $restarted) = map { MlcRedis->new($_)->start } 'unheard', 'restarted';
 

@@ -39,8 +39,8 @@ typedef struct JoiningNote
 /* The notes' positions, for the targets that have been connected. */
 static XLogRecPtr joined_at[MLC_MAX_TARGETS];
 
-/* Has any target been live?  The record of a dropped server goes at once. */
-static bool has_served = false;
+/* False from the making of the slot until a target is live.  A dropped server leaves no record. */
+static bool may_have_served = true;
 
 /* That of a single Redis is empty. */
 static String *
@@ -149,7 +149,7 @@ void
 mlc_joining_begin(MlcTarget *target)
 {
 	JoiningNote note = read_note(target->server);
-	bool		had_another = has_served;
+	bool		had_another = may_have_served;
 
 	/* The record of an old url stays until the new one is live. */
 	foreach_ptr(MlcVisit, visit, mlc_visit_list(MyDatabaseId))
@@ -206,8 +206,9 @@ mlc_joining_note_loss(const MlcServer *server)
 }
 
 void
-mlc_joining_note_loss_for_all(void)
+mlc_joining_note_new_slot(void)
 {
+	may_have_served = false;
 	foreach_ptr(MlcTarget, target, mlc_targets)
 		mlc_joining_note_loss(target->server);
 }
@@ -217,7 +218,7 @@ mlc_joining_note_live(const MlcServer *server)
 {
 	JoiningNote note;
 
-	has_served = true;
+	may_have_served = true;
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
 		if (target->server == server && !mlc_target_is_live(target))

@@ -29,11 +29,13 @@ extern bool mlc_joining_has_moved(const MlcServer *server);
 extern bool mlc_joining_slot_has_all(const MlcServer *server);
 
 /*
- * That ends.  Call it before the slot moves on without a target, or is made anew.  Call it also
+ * That ends.  Call it before the slot moves on without a target.  Call it also
  * before another Redis takes the server's place, since that may have been in use beside the old one.
  */
 extern void mlc_joining_note_loss(const MlcServer *server);
-extern void mlc_joining_note_loss_for_all(void);
+
+/* The slot is about to be made, which ends it for all servers. */
+extern void mlc_joining_note_new_slot(void);
 
 /* A target has gone live.  Once all of the server's are, each loss has been made up for. */
 extern void mlc_joining_note_live(const MlcServer *server);

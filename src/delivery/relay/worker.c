@@ -274,7 +274,7 @@ start(void)
 	MLC_FAULT("relay-before-slot");
 	mlc_slot_check_deaths();
 	mlc_standbys_load();
-	if (mlc_slot_acquire(mlc_joining_note_loss_for_all))
+	if (mlc_slot_acquire(mlc_joining_note_new_slot))
 	{
 		mlc_standbys_save();
 		mlc_slot_wait_visible();
