@@ -149,15 +149,18 @@ void
 mlc_joining_begin(MlcTarget *target)
 {
 	JoiningNote note = read_note(target->server);
-	bool		had_another = may_have_served;
 
-	/* The record of an old url stays until the new one is live. */
-	foreach_ptr(MlcVisit, visit, mlc_visit_list(MyDatabaseId))
-		had_another |= visit->place != target->server->place;
-	if (note.over == NIL && had_another)
-		mlc_visit_set_note(target->server, MLC_NOTE_MOVED, "yes");
 	if (note.over == NIL)
+	{
+		bool		had_another = may_have_served;
+
+		/* The record of an old url stays until the new one is live. */
+		foreach_ptr(MlcVisit, visit, mlc_visit_list(MyDatabaseId))
+			had_another |= visit->place != target->server->place;
+		if (had_another)
+			mlc_visit_set_note(target->server, MLC_NOTE_MOVED, "yes");
 		note.joined_at = mlc_wal_insert_end();
+	}
 	note.over = list_delete(note.over, address_of(target));
 	note.pending = list_append_unique(note.pending, address_of(target));
 	write_note(target->server, &note);
