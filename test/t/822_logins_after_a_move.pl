@@ -205,6 +205,21 @@ $t->without_relay('SELECT');
 $t->quiesce;
 is($t->present('session:1'), 'session:1', 'a later restart repeats no purge');
 
+# Moves to a new Redis under these delays.  Was it told that a deletion is to come?
+sub is_owed_after_move
+{
+	my ($name, $delays) = @_;
+	my $next = MlcRedis->new($name)->start;
+
+	$next->command(qw(CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 10000));
+	$t->delays($delays);
+	move_to($next);
+	return scalar grep { "@{ $_->[3] }" =~ /^FCALL mlc_set_repeat_from .* 0*[1-9A-Fa-f]\w*$/ } @{ $next->command(qw(SLOWLOG GET -1)) };
+}
+
+ok(!is_owed_after_move('undelayed', ''), 'without delays, the first purge is not repeated');
+ok(is_owed_after_move('delayed', '1ms'), '...as it is with one');
+
 my ($old, $new) = map { MlcCluster->new($_, masters => 2, replicas => 0, seeds => 2)->start } 'old', 'new';
 
 $old->command('SET', $_, 'login') for @logins;
