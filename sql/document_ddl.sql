@@ -123,6 +123,11 @@ CALL removed('ALTER TABLE unused ADD c int');
 CALL removed('DROP TABLE shape; CREATE TABLE shape (a int, g int)');
 CALL removed('DROP TABLE shape; CREATE TYPE shape AS (a int, h int)');
 
+-- An aggregate has no code of its own to load.
+CREATE AGGREGATE total(int) (SFUNC = int4pl, STYPE = int);
+SELECT show('total(id)');
+SELECT mlcache.get('page:2');
+
 -- attach() cannot make a rule that passes for a document's.
 SELECT mlcache.attach('film', key => 'fake:{id}', loader => '-- document 1');
 

@@ -267,7 +267,8 @@ look_up_all(const MlcRule *rule)
 	{
 		FmgrInfo	function;
 
-		if (use->class == ProcedureRelationId && SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(use->object)))
+		if (use->class == ProcedureRelationId && SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(use->object)) &&
+			get_func_prokind(use->object) != PROKIND_AGGREGATE)
 			fmgr_info(use->object, &function);
 	}
 	access->settings = mlc_settings_of_load(written ? written->given : NIL);
