@@ -122,7 +122,9 @@ class Late(Cdn, unittest.TestCase):
         self.account.calls.clear()
         configure("mlcache.delete_delays", "'1ms'")
         self.assert_comes("maker:3")
-        self.assertEqual(self.account.calls, [["maker:2"], ["maker:1"], ["maker:3"]])
+        # A key that falls due before Redis has stored its new position comes once more, later.
+        self.assertEqual(self.account.calls[:3], [["maker:2"], ["maker:1"], ["maker:3"]])
+        self.assertLessEqual(set(self.purged()), {"maker:1", "maker:2", "maker:3"})
 
     def add_redis(self, url: str, options: str = "") -> None:
         sql("CREATE SERVER second FOREIGN DATA WRAPPER mlcache "
