@@ -184,14 +184,7 @@ for my $restarts (0, 1)
 		$t->apply($change);
 		$t->messages('DROP SERVER redis');
 		$t->wait_for('the record to go', sub { !(my @records = glob $t->node->data_dir . '/mlcache/*') });
-		if ($restarts)
-		{
-			my $relay = $t->relay_pid;
-
-			$t->sql("SELECT pg_terminate_backend($relay)");
-			$t->wait_for('the next relay', sub { $t->relay_pid !~ /^($relay)?$/ });
-			$t->apply("SELECT mlcache.invalidate('fence')");
-		}
+		$t->without_relay('SELECT') if $restarts;
 		switch_to($added, sub { $t->messages("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $added->url . "')") });
 	}, $restarts ? '...even if the relay restarts in between' : 'nor does a new server');
 }
