@@ -2,7 +2,7 @@
 from fnmatch import fnmatchcase
 
 from day import Day, split
-from promises import promise_of
+from promises import HOSTED_LOSS, HOSTED_RESTART, promise_of
 from steps import STEPS
 
 # The manual has a row for an operation of the first list that meets one of the second.
@@ -11,9 +11,9 @@ MOVE = "Hash slots move"
 RECOVERIES = ("Redis is flushed", "Moving to a Redis", MOVE, "A master of a cluster")
 RESTARTS = ("Redis is unreachable", "Redis loses its last writes", "A master of a cluster",
             "Redis returns empty", "FUNCTION FLUSH", "The relay", "PostgreSQL restarts",
-            "Changing a server")
+            "Changing a server", HOSTED_RESTART)
 # These purge all masters of a cluster, which waits until no hash slot is open.
-WHOLE_PURGES = ("Redis is flushed", "The slot is lost", "A standby is promoted")
+WHOLE_PURGES = ("Redis is flushed", "The slot is lost", "A standby is promoted", HOSTED_LOSS)
 WITHOUT_LIBRARY = "Redis restarts or fails over just before"
 NEW_PROCESSES = ("Redis is unreachable", "Redis loses its last writes")
 # After a restart the relay reads recent commits again, whose rows may no longer fit their table.

@@ -21,10 +21,11 @@ class Application(Worker):
         self.replica = Session(lambda: (world.standby or world.primary).dir)
         self.sessions = [self.sql, self.replica]
         self.tasks = [self.write, self.read, self.read, self.follow]
-        if "account" in world.rules:
+        if world.rules.get("account", {}).get("consistency") == "strong":
             self.tasks.append(self.read_own_write)
         # A row is seldom written twice between two verdicts, since that would heal its key.
-        self.order = [(table, id) for table in world.rules for id in APP]
+        self.order = [(table, id) for table in world.rules for id in APP
+                      if table not in world.prefixes]
         self.random.shuffle(self.order)
         self.slow_keys: set[str] = set()
         self.mirror: dict[int, Any] = {}
@@ -38,7 +39,7 @@ class Application(Worker):
         if self.random.random() < 0.1:
             self.sql(f"DELETE FROM {table} WHERE id = {id}")
         else:
-            self.sql(f"INSERT INTO {table} VALUES ({id}, {self.random.choice(APP)}) "
+            self.sql(f"INSERT INTO {table} (id, ref) VALUES ({id}, {self.random.choice(APP)}) "
                      "ON CONFLICT (id) DO UPDATE SET n = excluded.n, ref = excluded.ref")
 
     def read_own_write(self) -> None:
@@ -66,7 +67,7 @@ class Application(Worker):
             return
         began = time.monotonic()
         try:
-            for row in rows(sql, table, [id]).values():
+            for row in self.world.true_values(sql, table, [id]).values():
                 self.world.redis("SET", key, json.dumps(row))
         finally:
             if time.monotonic() - began > SLOW_LOAD:
@@ -84,7 +85,7 @@ class Application(Worker):
             table, _, id = event.get("key", event.get("template", "")).partition(":")
             if "key" in event and table == "price":
                 self.mirror[int(id)] = self.row_after(event, int(id))
-            elif "key" not in event and table != "barrier":
+            elif "key" not in event and table not in ["barrier", *self.world.prefixes]:
                 note(f"3 purge {table}" if table else "3 gap", f"the event {event}")
                 must_reload |= table in ("price", "")
         if must_reload:

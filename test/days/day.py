@@ -5,11 +5,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Iterator
 
-from schema import SIDECAR_RULES, TABLES
+from postgres import MAJOR_VERSION
+from schema import HOSTED_RULES, SIDECAR_RULES, TABLES
 from steps import STEPS
 
-# Seeds take these kinds of world in turn.
-KINDS = ["plain", "locks", "large", "old", "sentinel", "cluster", "sidecar"]
+# Seeds take these kinds of world in turn, as far as this PostgreSQL can run them.
+KINDS = ["plain", "locks", "large", "old", "sentinel", "cluster", "sidecar", "hosted"]
+CAN_RUN_HOSTED = MAJOR_VERSION >= 18
 # The generator places these steps itself.
 PLACED = ["upgrade", "update_extension", "night"]
 MORNING = ["upsert", "prepare", "upgrade"]
@@ -59,10 +61,13 @@ def read_list(name: str) -> list[Day]:
     return [parse(part) for part in text.split("\n\n") if part.strip()]
 
 
-def choose_kind(seed: int, dice: random.Random) -> list[str]:
-    main = KINDS[seed % len(KINDS)]
+def choose_kind(seed: int, main: str, dice: random.Random) -> list[str]:
+    possible = [each for each in KINDS if each != "hosted" or CAN_RUN_HOSTED]
+    main = main or possible[seed % len(possible)]
     kind = [dice.choice(["aof", "rdb"])] + ([] if main == "plain" else [main])
-    if main != "sidecar":
+    if main == "hosted":
+        kind += ["cluster"] if dice.random() < 0.4 else []
+    elif main != "sidecar":
         chances = {"standby": 0.5, "least": 0.25, "locks": 0.25}
         kind += [word for word, p in chances.items() if dice.random() < p and word != main]
     return kind
@@ -70,8 +75,8 @@ def choose_kind(seed: int, dice: random.Random) -> list[str]:
 
 def choose_step(name: str, kind: list[str], busy: list[str], dice: random.Random) -> str:
     """Prefers the day's busy tables, so that steps meet."""
-    arguments = [each for each in STEPS[name].on
-                 if "sidecar" not in kind or each not in TABLES or each in SIDECAR_RULES]
+    tables = HOSTED_RULES if "hosted" in kind else SIDECAR_RULES if "sidecar" in kind else TABLES
+    arguments = [each for each in STEPS[name].on if each not in TABLES or each in tables]
     argument = dice.choice([each for each in arguments if each in busy] or arguments)
     return f"{name}:{argument}" if argument else name
 
@@ -94,14 +99,16 @@ def put_in_order(steps: list[str], kind: list[str]) -> list[str]:
     return [step for step in steps if not interrupts(step)] + both[:1] + last
 
 
-def generate(seed: int, only: str = "") -> Day:
-    """`only` is a pattern for the names of the steps."""
+def generate(seed: int, only: str = "", main: str = "") -> Day:
+    """`only` is a pattern for the names of the steps, and `main` is one of KINDS."""
     dice = random.Random(seed)
-    kind = choose_kind(seed, dice)
+    kind = choose_kind(seed, main, dice)
     names = [name for name, step in STEPS.items()
              if step.fits(kind) and name not in PLACED and re.search(only, name)]
     # The steps that only this kind of world has are what it is played for.
-    weights = [4 if STEPS[name].needs in set(KINDS) & set(kind) else 1 for name in names]
+    # Half of all steps are a hosted world's own, so there they need no more weight.
+    favoured = set(KINDS) & set(kind) - {"hosted"}
+    weights = [4 if STEPS[name].needs in favoured else 1 for name in names]
     busy = dice.sample(TABLES, 2) + ["member"]
     rounds = []
     for _ in range(dice.randint(4, 7) if names else 0):

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from allowances import (MIGRATIONS, RECOVERIES, RESTART_AFTER_DDL, RESTARTS, TWO_AT_ONCE,
                         WHOLE_PURGES, WITHOUT_LIBRARY)
-from day import Day, generate, parse, read_list, smaller
+from day import CAN_RUN_HOSTED, KINDS, Day, generate, parse, read_list, smaller
 from play import Harm, Outcome
 from promises import disagreements
 from steps import STEPS
@@ -22,6 +22,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--day", action="append", default=[], help="plays this day")
     add("--seed", type=int, default=0, help="the application's seed for a --day")
     add("--seeds", default="", help="plays the days of these seeds, as in 1-20,35")
+    add("--kind", choices=KINDS, help="gives all their days this kind of world")
     add("--only", default="", help="a pattern for the names of their steps")
     add("--without", metavar="SAFEGUARD",
         help="takes out this MLC_FAULT_SKIP, and stops at the first day that notices")
@@ -37,7 +38,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def seeded_days(options: argparse.Namespace) -> list[Day]:
     spans = [span.split("-") for span in options.seeds.split(",") if span]
-    days = [generate(seed, options.only)
+    days = [generate(seed, options.only, options.kind or "")
             for span in spans for seed in range(int(span[0]), int(span[-1]) + 1)]
     if options.without:
         # The last release is built without these switches.
@@ -53,6 +54,8 @@ def lacking(day: Day) -> str:
         return "needs the last release, which test/release/run --days brings"
     if "sidecar" in day.kind and not Path(os.environ["MLC_PKGLIBDIR"], "wal2json.so").exists():
         return "needs wal2json"
+    if "hosted" in day.kind and not CAN_RUN_HOSTED:
+        return "needs PostgreSQL 18"
     return ""
 
 
@@ -110,7 +113,8 @@ def report(day: Day, may_shrink: bool) -> bool:
 
 
 def table_agrees() -> bool:
-    named = {row for step in STEPS.values() for row in (step.operation, step.sidecar) if row}
+    named = {row for step in STEPS.values()
+             for row in (step.operation, step.sidecar, step.hosted) if row}
     found = list(disagreements(named | {TWO_AT_ONCE, RESTART_AFTER_DDL, WITHOUT_LIBRARY}))
     listed = {*MIGRATIONS, *RECOVERIES, *RESTARTS, *WHOLE_PURGES}
     found += [f'no step names "{row}"' for row in listed - named]

@@ -6,9 +6,11 @@ from collections import Counter
 from typing import Any, Callable, Iterable, Iterator
 
 from application import Application
+from hosted import HostedWorld
 from lockers import check_ledger
-from schema import BEHIND, CANARIES, IDS, LATE, LOGINS, PROBE, keys, rows
+from schema import BEHIND, CANARIES, IDS, LATE, PROBE, keys, rows
 from waiting import within
+from watcher import Watcher
 from world import World
 
 # A harm has a name, which begins with its number in README.md, and a detail.
@@ -17,7 +19,7 @@ Harms = Iterator[tuple[str, str]]
 # These findings measure wall time, so a busy machine has them for a while.
 SLOWNESS = {"lag", "deletion overdue", "arming ran out", "clock jumped", "slow way back"}
 # These say that changes do not reach Redis.
-NO_DELIVERY = {"relay down", "server down", "server paused", "primary not followed"}
+NO_DELIVERY = {"relay down", "server down", "server paused", "primary not followed", "unhealthy"}
 # A step has ended this process.
 TERMINATED = re.compile(r"\[(\d+)\] .*FATAL: .*due to administrator command")
 # A relay ends like this if a step drops the slot that it was about to take.
@@ -79,8 +81,9 @@ class Oracle:
             yield from look()
 
     def missing_keys(self) -> Harms:
-        expected = {"2 foreign": self.world.foreign, "2 login member": LOGINS}
-        expected |= {f"3 purge {table}": keys(table, CANARIES) for table in self.world.rules}
+        expected = {"2 foreign": self.world.foreign, "2 login member": self.world.logins}
+        expected |= {f"3 purge {table}": keys(table, CANARIES) for table in self.world.rules
+                     if table not in self.world.prefixes}
         for harm, names in expected.items():
             if (left := self.world.redis.count(names)) < len(names):
                 yield harm, f"{left} of {len(names)} keys are left"
@@ -101,7 +104,7 @@ class Oracle:
 
     def stale(self, tables: Iterable[str], how: str) -> Harms:
         for table in tables:
-            truth = rows(self.world.sql, table)
+            truth = self.world.true_values(self.world.sql, table)
             for id, text in self.values(table, how).items():
                 is_miss = how == "GET" and text is None
                 if not is_miss and json.loads(text or "null") != truth.get(id):
@@ -175,14 +178,16 @@ class Oracle:
                 if ended[1] not in self.terminated:
                     yield "6 exit", line
             elif re.search("PANIC:|TRAP:|terminated by signal|leak|BUG REPORT", line):
-                yield "6 crash", line
+                if not any(f"(PID {pid})" in line for pid in self.world.killed):
+                    yield "6 crash", line
+        self.world.killed.clear()
 
     def refill(self) -> Harms:
         """Caches every row and login, so that whatever the next steps miss or remove will show."""
         world = self.world
-        if world.redis.count(LOGINS + world.foreign) < len(LOGINS + world.foreign):
+        if world.redis.count(world.logins + world.foreign) < len(world.logins + world.foreign):
             world.log_in()
-        if "sidecar" not in world.kind and not world.admin(
+        if world.logins and "sidecar" not in world.kind and not world.admin(
                 "SELECT 1 FROM mlcache.health() WHERE finding = 'rule not confirmed'"):
             # That is right only if the rule was sampled while the logins were gone.
             yield "2 login member", "its rule counts as confirmed"
@@ -190,7 +195,7 @@ class Oracle:
         for table in self.filled_by_app:
             world.redis.pipeline([("DEL", key) for key in keys(table)] + [
                 ("SET", f"{table}:{id}", json.dumps(row))
-                for id, row in rows(world.sql, table).items()])
+                for id, row in world.true_values(world.sql, table).items()])
         for table in self.guarded:
             yield from self.lasting(lambda: self.uncached_after_read(table))
 
@@ -206,3 +211,30 @@ class Oracle:
         self.app.follow()
         world.log_in()
         world.seen = seen
+
+
+class HostedOracle(Oracle):
+    """Beside a sidecar with a JSON file, the health check takes the place of all findings."""
+
+    world: HostedWorld
+
+    def __init__(self, watcher: Watcher, app: Application, patience: float) -> None:
+        super().__init__(watcher.world, app, patience)
+        self.watcher = watcher
+
+    def judge(self) -> Harms:
+        """The first check that passes must be right already, and not only once all is quiet."""
+        self.watcher.settle()
+        self.watcher.report(self.world.await_health())
+        yield from super().judge()
+
+    def findings(self) -> dict[str, str]:
+        complaint = self.world.complaint()
+        return {"unhealthy": complaint} if complaint else {}
+
+    def brief_findings(self) -> Harms:
+        """The health check measures wall time, so it may fail at any moment on a busy machine."""
+        yield from ()
+
+    def logged(self) -> Harms:
+        return (harm for harm in super().logged() if not harm[0].startswith("4 alert"))

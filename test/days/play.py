@@ -13,12 +13,14 @@ import psycopg2
 from allowances import is_allowed
 from application import Application
 from day import Day, parse, split
+from hosted import HostedWorld
 from lockers import WAYS, Locker
 from machine import Machine
-from oracle import Harms, Oracle
+from oracle import Harms, HostedOracle, Oracle
 from sidecar import SidecarWorld
 from steps import STEPS
 from waiting import DOWN, PATIENCE, Stuck, until
+from watcher import Watcher
 from worker import harm_of
 from world import World
 
@@ -45,11 +47,18 @@ class Outcome:
 
 class Player:
     def __init__(self, machine: Machine, day: Day) -> None:
-        self.world = (SidecarWorld if "sidecar" in day.kind else World)(machine, day.kind)
+        worlds = {"sidecar": SidecarWorld, "hosted": HostedWorld}
+        make_world = next((worlds[word] for word in day.kind if word in worlds), World)
+        self.world: World = make_world(machine, day.kind)
         self.app = Application(self.world, day.seed)
         self.lockers = [Locker(self.world, way) for way in WAYS if "locks" in day.kind]
         self.workers = [self.app, *self.lockers]
-        self.oracle = Oracle(self.world, self.app, PATIENCE)
+        if isinstance(self.world, HostedWorld):
+            watcher = Watcher(self.world)
+            self.workers.append(watcher)
+            self.oracle: Oracle = HostedOracle(watcher, self.app, PATIENCE)
+        else:
+            self.oracle = Oracle(self.world, self.app, PATIENCE)
 
     def morning(self) -> None:
         """Fills the cache.  Until then, all its keys count as purged."""

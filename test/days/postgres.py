@@ -13,6 +13,7 @@ from waiting import PATIENCE, until
 
 BIN = Path(os.environ["MLC_PG_BINDIR"])
 TEMPLATE = Path.cwd() / "template/data"
+MAJOR_VERSION = int((TEMPLATE / "PG_VERSION").read_text())
 
 
 class Session:
@@ -45,6 +46,16 @@ def as_superuser(host: Path, sql: str, *values: object) -> list[Any]:
     """Runs statements in a new connection."""
     with closing(Session(lambda: host, "postgres")) as session:
         return session(sql, *values)
+
+
+def remove_shared_memory(pid_file: Path) -> None:
+    """The segment of a killed server would stay until the machine restarts.
+
+    A server that is starting or stopping may have none.
+    """
+    lines = pid_file.read_text().splitlines()
+    for segment in "".join(lines[6:7]).split()[1:]:
+        subprocess.run(["ipcrm", "-m", segment], stderr=subprocess.DEVNULL)
 
 
 class Postgres:
@@ -94,9 +105,7 @@ class Postgres:
             for child in children:
                 with suppress(ProcessLookupError):
                     os.kill(int(child), signal.SIGKILL)
-            # Its shared memory would stay until the machine restarts.
-            segment = (self.dir / "data/postmaster.pid").read_text().splitlines()[6].split()[1]
-            subprocess.run(["ipcrm", "-m", segment], check=True)
+            remove_shared_memory(self.dir / "data/postmaster.pid")
         self.process.send_signal(signal.SIGKILL if how == "kill" else signal.SIGINT)
         until("PostgreSQL stops", lambda: self.process.poll() is not None and not any(
             os.path.exists(f"/proc/{child}/cwd") for child in children))

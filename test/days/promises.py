@@ -11,11 +11,16 @@ from schema import TABLES
 
 HEADER = "| Operation | Purge | Writers wait | Errors | Stale keys | Findings |"
 
+# The rows for a sidecar with a JSON file.
+HOSTED_RESTART, HOSTED_DDL = "With a sidecar's JSON file", "With that file, a changed rule"
+HOSTED_REWRITE, HOSTED_LOSS = "With that file, other DDL", "With that file, a newly named column"
+
 # What the words in the cells stand for.  {t} is the step's table, and * is any table.
 PURGES: dict[str, list[str]] = {
     "No": [],
     "Gap": ["3 gap"],
     "Documents": ["3 purge basket"],
+    "Partitioned": ["3 purge visit"],
     "Table": ["3 purge {t}", "2 login {t}"],
     "Table, if confirmed": ["3 purge {t}"],
     "Confirmed rules": ["3 purge *", "3 gap"],

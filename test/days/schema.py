@@ -16,6 +16,16 @@ RULES: dict[str, dict[str, str]] = {
     "basket": {"ttl": "1 h", "shape": "row", "query": BASKET + " WHERE b.id = {id}"},
 }
 SIDECAR_RULES = {table: {"action": "delete"} for table in ("item", "visit", "page", "member")}
+# With a JSON file, all rules have the action delete too.  The sample of its keys confirms member.
+HOSTED_RULES: dict[str, dict[str, Any]] = {
+    "item": {"confirmed": True},
+    "visit": {"confirmed": True},
+    "page": {"confirmed": True},
+    "member": {},
+    "basket": {"confirmed": True, "query": RULES["basket"]["query"]},
+    "account": {"confirmed": True, "key": "account:{rest}",
+                "query": "SELECT {rest}::text FROM account"},
+}
 TABLES = list(RULES)
 # The tables that have no partitions, and a rule on the table itself.
 PLAIN = [table for table in TABLES if table not in ("visit", "basket")]
@@ -23,6 +33,8 @@ PLAIN = [table for table in TABLES if table not in ("visit", "basket")]
 # Each writer has its own rows, so that none waits for another or heals another's keys.
 APP, STEP = range(1, 31), range(31, 51)
 OPEN, PREPARED, LATE, STRONG, PROBE, AUDITED, WAITING, BEHIND = range(51, 59)
+# No world has both audits and a watcher.
+WATCHED = AUDITED
 # Nobody writes the canaries, so their keys go only in a purge.
 CANARIES = range(59, 64)
 # The last five are in a partition that a step attaches.
@@ -33,6 +45,9 @@ LOGINS = [f"member:{n}" for n in range(1000, 1140)]
 # Rows of that table that exist only while a step needs more cached rows than logins.
 WARM = range(2000, 2600)
 FOREIGN = ["session:9f8e", "page:import_lock", "item:042", "stock:7:lock", "member:count"]
+# With a JSON file, the logins only resemble the keys of a row, a join and a prefix.
+HOSTED_LOGINS = [f"{name}{n}" for name in ("member:login:", "basket:guest-", "accounts:")
+                 for n in range(20)]
 CROWD = [f"session:{n}" for n in range(20_000)]
 
 

@@ -12,10 +12,11 @@ Action = Callable[[World, str], object]
 @dataclass(frozen=True)
 class Step:
     action: Action
-    # The first words of its row in the manual's table, and of its row beside a sidecar.  Where a
-    # step has no row, it is not played.
+    # The first words of its row in the manual's table, and of its rows beside a sidecar with a
+    # file of lines and with a JSON file.  Where a step has no row, it is not played.
     operation: str
     sidecar: str
+    hosted: str
     # The arguments to choose from.
     on: Sequence[str]
     # What the world must be: a word of its kind, "single" for a Redis without Sentinel or a
@@ -27,6 +28,8 @@ class Step:
     may_wait: bool
 
     def row(self, kind: list[str]) -> str:
+        if "hosted" in kind:
+            return self.hosted
         return self.sidecar if "sidecar" in kind else self.operation
 
     def promise(self, kind: list[str]) -> Promise:
@@ -44,20 +47,25 @@ class Step:
 STEPS: dict[str, Step] = {}
 
 
-def step(operation: str, on: Sequence[str] = ("",), *, sidecar: str = "", needs: str = "",
-         calm: bool = False, may_wait: bool = True, name: str = "") -> Callable[[Action], Action]:
-    """Makes a function a step, by default of the function's name."""
+def step(operation: str, on: Sequence[str] = ("",), *, sidecar: str = "",
+         hosted: str | None = None, needs: str = "", calm: bool = False, may_wait: bool = True,
+         name: str = "") -> Callable[[Action], Action]:
+    """Makes a function a step, by default of the function's name.
+
+    Unless `hosted` is given, the step has the same row beside both kinds of sidecar.
+    """
     def define(action: Action) -> Action:
         STEPS[name or action.__name__] = Step(
-            action, operation, sidecar, on, needs, calm, may_wait)
+            action, operation, sidecar, sidecar if hosted is None else hosted,
+            on, needs, calm, may_wait)
         return action
     return define
 
 
 def statements(name: str, operation: str, on: Sequence[str], *transactions: str,
-               sidecar: str = "", needs: str = "") -> None:
+               sidecar: str = "", hosted: str | None = None, needs: str = "") -> None:
     """Defines a step in which the application's role runs SQL.  {t} stands for the table."""
-    @step(operation, on, sidecar=sidecar, needs=needs, name=name)
+    @step(operation, on, sidecar=sidecar, hosted=hosted, needs=needs, name=name)
     def run(world: World, table: str) -> None:
         for sql in transactions:
             world.sql(sql.replace("{t}", table))

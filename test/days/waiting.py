@@ -14,10 +14,11 @@ class Stuck(Exception):
     """Something that must happen has not.  The arguments say what, and what was seen last."""
 
 
-def until(what: str, condition: Callable[[], object], patience: float = PATIENCE) -> None:
+def until(what: str, condition: Callable[[], object], patience: float = PATIENCE,
+          pause: float = 0.04) -> None:
     """Returns when the condition holds.  An error of a server counts as false."""
     try:
-        mlctest.until(condition, what, patience, despite=DOWN, pause=0.04)
+        mlctest.until(condition, what, patience, despite=DOWN, pause=pause)
     except AssertionError as error:
         raise Stuck(what, str(error)) from None
 

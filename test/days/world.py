@@ -3,7 +3,7 @@ import json
 import os
 import re
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any, Callable, Iterable
 
 import schema
 from machine import Machine
@@ -22,6 +22,11 @@ def least_rights() -> str:
 class World:
     """README.md lists the words of a kind."""
 
+    # The keys that match the template of the table member, and belong to no row.
+    logins = schema.LOGINS
+    # The tables of which any change deletes all keys.
+    prefixes: list[str] = []
+
     def __init__(self, machine: Machine, kind: list[str]) -> None:
         self.machine, self.kind = machine, kind
         # The harms that steps and the application have met in this round, with a detail of each.
@@ -31,6 +36,7 @@ class World:
         self.transactions: list[Callable[[], object]] = []
         self.outages: list[Callable[[], object]] = []
         self.has_dropped_slot = False       # in this round
+        self.killed: set[int] = set()       # the processes that steps have killed in this round
 
         topology = Cluster if "cluster" in kind else Sentinel if "sentinel" in kind else Single
         self.redis: Redis = topology(
@@ -44,7 +50,7 @@ class World:
         self.primary.sql("CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app")
         self.sql = self.session()
         schema.create_tables(self.sql)
-        self.rules: dict[str, dict[str, str]] = {}
+        self.rules: dict[str, dict[str, Any]] = {}
         self.set_up_mlcache()
         if "standby" in kind:
             self.clone()
@@ -80,9 +86,14 @@ class World:
     def is_filled_by_app(self, table: str) -> bool:
         return self.rules[table].get("action") == "delete"
 
+    def true_values(self, sql: Session, table: str,
+                    ids: Iterable[int] = schema.IDS) -> dict[int, Any]:
+        """Returns what the keys of these ids should hold."""
+        return schema.rows(sql, table, ids)
+
     def log_in(self) -> None:
         """Stores the keys that belong to no row."""
-        self.redis.pipeline([("SET", key, "mine") for key in schema.LOGINS + self.foreign])
+        self.redis.pipeline([("SET", key, "mine") for key in self.logins + self.foreign])
 
     def file_of_rules(self, without: str = "") -> str:
         entries = [{"relation": "counter", "key": "counter:{id}", "ttl": "1 h"}]

@@ -1,4 +1,5 @@
 """DDL and maintenance."""
+from promises import HOSTED_DDL, HOSTED_REWRITE
 from schema import PLAIN, TABLES
 from step import statements, step
 from world import World
@@ -6,28 +7,32 @@ from world import World
 from .writes import among
 
 DDL, BESIDE_SIDECAR = "TRUNCATE", "With a sidecar, any DDL"
+NEW_PARTITION = ("DROP TABLE IF EXISTS visit_3; CREATE TABLE visit_3 (LIKE visit INCLUDING ALL);"
+                 "INSERT INTO visit_3 (id) SELECT generate_series(200, 204)",
+                 "ALTER TABLE visit ATTACH PARTITION visit_3 FOR VALUES FROM (200) TO (300)")
 
 statements("truncate", DDL, TABLES,
            "LOCK {t}; CREATE TEMP TABLE kept ON COMMIT DROP AS TABLE {t}; TRUNCATE {t};"
-           f"INSERT INTO {{t}} SELECT * FROM kept WHERE NOT {among(0, 9)}", sidecar=BESIDE_SIDECAR)
+           f"INSERT INTO {{t}} SELECT * FROM kept WHERE NOT {among(0, 9)}",
+           sidecar=BESIDE_SIDECAR, hosted=HOSTED_REWRITE)
 statements("add_column", DDL, TABLES,
-           "ALTER TABLE {t} DROP IF EXISTS extra, ADD extra int DEFAULT 7", sidecar=BESIDE_SIDECAR)
+           "ALTER TABLE {t} DROP IF EXISTS extra, ADD extra int DEFAULT 7",
+           sidecar=BESIDE_SIDECAR, hosted=HOSTED_DDL)
 statements("drop_column", DDL, TABLES,
-           "ALTER TABLE {t} DROP IF EXISTS extra", sidecar=BESIDE_SIDECAR)
+           "ALTER TABLE {t} DROP IF EXISTS extra", sidecar=BESIDE_SIDECAR, hosted=HOSTED_DDL)
 statements("rename_column", DDL, TABLES,
            "ALTER TABLE {t} RENAME note TO remark", "ALTER TABLE {t} RENAME remark TO note")
 statements("change_type", DDL, TABLES,
-           "ALTER TABLE {t} ALTER n TYPE bigint", sidecar=BESIDE_SIDECAR)
-statements("widen_key", DDL, PLAIN, "ALTER TABLE {t} ALTER id TYPE bigint")
-statements("attach_partition", DDL, ["visit"],
-           "DROP TABLE IF EXISTS visit_3; CREATE TABLE visit_3 (LIKE visit INCLUDING ALL);"
-           "INSERT INTO visit_3 (id) SELECT generate_series(200, 204)",
-           "ALTER TABLE visit ATTACH PARTITION visit_3 FOR VALUES FROM (200) TO (300)",
-           sidecar=BESIDE_SIDECAR)
+           "ALTER TABLE {t} ALTER n TYPE bigint", sidecar=BESIDE_SIDECAR, hosted=HOSTED_REWRITE)
+statements("widen_key", DDL, PLAIN, "ALTER TABLE {t} ALTER id TYPE bigint", hosted=HOSTED_REWRITE)
+statements("attach_partition", DDL, ["visit"], *NEW_PARTITION,
+           sidecar=BESIDE_SIDECAR, hosted=HOSTED_REWRITE)
 statements("rename_table", "Renaming a table", TABLES,
            "ALTER TABLE {t} RENAME TO other", "ALTER TABLE other RENAME TO {t}")
-statements("create_index", "CREATE INDEX", PLAIN, "CREATE INDEX CONCURRENTLY ON {t} (ref)")
-statements("vacuum_full", "VACUUM FULL", TABLES, "VACUUM FULL {t}", sidecar=BESIDE_SIDECAR)
+statements("create_index", "CREATE INDEX", PLAIN, "CREATE INDEX CONCURRENTLY ON {t} (ref)",
+           hosted=HOSTED_DDL)
+statements("vacuum_full", "VACUUM FULL", TABLES, "VACUUM FULL {t}",
+           sidecar=BESIDE_SIDECAR, hosted=HOSTED_REWRITE)
 
 
 @step("Swapping a table", PLAIN, calm=True)

@@ -4,9 +4,10 @@ import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from typing import Iterator
+from typing import Any, Callable, Iterator
 
 from postgres import BIN, Postgres, Session
+from promises import HOSTED_RESTART
 from schema import BEHIND, WAITING, rows
 from sidecar import SidecarWorld
 from step import step
@@ -24,7 +25,7 @@ def standby_of(world: World) -> Postgres:
     return world.standby
 
 
-@step(ROUTINE, sidecar=ROUTINE)
+@step(ROUTINE, sidecar=ROUTINE, hosted="")
 def reload(world: World, _: str) -> None:
     world.admin("SELECT pg_reload_conf()")
 
@@ -68,13 +69,13 @@ def drop_slot(world: World, _: str) -> None:
             WHERE plugin = 'mlcache'; SELECT 1"""))
 
 
-@step(RESTART, WAYS, sidecar=RECONNECTS, may_wait=False)
+@step(RESTART, WAYS, sidecar=RECONNECTS, hosted=HOSTED_RESTART, may_wait=False)
 def restart_postgres(world: World, how: str) -> None:
     world.primary.stop(how)
     world.primary.start()
 
 
-@step("", sidecar=RECONNECTS, calm=True)
+@step("", sidecar=RECONNECTS, hosted="", calm=True)
 def restart_sidecar(world: World, _: str) -> None:
     """It attaches its rules only while it can reach Redis."""
     assert isinstance(world, SidecarWorld)
@@ -173,6 +174,12 @@ def night(world: World, _: str) -> None:
     if not os.environ.get("MLC_LONG"):
         world.admin("ALTER SYSTEM SET mlcache.redelivery_window = '2s'")
         world.admin("SELECT pg_reload_conf()")
-    lsn, = world.admin("SELECT pg_current_wal_lsn()")
-    until("the slot advances", lambda: world.admin(
+    await_slot(world.admin)
+    if "hosted" in world.kind:
+        await_slot(world.primary.sql)
+
+
+def await_slot(sql: Callable[..., list[Any]]) -> None:
+    lsn, = sql("SELECT pg_current_wal_lsn()")
+    until("the slot advances", lambda: sql(
         "SELECT 1 FROM pg_replication_slots WHERE confirmed_flush_lsn >= %s", lsn), 60 + PATIENCE)

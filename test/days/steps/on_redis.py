@@ -222,7 +222,7 @@ def evict(world: World, policy: str) -> None:
     squeeze(world, policy)
 
 
-@step("Hash slots move", TABLES, needs="cluster")
+@step("Hash slots move", TABLES, hosted="Hash slots move", needs="cluster")
 def reshard(world: World, table: str) -> None:
     """Moves keys while they are written, and also the stream."""
     for key in [*keys(table, STEP), "mlc:events"]:
@@ -230,12 +230,12 @@ def reshard(world: World, table: str) -> None:
         world.sql(f"UPDATE {table} SET n = DEFAULT WHERE %s = '{table}:' || id", key)
 
 
-@step(LOSES_MASTER, needs="cluster")
+@step(LOSES_MASTER, hosted=LOSES_MASTER, needs="cluster")
 def cluster_failover(world: World, _: str) -> None:
     cluster(world).fail_over()
 
 
-@step(LOSES_MASTER, needs="cluster")
+@step(LOSES_MASTER, hosted=LOSES_MASTER, needs="cluster")
 def restart_master(world: World, _: str) -> None:
     master = world.redis.masters[1]
     master.stop()
@@ -243,7 +243,7 @@ def restart_master(world: World, _: str) -> None:
     cluster(world).await_agreement()
 
 
-@step(EMPTY, needs="cluster")
+@step(EMPTY, hosted=EMPTY, needs="cluster")
 def empty_master(world: World, _: str) -> None:
     master = world.redis.masters[2]
     master.stop("empty")

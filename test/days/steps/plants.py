@@ -2,12 +2,14 @@
 import os
 import signal
 
+from hosted import HostedWorld
 from schema import CANARIES, FOREIGN, STRONG
 from step import Action, step
 from waiting import until
 from world import World
 
 from . import audits
+from .hosted import hosted_step
 from .on_postgres import RELAY
 
 CANARY = CANARIES[0]
@@ -18,7 +20,11 @@ def plant(action: Action) -> Action:
     return step("Writes", needs="planted")(action)
 
 
-@plant
+def plant_also_hosted(action: Action) -> Action:
+    return step("Writes", hosted="Writes", needs="planted")(action)
+
+
+@plant_also_hosted
 def plant_stale_key(world: World, table: str) -> None:
     world.redis("SET", f"{table}:{CANARY}", '{"id": 0}', "KEEPTTL")
 
@@ -48,7 +54,17 @@ def plant_silent_outage(world: World, _: str) -> None:
     world.outages.append(world.apply_rules)
 
 
-@plant
+@hosted_step("Writes", needs="planted")
+def plant_other_redis(world: HostedWorld, _: str) -> None:
+    """The application uses another Redis for a while, and the sidecar stays healthy."""
+    masters, world.redis.masters = world.redis.masters, [world.redis.new_node()]
+    try:
+        until("the watcher notices", lambda: "1 silent" in world.seen)
+    finally:
+        world.redis.masters = masters
+
+
+@plant_also_hosted
 def plant_lost_key(world: World, _: str) -> None:
     world.redis("DEL", FOREIGN[0])
 
@@ -58,7 +74,7 @@ def plant_confirmation(world: World, _: str) -> None:
     world.sql("SELECT mlcache.confirm('member:{id}')")
 
 
-@plant
+@plant_also_hosted
 def plant_purge(world: World, _: str) -> None:
     world.admin("SELECT mlcache.invalidate_pattern('visit:6?')")
 
