@@ -61,22 +61,22 @@ def glue():
     )
 
 
-def delay():
-    """The median ms from a commit's answer to its deletion, at about 200 commits a second."""
-    delays = []
+def delays(session, prefix="t"):
+    """The ms from each commit's answer to its deletion, at about 200 commits a second."""
+    times = []
     cache.config_set("notify-keyspace-events", "Kg")
     with cache.pubsub() as events:
-        events.psubscribe("__keyspace@0__:t:*")
+        events.psubscribe(f"__keyspace@0__:{prefix}:*")
         events.get_message(timeout=60)
         for row in range(1, 401):
-            fill(f"t:{row}")
+            fill(f"{prefix}:{row}")
             execute(session, "UPDATE t SET n = n + 1 WHERE id = %s", row)
             began = time.monotonic()
-            assert events.get_message(timeout=60)["channel"].endswith(f"t:{row}")
-            delays.append(1000 * (time.monotonic() - began))
+            assert events.get_message(timeout=60)["channel"].endswith(f"{prefix}:{row}")
+            times.append(1000 * (time.monotonic() - began))
             time.sleep(0.004)
     cache.config_set("notify-keyspace-events", "")
-    return statistics.median(delays)
+    return times
 
 
 def drain(pid):
@@ -113,28 +113,29 @@ def memory():
         )
 
 
-primary = Primary()
-session = primary.connect()
-execute(
-    session,
-    (
-        "CREATE TABLE t (id int PRIMARY KEY, n int, note text);"
-        "INSERT INTO t SELECT i, 0, md5(i::text) FROM generate_series(1, %s) i"
-    ),
-    ROWS,
-)
-contenders = {
-    "glue": glue,
-    "sidecar": sidecar,
-    "sidecar, one deletion": lambda: sidecar("--mlcache.delete_delays="),
-}
-figures = {name: [] for name in contenders}
-for _ in range(TURNS):
-    for name, contender in contenders.items():
-        with contender() as process:
-            figures[name].append((delay(), drain(process)))
-for name, turns in figures.items():
-    ratio = statistics.median(own[1] / peer[1] for own, peer in zip(turns, figures["glue"]))
-    ms, rate = map(statistics.median, zip(*turns))
-    print(f"{name:24} {rate:8.0f} keys/s, {ratio:.2f} x glue, median delay {ms:.1f} ms")
-memory()
+if __name__ == "__main__":
+    primary = Primary()
+    session = primary.connect()
+    execute(
+        session,
+        (
+            "CREATE TABLE t (id int PRIMARY KEY, n int, note text);"
+            "INSERT INTO t SELECT i, 0, md5(i::text) FROM generate_series(1, %s) i"
+        ),
+        ROWS,
+    )
+    contenders = {
+        "glue": glue,
+        "sidecar": sidecar,
+        "sidecar, one deletion": lambda: sidecar("--mlcache.delete_delays="),
+    }
+    figures = {name: [] for name in contenders}
+    for _ in range(TURNS):
+        for name, contender in contenders.items():
+            with contender() as process:
+                figures[name].append((statistics.median(delays(session)), drain(process)))
+    for name, turns in figures.items():
+        ratio = statistics.median(own[1] / peer[1] for own, peer in zip(turns, figures["glue"]))
+        ms, rate = map(statistics.median, zip(*turns))
+        print(f"{name:24} {rate:8.0f} keys/s, {ratio:.2f} x glue, median delay {ms:.1f} ms")
+    memory()
