@@ -1,0 +1,226 @@
+-- The deploy: keeps the rules on a good copy in step with the file, and purges them where a purge is owed.
+--
+-- A new file is accepted whole or not at all, so that a wrong one deletes nothing.  After that each entry stands for
+-- itself: if a migration breaks one, the others go on working.
+
+-- ---- The file ----
+
+-- Returns what is wrong with the file just read, whatever the primary has.
+CREATE FUNCTION sidecar.mistakes() RETURNS SETOF text
+BEGIN ATOMIC
+    SELECT 'the file has no rule' WHERE NOT EXISTS (SELECT FROM sidecar.file_entry)
+    UNION ALL (
+        SELECT sidecar.name_entry(number, item) || ': ' || mistake FROM sidecar.file_entry, coalesce(problem, CASE
+            WHEN item ->> 'action' IS DISTINCT FROM 'delete' THEN 'a sidecar has no other action than "delete". Write "action": "delete".'
+            WHEN sidecar.names_other_server(item) THEN 'the only server of a sidecar is "redis". Leave out "servers".' END) mistake
+        WHERE mistake IS NOT NULL ORDER BY number);
+END;
+
+-- With "capture", a query would ignore updates of the columns that are not kept.
+CREATE FUNCTION sidecar.as_deployed(item jsonb, has_passed boolean) RETURNS jsonb
+RETURN item - 'capture' - 'servers' || CASE WHEN has_passed THEN '{"confirmed": true}'::jsonb ELSE '{}' END;
+
+-- An error of apply_rules() for one item, in the sidecar's terms.  The message calls each such item entry 1.
+CREATE FUNCTION sidecar.explain_entry(code text, message text, detail text, hint text) RETURNS text
+RETURN sidecar.explain(regexp_replace(message, '^entry 1(?: \(''.*?''\))?[:,] ', ''), detail, CASE
+    WHEN code IN ('42P01', '3F000') THEN
+        'Rules can use only published tables, and no views. Write schema.table unless it is in public. Before you add a table '
+        'to the publication, give it a primary key or REPLICA IDENTITY FULL, or the primary refuses its updates.'
+    WHEN code = '42883' THEN
+        'The sidecar has only built-in functions. It cannot compare a column that the file does not name (sidecar.unkept), '
+        'or whose type or collation it lacks (sidecar.opaque). Name the columns, or leave the condition out.'
+    ELSE hint END);
+
+-- Notes whether the entry names a table that the copy lacks.  Its other errors show when it is attached.
+CREATE PROCEDURE sidecar.find_unknown_table(each sidecar.file_entry)
+LANGUAGE plpgsql SET client_min_messages = error AS $$
+DECLARE
+    unknown text;
+BEGIN
+    BEGIN
+        PERFORM mlcache.apply_rules(jsonb_build_array(sidecar.as_deployed(each.item, false)), dry_run => true);
+    EXCEPTION WHEN OTHERS THEN
+        IF SQLSTATE IN ('42P01', '3F000') THEN
+            unknown := sidecar.explain_entry(SQLSTATE, SQLERRM, NULL, NULL);
+        END IF;
+    END;
+    UPDATE sidecar.file_entry SET problem = unknown WHERE number = each.number AND problem IS DISTINCT FROM unknown;
+END $$;
+
+CREATE FUNCTION sidecar.is_file_accepted() RETURNS boolean STABLE
+RETURN ARRAY(SELECT item FROM sidecar.file_entry ORDER BY number) = ARRAY(SELECT item FROM sidecar.entry ORDER BY number);
+
+CREATE PROCEDURE sidecar.accept_file()
+LANGUAGE plpgsql AS $$
+DECLARE
+    each sidecar.file_entry;
+    passed jsonb[] := ARRAY(SELECT item FROM sidecar.entry WHERE has_passed);
+BEGIN
+    FOR each IN SELECT * FROM sidecar.file_entry LOOP
+        CALL sidecar.find_unknown_table(each);
+    END LOOP;
+    IF NOT EXISTS (SELECT FROM sidecar.file_entry WHERE problem IS NOT NULL) THEN
+        DELETE FROM sidecar.entry;
+        INSERT INTO sidecar.entry (number, item, has_passed) SELECT number, item, item = ANY (passed) FROM sidecar.file_entry;
+        UPDATE sidecar.state SET is_pruned = false;
+    END IF;
+END $$;
+
+-- ---- Purges ----
+
+CREATE VIEW sidecar.rule AS
+SELECT id, relation, key, id IN (SELECT rule FROM mlcache.documents) AS is_query FROM mlcache.rules;
+
+CREATE FUNCTION sidecar.rule_of(item jsonb) RETURNS int STABLE
+RETURN (SELECT id FROM sidecar.rule
+        WHERE key = item ->> 'key' AND CASE WHEN item ->> 'query' IS NULL THEN relation = to_regclass(item ->> 'relation') ELSE is_query END);
+
+-- Altering a rule purges it, and does so again for slow readers.  The keys of an unconfirmed rule may be logins.
+-- It is purged once it is confirmed, and until then the health check fails.
+CREATE PROCEDURE sidecar.purge(rules int[])
+BEGIN ATOMIC
+    SELECT count(mlcache.alter_rule(relation, key)) FROM sidecar.rule WHERE id = ANY (rules) AND NOT is_query AND NOT sidecar.is_held(id);
+    SELECT count(*) FROM (SELECT key FROM sidecar.rule WHERE id = ANY (rules) AND is_query AND NOT sidecar.is_held(id) OFFSET 0) query,
+         mlcache.alter_query(query.key);
+END;
+
+CREATE PROCEDURE sidecar.purge_all()
+LANGUAGE plpgsql AS $$
+DECLARE
+    rules int[] := ARRAY(SELECT id FROM sidecar.rule);
+BEGIN
+    CALL sidecar.purge(rules);
+    UPDATE sidecar.state SET is_purge_owed = false;
+    RAISE INFO 'all rules are purged, since a commit may have waited for a standby until its keys had been deleted';
+END $$;
+
+-- A table has another stamp, but the same facts.  So only columns that are not kept are new, but values may show them.
+CREATE PROCEDURE sidecar.adapt(table_name text)
+LANGUAGE plpgsql AS $$
+DECLARE
+    copied regclass := table_name;
+    rules int[] := ARRAY(SELECT id FROM sidecar.rule WHERE relation = copied
+                         OR is_query AND key IN (SELECT key FROM mlcache.document_sources WHERE relation = copied));
+    added name;
+BEGIN
+    FOR added IN SELECT (seen).name FROM sidecar.sent_columns('{}') WHERE (seen).relation = table_name
+                 EXCEPT SELECT attname FROM pg_attribute WHERE attrelid = copied LOOP
+        EXECUTE format('ALTER TABLE %s ADD COLUMN %I sidecar.unkept', copied, added);
+    END LOOP;
+    IF rules <> '{}' THEN
+        CALL sidecar.purge(rules);
+        RAISE INFO 'the rules of % are purged, since its definition may have changed', table_name;
+    END IF;
+    UPDATE sidecar.copied_table SET stamp = (SELECT stamp FROM sidecar.seen_table WHERE name = table_name) WHERE name = table_name;
+END $$;
+
+-- ---- An entry ----
+
+-- A column that is not kept has no values.  A query must not depend on one without naming it: by its position, in a list
+-- of aliases, or through the whole row.  The select list does no harm, since any update of a row deletes its keys.
+CREATE PROCEDURE sidecar.check_query(query_key text)
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF EXISTS (SELECT FROM mlcache.documents JOIN pg_rewrite ON ev_class = view
+               WHERE key = query_key AND ev_action::text ~ ':alias \{ALIAS [^{}]* :colnames \([^{}]*\} :eref \{[^{}]*\} :rtekind 0 ') THEN
+        RAISE feature_not_supported USING MESSAGE = 'the query renames the columns of a table by their positions', HINT = 'Use their own names.';
+    ELSIF EXISTS (SELECT FROM mlcache.document_sources WHERE key = query_key AND concat(detail, filter) LIKE '%.*%') THEN
+        RAISE feature_not_supported USING MESSAGE = 'a condition of the query uses a whole row', HINT = 'Name the columns.';
+    END IF;
+END $$;
+
+-- The purge of a new rule is not repeated for slow readers, so it gets another.
+CREATE PROCEDURE sidecar.attach(each sidecar.entry)
+LANGUAGE plpgsql AS $$
+DECLARE
+    outcome text := (SELECT change FROM mlcache.apply_rules(jsonb_build_array(sidecar.as_deployed(each.item, each.has_passed))) WHERE change <> 'extra');
+BEGIN
+    IF each.item ->> 'query' IS NOT NULL THEN
+        CALL sidecar.check_query(each.item ->> 'key');
+    END IF;
+    IF outcome = 'attach' THEN
+        CALL sidecar.purge(ARRAY[sidecar.rule_of(each.item)]);
+    END IF;
+    UPDATE sidecar.entry SET status = 'attached', problem = NULL WHERE number = each.number;
+END $$;
+
+-- A sample that has failed is not repeated, since keys that are not the rule's may be absent for a moment.
+CREATE PROCEDURE sidecar.repeat_sample(each sidecar.entry)
+LANGUAGE plpgsql AS $$
+DECLARE
+    patience interval := 2 ^ least(each.samples, 5) * interval '1 s';
+    has_failed boolean := sidecar.sample(sidecar.rule_of(each.item), 'redis', patience) IS FALSE;
+BEGIN
+    UPDATE sidecar.entry SET problem = NULL, samples = samples + 1, sample_at = CASE WHEN NOT has_failed THEN clock_timestamp() + patience END
+    WHERE number = each.number;
+END $$;
+
+CREATE VIEW sidecar.due_entry AS
+SELECT number FROM sidecar.entry
+WHERE status = 'due' OR status = 'attached' AND sample_at < clock_timestamp() AND sidecar.is_held(sidecar.rule_of(item));
+
+-- An error of a connection, a lock or a resource is tried again.  Any other lasts until the file or the copy changes.
+-- If the repeated sample of a text template finds mostly keys without a row, the rule goes, so that no purge deletes them.
+CREATE PROCEDURE sidecar.deploy_entry(entry_number int)
+LANGUAGE plpgsql AS $$
+DECLARE
+    each sidecar.entry := (SELECT entry FROM sidecar.entry WHERE number = entry_number);
+    is_lasting boolean;
+    detail text;
+    hint text;
+BEGIN
+    IF each.status = 'due' THEN
+        CALL sidecar.attach(each);
+    ELSE
+        CALL sidecar.repeat_sample(each);
+    END IF;
+EXCEPTION WHEN OTHERS THEN
+    GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+    is_lasting := SQLSTATE !~ '^(08|28|40|53|57|58|55P03|55006|XX)';
+    UPDATE sidecar.entry SET problem = sidecar.explain_entry(SQLSTATE, SQLERRM, detail, hint), status = CASE WHEN is_lasting THEN 'refused' ELSE status END
+    WHERE number = entry_number;
+    IF is_lasting AND each.status = 'attached' THEN
+        CALL sidecar.detach(sidecar.rule_of(each.item));
+    END IF;
+END $$;
+
+CREATE PROCEDURE sidecar.detach(rule int)
+BEGIN ATOMIC
+    SELECT mlcache.detach(relation, key) FROM sidecar.rule WHERE id = detach.rule AND NOT is_query;
+    SELECT mlcache.detach_query(key) FROM sidecar.rule WHERE id = detach.rule AND is_query;
+END;
+
+-- ---- All entries ----
+
+-- Without its index a lookup is only slow, and when it times out, all keys of its template are deleted.
+CREATE PROCEDURE sidecar.index_lookups()
+LANGUAGE plpgsql SET maintenance_work_mem = '4MB' SET max_parallel_maintenance_workers = 0 AS $$
+DECLARE
+    statements text;
+    failed text[] := '{}';
+BEGIN
+    LOOP
+        SELECT min(missing_index) INTO statements FROM mlcache.document_sources WHERE missing_index <> ALL (failed);
+        EXIT WHEN statements IS NULL;
+        failed := failed || statements;
+        BEGIN
+            EXECUTE statements;
+        EXCEPTION WHEN program_limit_exceeded OR undefined_object THEN
+            RAISE INFO 'a lookup stays slow, since "%" has failed: %', statements, SQLERRM;
+        END;
+    END LOOP;
+END $$;
+
+-- Detaches the rules of earlier files.  This also finds two entries for one rule.
+CREATE PROCEDURE sidecar.prune()
+LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM mlcache.apply_rules((SELECT jsonb_agg(sidecar.as_deployed(item, has_passed) ORDER BY number) FROM sidecar.entry), prune => true);
+    UPDATE sidecar.state SET is_pruned = true;
+END $$;
+
+CREATE PROCEDURE sidecar.note_passed_samples()
+BEGIN ATOMIC
+    UPDATE sidecar.entry SET has_passed = true, problem = NULL
+    WHERE status = 'attached' AND NOT has_passed AND NOT sidecar.is_held(sidecar.rule_of(item));
+END;
