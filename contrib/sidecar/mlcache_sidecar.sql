@@ -1,4 +1,4 @@
--- Sets up the database of mlcache-sidecar from the urls and passwords in the environment.
+-- Sets up the database of mlcache-sidecar from the urls and passwords in the environment, with what both kinds of file need.
 
 -- The urls hold passwords, so no statement of this session is logged.
 SET log_min_messages = panic;
@@ -19,6 +19,38 @@ LANGUAGE C AS 'mlcache', 'mlc_sql_ask_primary';
 -- The rows of a query on the primary, as an array of objects.
 CREATE FUNCTION sidecar.primary_rows(query text) RETURNS json
 RETURN sidecar.ask_primary('main', format('SELECT coalesce(json_agg(found), ''[]'') FROM (%s) found', query))::json;
+
+-- What the file calls a rule: a line, or in JSON an entry.
+CREATE FUNCTION sidecar.unit() RETURNS text
+RETURN :'unit';
+
+-- The start script puts the number before each message that follows.
+CREATE PROCEDURE sidecar.speak_of(number int)
+LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE INFO '@%', coalesce(number::text, '');
+END $$;
+
+CREATE FUNCTION sidecar.sample(rule int, server text, timeout interval) RETURNS boolean STRICT
+LANGUAGE C AS 'mlcache', 'mlc_sql_sample_again';
+
+CREATE FUNCTION sidecar.is_held(id int) RETURNS boolean
+RETURN EXISTS (SELECT FROM mlcache.held_rule WHERE rule = id);
+
+-- libpq's messages have several lines.
+CREATE FUNCTION sidecar.one_line(message text) RETURNS text
+RETURN regexp_replace(message, '\s*\n\s*', ' ', 'g');
+
+-- A message of mlcache, with its fix in the sidecar's terms.
+CREATE FUNCTION sidecar.explain(message text, detail text, hint text) RETURNS text
+RETURN concat_ws(' ', rtrim(sidecar.one_line(message), '.') || '.', nullif(rtrim(sidecar.one_line(detail), '. '), '') || '.', CASE
+    WHEN hint ~ 'confirm_template|mlcache\.confirm\(' THEN
+        CASE sidecar.unit() WHEN 'line' THEN 'Row security may hide rows. If all keys that match may be deleted, end the rule''s line with "confirmed".'
+                            ELSE 'If all keys that match may be deleted, give the entry "confirmed": true.' END
+    WHEN hint ~ 'made anew.*take_over' THEN
+        'Check MLCACHE_REDIS_URL. If the cluster was made anew, stop the old one and run: mlcache-sidecar psql -c "SELECT mlcache.take_over(''redis'')"'
+    WHEN hint ~ 'SERVER redis' THEN 'Correct this in MLCACHE_REDIS_URL, with an option written as in ?cluster=true: ' || hint
+    ELSE nullif(hint, '') END);
 
 -- Where the escapes give no text, the % was meant as it stands.
 CREATE FUNCTION sidecar.unescape(part text) RETURNS text STRICT

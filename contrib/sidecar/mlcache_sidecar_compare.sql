@@ -104,10 +104,42 @@ BEGIN
                   nullif(sidecar.total('differs'), 0) || ' differing', nullif(sidecar.total('orphan'), 0) || ' without a row',
                   nullif(unjudged, 0) || ' not comparable', nullif(changed, 0) || ' changed meanwhile'),
         sidecar.differences(shows_keys),
-        CASE WHEN NOT shows_keys AND EXISTS (SELECT FROM sidecar.difference) THEN 'Keys may hold the tokens of sessions, so only a line that ends with "confirmed" shows them.' END,
+        CASE WHEN NOT shows_keys AND EXISTS (SELECT FROM sidecar.difference) THEN
+            format('Keys may hold the tokens of sessions, so only %s shows them.',
+                   CASE sidecar.unit() WHEN 'line' THEN 'a line that ends with "confirmed"' ELSE 'an entry with "confirmed": true' END) END,
         substring(mlcache.last_comparison() FROM '\n(.*)'),
         CASE WHEN judged < unjudged THEN 'Most were not compared, or not in full. That takes fields with the names and values of the columns, and rows that this role may see.' END,
         CASE WHEN judged = 0 AND unjudged > 0 AND decoder_input IS NULL THEN 'For values that are neither JSON nor hashes, name a decoder.' END);
+END $$;
+
+-- Makes lines of the entries of a JSON file.  An entry of a kind that cannot be compared gets its outcome at once, without a status.
+CREATE PROCEDURE sidecar.read_entries()
+LANGUAGE plpgsql AS $$
+DECLARE
+    each sidecar.file_entry;
+    name text[];
+    reason text;
+BEGIN
+    FOR each IN SELECT * FROM sidecar.file_entry LOOP
+        reason := CASE WHEN each.problem IS NOT NULL THEN NULL
+                       WHEN each.item ->> 'query' IS NOT NULL THEN 'only the keys of a table can be compared with rows, and this entry has a query.'
+                       WHEN each.item ->> 'key' IS NULL THEN 'it has a tag, and no key.'
+                       WHEN each.item ->> 'loader' IS NOT NULL THEN 'its values come from a loader.'
+                       WHEN sidecar.names_other_server(each.item) THEN 'it names another server than "redis".' END;
+        INSERT INTO sidecar.line (number, template, is_confirmed, problem)
+        VALUES (each.number, each.item ->> 'key', each.item @> '{"confirmed": true}', each.problem);
+        IF reason IS NOT NULL THEN
+            INSERT INTO sidecar.outcome VALUES (each.number, NULL, format(E'%s:\n  not compared: %s', sidecar.name_entry(each.number, each.item), reason));
+        ELSIF each.problem IS NULL THEN
+            BEGIN
+                name := ARRAY['public'] || parse_ident(each.item ->> 'relation');
+                name := name[cardinality(name) - 1:];
+                UPDATE sidecar.line SET relation = format('%I.%I', name[1], name[2]), schema_name = name[1] WHERE number = each.number;
+            EXCEPTION WHEN invalid_parameter_value THEN
+                UPDATE sidecar.line SET problem = SQLERRM WHERE number = each.number;
+            END;
+        END IF;
+    END LOOP;
 END $$;
 
 CREATE PROCEDURE sidecar.compare_line(line_number int, decoder_input int, decoder_output int)
@@ -119,6 +151,9 @@ DECLARE
     detail text;
     hint text;
 BEGIN
+    IF EXISTS (SELECT FROM sidecar.outcome WHERE number = line_number) THEN
+        RETURN;
+    END IF;
     CALL sidecar.speak_of(line_number);
     FOR try IN 1 .. 2 LOOP
         BEGIN
@@ -139,5 +174,5 @@ BEGIN
         END;
     END LOOP;
     INSERT INTO sidecar.outcome
-    VALUES (line_number, status, concat('line ', line_number, ':', ' ' || line.relation, ' ' || line.template, replace(E'\n' || report, E'\n', E'\n  ')));
+    VALUES (line_number, status, concat(sidecar.unit(), ' ', line_number, ':', ' ' || line.relation, ' ' || line.template, replace(E'\n' || report, E'\n', E'\n  ')));
 END $$;

@@ -14,13 +14,6 @@ CREATE TABLE sidecar.line (
     due_at timestamptz NOT NULL DEFAULT '-infinity'
 );
 
--- The start script puts the number before each message that follows.
-CREATE PROCEDURE sidecar.speak_of(number int)
-LANGUAGE plpgsql AS $$
-BEGIN
-    RAISE INFO '@%', number;
-END $$;
-
 -- All of these are taken as they stand, since a key may really look so.
 CREATE PROCEDURE sidecar.warn_of_ambiguity(template text, quote text, comment text)
 LANGUAGE plpgsql AS $$

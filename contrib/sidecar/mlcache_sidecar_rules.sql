@@ -7,12 +7,6 @@
 -- Stands for a type that only the primary has.
 CREATE DOMAIN sidecar.label AS text;
 
-CREATE FUNCTION sidecar.sample(rule int, server text, timeout interval) RETURNS boolean STRICT
-LANGUAGE C AS 'mlcache', 'mlc_sql_sample_again';
-
-CREATE FUNCTION sidecar.is_held(id int) RETURNS boolean
-RETURN EXISTS (SELECT FROM mlcache.held_rule WHERE rule = id);
-
 -- Here and below, columns are an object from names to types.  A domain has the output function of its base type.
 CREATE FUNCTION sidecar.primary_columns(relations text[]) RETURNS jsonb
 RETURN (
@@ -78,20 +72,6 @@ BEGIN
         line.sampled_types := types;
     END IF;
 END $$;
-
--- libpq's messages have several lines.
-CREATE FUNCTION sidecar.one_line(message text) RETURNS text
-RETURN regexp_replace(message, '\s*\n\s*', ' ', 'g');
-
--- A message of mlcache, with its fix in the sidecar's terms.
-CREATE FUNCTION sidecar.explain(message text, detail text, hint text) RETURNS text
-RETURN concat_ws(' ', rtrim(sidecar.one_line(message), '.') || '.', nullif(rtrim(sidecar.one_line(detail), '. '), '') || '.', CASE
-    WHEN hint ~ 'confirm_template|mlcache\.confirm\(' THEN
-        'Row security may hide rows. If all keys that match may be deleted, end the rule''s line with "confirmed".'
-    WHEN hint ~ 'made anew.*take_over' THEN
-        'Check MLCACHE_REDIS_URL. If the cluster was made anew, stop the old one and run: mlcache-sidecar psql -c "SELECT mlcache.take_over(''redis'')"'
-    WHEN hint ~ 'SERVER redis' THEN 'Correct this in MLCACHE_REDIS_URL, with an option written as in ?cluster=true: ' || hint
-    ELSE nullif(hint, '') END);
 
 -- One try for one line.  columns are those of its table, or NULL for the reason given.
 CREATE PROCEDURE sidecar.try(line_number int, columns jsonb, reason text)
