@@ -21,6 +21,8 @@ LONGEST_PAUSE = 128
 # A change of the catalog and one of a row.  The file must not contain the column's name.
 BARRIERS = ["ALTER TABLE barrier DROP IF EXISTS pulse, ADD pulse int",
             "UPDATE barrier SET pulse = 1"]
+# This key has no row, so only a purge deletes it.
+WITNESS = "page:0"
 
 
 class HostedWorld(World):
@@ -176,15 +178,21 @@ class HostedWorld(World):
     def await_quiet(self) -> None:
         """The sidecar reads the primary's catalog at intervals, and gets its rows from a stream.
 
-        So a later change of each sort must show.  Either may reveal the need for a new copy.
+        So a later change of each sort must show.  The sidecar may find meanwhile that it needs a
+        new copy, whose purge deletes the barrier's key too soon.  Then the barrier is repeated.
         """
-        for change in BARRIERS:
-            self.await_relay()
-            self.redis("SET", "barrier:1", "old")
-            self.sql(change)
-            until("the sidecar sees a change", lambda: not self.redis("EXISTS", "barrier:1"),
-                  PATIENCE + LONGEST_PAUSE)
+        def passes_without_a_purge() -> object:
+            self.redis("SET", WITNESS, "old")
+            for change in BARRIERS:
+                self.redis("SET", "barrier:1", "old")
+                self.sql(change)
+                until("the sidecar sees a change", lambda: not self.redis("EXISTS", "barrier:1"),
+                      PATIENCE + LONGEST_PAUSE)
+                self.await_relay()
+            return self.redis("DEL", WITNESS)
+
         self.await_relay()
+        until("the purges end", passes_without_a_purge, PATIENCE + LONGEST_PAUSE)
 
     def await_relay(self) -> None:
         """A new copy removes the barrier's functions, so each call creates them."""
