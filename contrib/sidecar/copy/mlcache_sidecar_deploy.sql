@@ -22,7 +22,7 @@ RETURN item - 'capture' - 'servers' || CASE WHEN has_passed THEN '{"confirmed": 
 
 -- An error of apply_rules() for one item, in the sidecar's terms.  The message calls each such item entry 1.
 CREATE FUNCTION sidecar.explain_entry(code text, message text, detail text, hint text) RETURNS text
-RETURN sidecar.explain(regexp_replace(message, '^entry 1(?: \(''.*?''\))?[:,] ', ''), detail, CASE
+RETURN sidecar.explain(regexp_replace(message, '^entry 1( \(''.*''\))?(, field "\w+")?: ', ''), detail, CASE
     WHEN code IN ('42P01', '3F000') THEN
         'Rules can use only published tables, and no views. Write schema.table unless it is in public. Before you add a table '
         'to the publication, give it a primary key or REPLICA IDENTITY FULL, or the primary refuses its updates.'
@@ -116,16 +116,23 @@ END $$;
 
 -- ---- An entry ----
 
--- A column that is not kept has no values.  A query must not depend on one without naming it: by its position, in a list
--- of aliases, or through the whole row.  The select list does no harm, since any update of a row deletes its keys.
+-- Two ways around the types' lack of operators remain.  A list of aliases reaches a column that is not kept by its
+-- position.  And a cast to text compares an opaque column without its collation.  Only the conditions that mlcache uses to
+-- find keys count: the select list does no harm, since any update of a row deletes its keys.
 CREATE PROCEDURE sidecar.check_query(query_key text)
 LANGUAGE plpgsql AS $$
+DECLARE
+    compared name := (
+        SELECT attname FROM mlcache.document_sources lookup JOIN mlcache.document_sources source USING (key)
+        JOIN pg_attribute ON attrelid = source.relation AND atttypid = 'sidecar.opaque'::regtype
+        WHERE key = query_key AND strpos(concat(lookup.detail, lookup.filter), quote_ident(attname) || ')::') > 0 LIMIT 1);
 BEGIN
-    IF EXISTS (SELECT FROM mlcache.documents JOIN pg_rewrite ON ev_class = view
-               WHERE key = query_key AND ev_action::text ~ ':alias \{ALIAS [^{}]* :colnames \([^{}]*\} :eref \{[^{}]*\} :rtekind 0 ') THEN
+    IF compared IS NOT NULL THEN
+        RAISE feature_not_supported USING MESSAGE = format('the query compares %I, whose type or collation the sidecar lacks', compared),
+            HINT = 'Leave the condition out.';
+    ELSIF EXISTS (SELECT FROM mlcache.documents JOIN pg_rewrite ON ev_class = view
+                  WHERE key = query_key AND ev_action::text ~ ':alias \{ALIAS [^{}]* :colnames \([^{}]*\} :eref \{[^{}]*\} :rtekind 0 ') THEN
         RAISE feature_not_supported USING MESSAGE = 'the query renames the columns of a table by their positions', HINT = 'Use their own names.';
-    ELSIF EXISTS (SELECT FROM mlcache.document_sources WHERE key = query_key AND concat(detail, filter) LIKE '%.*%') THEN
-        RAISE feature_not_supported USING MESSAGE = 'a condition of the query uses a whole row', HINT = 'Name the columns.';
     END IF;
 END $$;
 
