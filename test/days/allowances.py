@@ -2,7 +2,7 @@
 from fnmatch import fnmatchcase
 
 from day import Day, split
-from promises import HOSTED_LOSS, HOSTED_RESTART, promise_of
+from promises import HOSTED_LOSS, HOSTED_RESTART, HOSTED_REWRITE, PURGES, promise_of
 from steps import STEPS
 
 # The manual has a row for an operation of the first list that meets one of the second.
@@ -42,6 +42,14 @@ def patterns_of(day: Day, index: int) -> list[str]:
     if any(row in RESTARTS for row in rows) and any(
             row in MIGRATIONS for each in range(index + 1) for row in rows_of(day, each)):
         patterns += promise_of(RESTART_AFTER_DDL).allows("")
+    if "hosted" in day.kind:
+        # On a busy machine the sidecar can be away for seconds, without any step.
+        patterns += PURGES["Partitioned"]
+        # The stream can have a column that was gone before the sidecar saw it in the catalog.
+        played = day.rounds[index].steps
+        if any(f"add_column:{table}" in played and f"drop_column:{table}" in played
+               for _, table in steps):
+            patterns += promise_of(HOSTED_REWRITE).allows("")
     return patterns
 
 

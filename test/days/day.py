@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Iterator
 
 from postgres import MAJOR_VERSION
+from promises import HOSTED_RESTART
 from schema import HOSTED_RULES, SIDECAR_RULES, TABLES
 from steps import STEPS
 
@@ -99,16 +100,23 @@ def put_in_order(steps: list[str], kind: list[str]) -> list[str]:
     return [step for step in steps if not interrupts(step)] + both[:1] + last
 
 
+def weight_of(name: str, kind: list[str]) -> int:
+    """The steps that only this kind of world has are what it is played for.
+
+    Many of a hosted world's steps purge all keys, and so would hide what a restart has missed.
+    """
+    if "hosted" in kind:
+        return 3 if STEPS[name].hosted == HOSTED_RESTART or STEPS[name].needs == "cluster" else 1
+    return 4 if STEPS[name].needs in set(KINDS) & set(kind) else 1
+
+
 def generate(seed: int, only: str = "", main: str = "") -> Day:
     """`only` is a pattern for the names of the steps, and `main` is one of KINDS."""
     dice = random.Random(seed)
     kind = choose_kind(seed, main, dice)
     names = [name for name, step in STEPS.items()
              if step.fits(kind) and name not in PLACED and re.search(only, name)]
-    # The steps that only this kind of world has are what it is played for.
-    # Half of all steps are a hosted world's own, so there they need no more weight.
-    favoured = set(KINDS) & set(kind) - {"hosted"}
-    weights = [4 if STEPS[name].needs in favoured else 1 for name in names]
+    weights = [weight_of(name, kind) for name in names]
     busy = dice.sample(TABLES, 2) + ["member"]
     rounds = []
     for _ in range(dice.randint(4, 7) if names else 0):

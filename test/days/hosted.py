@@ -3,7 +3,6 @@ import json
 import shutil
 import signal
 import subprocess
-import time
 from pathlib import Path
 from typing import Any, Iterable
 
@@ -13,16 +12,13 @@ from postgres import BIN, Postgres, Session, as_superuser, remove_shared_memory
 from waiting import PATIENCE, Stuck, until
 from world import World
 
-# The health check vouches for the commits before the sidecar's last look at the primary, and
-# fails if that look is ten seconds old.  This adds the time from a look to its record.
-OLDEST_LOOK = 12
 # Copies in a row have pauses, which double up to this many seconds.
 LONGEST_PAUSE = 128
 # A change of the catalog and one of a row.  The file must not contain the column's name.
 BARRIERS = ["ALTER TABLE barrier DROP IF EXISTS pulse, ADD pulse int",
             "UPDATE barrier SET pulse = 1"]
 # This key has no row, so only a purge deletes it.
-WITNESS = "page:0"
+WITNESS = "visit:0"
 
 
 class HostedWorld(World):
@@ -89,6 +85,10 @@ class HostedWorld(World):
         digest, = sql(f"SELECT md5(json_agg(t ORDER BY id)::text) FROM {table} t")
         return {id: {"digest": digest} for id in ids}
 
+    def spell(self, row: Any) -> str:
+        """The line breaks tell this value from one that the application may store too late."""
+        return json.dumps(row, indent=1)
+
     def admin(self, sql: str, *values: object) -> list[Any]:
         return as_superuser(self.volume, sql, *values)
 
@@ -100,7 +100,6 @@ class HostedWorld(World):
 
     def launch_sidecar(self) -> None:
         self.file.write_text(self.file_of_rules())
-        self.started_at = time.monotonic()
         self.sidecar = self.machine.spawn(*self.command(
             self.file, "--mlcache.delete_delays=100ms,600ms", "--mlcache.reconnect_max=200ms",
             "--log_line_prefix=%m [%p] sidecar ", "--dynamic_shared_memory_type=mmap",
@@ -149,31 +148,19 @@ class HostedWorld(World):
                                capture_output=True, timeout=2 * PATIENCE)
         return f"status {check.returncode}: {check.stderr}" if check.returncode else ""
 
-    def vouched_time(self) -> float:
-        """If a health check begins now and passes, it vouches for the commits before this time."""
-        return max(time.monotonic() - OLDEST_LOOK, self.started_at)
-
-    def await_health(self) -> float:
-        """Returns the time that the passing check vouches for.
-
-        A sidecar that has exited is started again, as a container would be.
-        """
-        vouched = 0.0
-
+    def await_health(self) -> None:
+        """A sidecar that has exited is started again, as a container would be."""
         def is_healthy() -> bool:
-            nonlocal vouched
             if not self.is_running():
                 if not self.killed:
                     self.note("6 exit", f"the sidecar has exited with {self.sidecar.returncode}")
                 self.launch_sidecar()
-            vouched = self.vouched_time()
             return not self.complaint()
 
         try:
             until("the health check passes", is_healthy, PATIENCE + LONGEST_PAUSE, pause=0.4)
         except Stuck as stuck:
             raise Stuck(stuck.args[0], self.complaint()) from None
-        return vouched
 
     def await_quiet(self) -> None:
         """The sidecar reads the primary's catalog at intervals, and gets its rows from a stream.

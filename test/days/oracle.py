@@ -10,7 +10,6 @@ from hosted import HostedWorld
 from lockers import check_ledger
 from schema import BEHIND, CANARIES, IDS, LATE, PROBE, keys, rows
 from waiting import within
-from watcher import Watcher
 from world import World
 
 # A harm has a name, which begins with its number in README.md, and a detail.
@@ -194,7 +193,7 @@ class Oracle:
             self.unconfirm_member()
         for table in self.filled_by_app:
             world.redis.pipeline([("DEL", key) for key in keys(table)] + [
-                ("SET", f"{table}:{id}", json.dumps(row))
+                ("SET", f"{table}:{id}", world.spell(row))
                 for id, row in world.true_values(world.sql, table).items()])
         for table in self.guarded:
             yield from self.lasting(lambda: self.uncached_after_read(table))
@@ -218,14 +217,18 @@ class HostedOracle(Oracle):
 
     world: HostedWorld
 
-    def __init__(self, watcher: Watcher, app: Application, patience: float) -> None:
-        super().__init__(watcher.world, app, patience)
-        self.watcher = watcher
-
     def judge(self) -> Harms:
         """The first check that passes must be right already, and not only once all is quiet."""
-        self.watcher.settle()
-        self.watcher.report(self.world.await_health())
+        world = self.world
+        world.await_health()
+        texts = {table: self.values(table, "GET") for table in world.rules}
+        for table in world.rules:
+            truth = world.true_values(world.sql, table)
+            for id, text in texts[table].items():
+                # What the application has stored may be waiting for a repeated deletion.
+                if text and text == world.spell(row := json.loads(text)) and row != truth.get(id):
+                    yield "1 silent", (f"the health check passes, {table}:{id} gives {row}, "
+                                       f"and the row is {truth.get(id)}")
         yield from super().judge()
 
     def findings(self) -> dict[str, str]:

@@ -54,11 +54,9 @@ class Player:
         self.lockers = [Locker(self.world, way) for way in WAYS if "locks" in day.kind]
         self.workers = [self.app, *self.lockers]
         if isinstance(self.world, HostedWorld):
-            watcher = Watcher(self.world)
-            self.workers.append(watcher)
-            self.oracle: Oracle = HostedOracle(watcher, self.app, PATIENCE)
-        else:
-            self.oracle = Oracle(self.world, self.app, PATIENCE)
+            self.workers.append(Watcher(self.world))
+        make_oracle = HostedOracle if "hosted" in day.kind else Oracle
+        self.oracle = make_oracle(self.world, self.app, PATIENCE)
 
     def morning(self) -> None:
         """Fills the cache.  Until then, all its keys count as purged."""
@@ -89,8 +87,9 @@ class Player:
         with ExitStack() as stack:
             for worker in self.workers:
                 stack.enter_context(worker.turn)
-            for locker in self.lockers:
-                locker.settle()
+            for worker in self.workers:
+                if worker is not self.app:      # the oracle settles that one, once all is quiet
+                    worker.settle()
             yield from self.oracle.judge()
 
     def play_step(self, text: str) -> Harms:

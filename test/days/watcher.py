@@ -1,7 +1,6 @@
 """Holds the sidecar's health check to its word, all day."""
 import json
 import time
-from dataclasses import dataclass
 
 from hosted import HostedWorld
 from schema import WATCHED
@@ -11,14 +10,6 @@ from worker import Worker
 CHANGES = {"page": "page", "basket": "item", "account": "account"}
 # A probe must not be deleted by the repeated deletion of the probe before it.
 PROBE_INTERVAL = 1
-
-
-@dataclass
-class Probe:
-    """A cached value whose row has changed since."""
-
-    value: str
-    committed_at: float
 
 
 class Watcher(Worker):
@@ -31,40 +22,35 @@ class Watcher(Worker):
         self.sql = world.session()
         self.sessions = [self.sql]
         self.tasks = [self.watch, self.set_probes]
-        self.probes: dict[str, Probe] = {}
+        # By table, the cached value whose row has changed since.
+        self.probes: dict[str, str] = {}
         self.deleted_at = dict.fromkeys(CHANGES, 0.0)
 
     def set_probes(self) -> None:
         for table, changed in CHANGES.items():
             if table in self.probes or time.monotonic() < self.deleted_at[table] + PROBE_INTERVAL:
                 continue
-            # The indentation tells this value from one that the application stores too late.
-            value = json.dumps(self.true_value(table), indent=1)
+            value = self.world.spell(self.true_value(table))
             self.world.redis("SET", f"{table}:{WATCHED}", value)
             self.sql(f"UPDATE {changed} SET n = DEFAULT WHERE id = {WATCHED}")
-            self.probes[table] = Probe(value, time.monotonic())
+            self.probes[table] = value
 
     def true_value(self, table: str) -> object:
         return self.world.true_values(self.sql, table, [WATCHED])[WATCHED]
 
-    def stale_since(self, moment: float) -> list[str]:
-        """Forgets the probes that are deleted, and returns the others from before that moment."""
-        for table, probe in list(self.probes.items()):
+    def forget_deleted(self) -> None:
+        for table, value in list(self.probes.items()):
             # A failover can lose the change, and then the value is true again.
-            if (self.world.redis("GET", f"{table}:{WATCHED}") != probe.value
-                    or json.loads(probe.value) == self.true_value(table)):
+            if (self.world.redis("GET", f"{table}:{WATCHED}") != value
+                    or json.loads(value) == self.true_value(table)):
                 del self.probes[table]
                 self.deleted_at[table] = time.monotonic()
-        return [table for table, probe in self.probes.items() if probe.committed_at < moment]
 
     def watch(self) -> None:
-        vouched = self.world.vouched_time()
-        if self.stale_since(vouched) and not self.world.complaint():
-            self.report(vouched)
-
-    def report(self, vouched: float) -> None:
-        """A health check has just passed, and vouches for the commits before that time."""
-        for table in self.stale_since(vouched):
-            age = time.monotonic() - self.probes[table].committed_at
-            self.world.note("1 silent", f"{table}:{WATCHED} has been stale for {age:.1f} s, "
-                                        "and the health check passes")
+        """A health check that passes vouches for all that was committed before it began."""
+        self.forget_deleted()
+        if self.probes and not self.world.complaint():
+            self.forget_deleted()
+            for table in self.probes:
+                self.world.note("1 silent", f"the health check passes, and {table}:{WATCHED} "
+                                            "has outlasted a change")

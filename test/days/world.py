@@ -91,6 +91,10 @@ class World:
         """Returns what the keys of these ids should hold."""
         return schema.rows(sql, table, ids)
 
+    def spell(self, row: Any) -> str:
+        """Returns the value that the test stores for a row which nobody is changing."""
+        return json.dumps(row)
+
     def log_in(self) -> None:
         """Stores the keys that belong to no row."""
         self.redis.pipeline([("SET", key, "mine") for key in self.logins + self.foreign])

@@ -1,5 +1,4 @@
 """What happens only to a sidecar with a JSON file of rules, and to its primary."""
-import json
 import shutil
 import signal
 import subprocess
@@ -121,7 +120,7 @@ def passing_partition(world: HostedWorld, _: str) -> None:
     for statement in NEW_PARTITION:
         world.sql(statement)
     for id, row in rows(world.sql, "visit_3").items():
-        world.redis("SET", f"visit:{id}", json.dumps(row))
+        world.redis("SET", f"visit:{id}", world.spell(row))
     world.sql("DROP TABLE visit_3")
     world.start_sidecar()
 
@@ -227,7 +226,7 @@ def fail_over_primary(world: HostedWorld, how: str) -> None:
         old.sql(f"UPDATE member SET n = DEFAULT WHERE id = {WAITING}")
         time.sleep(1)       # so that the value outlasts the repeated deletions
         row = rows(world.sql, "member", [WAITING])[WAITING]
-        world.redis("SET", f"member:{WAITING}", json.dumps(row))
+        world.redis("SET", f"member:{WAITING}", world.spell(row))
         old.stop("kill")
     else:
         old.stop(how)

@@ -75,8 +75,8 @@ def plant_confirmation(world: World, _: str) -> None:
 
 
 @plant_also_hosted
-def plant_purge(world: World, _: str) -> None:
-    world.admin("SELECT mlcache.invalidate_pattern('visit:6?')")
+def plant_purge(world: World, table: str) -> None:
+    world.admin("SELECT mlcache.invalidate_pattern(%s)", f"{table}:6?")
 
 
 @plant
