@@ -106,23 +106,29 @@ END $$;
 
 -- ---- The rows ----
 
+-- Makes a slot, and begins a transaction with its snapshot on the connection "look".
+--
 -- The slot is temporary, so nobody can replace it during the copy.  Its name is the same for all sidecars of the
--- database's publication, so only one of them copies at a time.
+-- database's publication, so only one of them copies at a time.  Any error would drop it, so it has a connection of its own.
 CREATE PROCEDURE sidecar.take_snapshot(slot text)
 LANGUAGE plpgsql AS $$
+DECLARE
+    exported text;
 BEGIN
-    CALL sidecar.open('copy', ' replication=database');
-    PERFORM sidecar.dblink_exec('copy', 'BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ');
-    PERFORM sidecar.dblink_send_query('copy', format('CREATE_REPLICATION_SLOT %s TEMPORARY LOGICAL pgoutput USE_SNAPSHOT', slot));
-    WHILE NOT sidecar.await('copy', '5 s') LOOP
+    CALL sidecar.open('slot', ' replication=database');
+    PERFORM sidecar.dblink_send_query('slot', format('CREATE_REPLICATION_SLOT %s TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT', slot));
+    WHILE NOT sidecar.await('slot', '5 s') LOOP
         RAISE INFO 'the copy waits until the transactions that are writing on the primary have ended';
     END LOOP;
-    FOR result IN 1 .. 2 LOOP
-        PERFORM FROM sidecar.dblink_get_result('copy') slot(name text, start text, snapshot text, plugin text);
-    END LOOP;
+    SELECT snapshot INTO STRICT exported FROM sidecar.dblink_get_result('slot') made(name text, start text, snapshot text, plugin text);
+    PERFORM FROM sidecar.dblink_get_result('slot') made(name text);
 
     -- We give way before the primary looks for a deadlock, so that a migration is never its victim.
-    PERFORM sidecar.dblink_exec('copy', 'SET lock_timeout = 200; SAVEPOINT unlocked');
+    PERFORM sidecar.dblink_exec('look', format('BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT %L;'
+                                               ' SET LOCAL lock_timeout = 200; SAVEPOINT unlocked', exported));
+
+    -- Any command ends the export, which would otherwise hold back vacuum until the copy is indexed.
+    PERFORM sidecar.ask('slot', 'SELECT NULL');
 END $$;
 
 -- Runs a statement that reads a table of the primary, and releases that table's lock.  Returns the statement's first value.
@@ -140,7 +146,7 @@ BEGIN
         EXCEPTION WHEN lock_not_available THEN
             has_read := false;
         END;
-        PERFORM sidecar.dblink_exec('copy', 'ROLLBACK TO unlocked');
+        PERFORM sidecar.dblink_exec('look', 'ROLLBACK TO unlocked');
         EXIT WHEN has_read;
         tries := tries + 1;
         IF tries % 25 = 0 THEN
@@ -152,7 +158,7 @@ END $$;
 
 -- Applies sum or max to the numbers of pages of the table's partitions.
 CREATE FUNCTION sidecar.count_pages(t sidecar.seen_table, aggregate text) RETURNS bigint
-RETURN coalesce(sidecar.read_briefly(t.name, 'SELECT pages FROM sidecar.dblink(''copy'', $1) size(pages bigint)', format(
+RETURN coalesce(sidecar.read_briefly(t.name, 'SELECT pages FROM sidecar.dblink(''look'', $1) size(pages bigint)', format(
     'SELECT %s(pg_relation_size(part) / current_setting(''block_size'')::int) FROM unnest(%L::oid[]) part', aggregate, t.parts)), 0);
 
 -- Reads pieces of about 16 MB, so that a migration waits for one piece at most.  A piece has the same pages of each partition.
@@ -171,7 +177,7 @@ BEGIN
     FROM pg_attribute WHERE attrelid = t.name::regclass AND attnum > 0 AND atttypid <> 'sidecar.unkept'::regtype;
     FOR piece IN 1 .. pieces LOOP
         rows := rows + sidecar.read_briefly(t.name,
-            format('WITH copied AS (INSERT INTO %s (%s) SELECT * FROM sidecar.dblink(''copy'', $1) piece(%s) RETURNING 1) SELECT count(*) FROM copied',
+            format('WITH copied AS (INSERT INTO %s (%s) SELECT * FROM sidecar.dblink(''look'', $1) piece(%s) RETURNING 1) SELECT count(*) FROM copied',
                    t.name, names, definitions),
             format('SELECT %s FROM %s WHERE ctid >= ''(%s,0)'' AND ctid < ''(%s,0)''', names, t.name, (piece - 1) * step, piece * step));
         IF piece = pieces OR clock_timestamp() > told_at + interval '2 s' THEN
@@ -217,7 +223,7 @@ BEGIN
     RAISE INFO 'copying the tables of the publication %', publication;
     CALL sidecar.adopt_settings();
     CALL sidecar.take_snapshot(temporary_slot);
-    CALL sidecar.read_tables('copy');
+    CALL sidecar.read_tables();
     IF EXISTS (SELECT sidecar.refusals()) THEN
         RAISE '%', (SELECT string_agg(refusal, ' ') FROM sidecar.refusals() refusal);
     END IF;
@@ -225,13 +231,13 @@ BEGIN
     FOR t IN SELECT * FROM sidecar.seen_table ORDER BY name LOOP
         CALL sidecar.copy_rows(t);
     END LOOP;
-    PERFORM sidecar.dblink_exec('copy', 'COMMIT');
+    PERFORM sidecar.dblink_exec('look', 'COMMIT');
 
     RAISE INFO 'indexing the copy';
     FOR t IN SELECT * FROM sidecar.seen_table LOOP
         CALL sidecar.index_table(t);
     END LOOP;
-    PERFORM sidecar.ask('copy', format('SELECT to_jsonb(pg_copy_logical_replication_slot(%L, %L, false))', temporary_slot, lasting_slot));
+    PERFORM sidecar.ask('slot', format('SELECT to_jsonb(pg_copy_logical_replication_slot(%L, %L, false))', temporary_slot, lasting_slot));
     CALL sidecar.subscribe(publication, lasting_slot);
     INSERT INTO sidecar.copied_table SELECT name, stamp FROM sidecar.seen_table;
     UPDATE sidecar.state

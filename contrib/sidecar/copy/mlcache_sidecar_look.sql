@@ -1,6 +1,6 @@
 -- The look: connects to the primary, and notes what its catalog says.  It decides nothing.
 --
--- There are two connections, named "look" and "copy".  Whoever fails on one leaves it to sidecar.round() to close it.
+-- The connection is named "look", and a copy has a second one, "slot".  After a failure, the next round connects anew.
 
 CREATE FUNCTION sidecar.conninfo() RETURNS text
 RETURN (SELECT 'application_name=mlcache_sidecar tcp_user_timeout=30000 ' ||
@@ -54,7 +54,6 @@ CREATE FUNCTION sidecar.as_json(query text) RETURNS text
 RETURN format('SELECT coalesce(jsonb_agg(found), ''[]'') FROM (%s) found', query);
 
 -- Values must be printed as the stream prints them.  The role's timeouts are meant for the application's queries.
--- Planning the queries takes longer than running them, so they are prepared.
 CREATE PROCEDURE sidecar.open(link text, options text)
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -63,9 +62,7 @@ BEGIN
         'SET search_path = pg_catalog', 'SET row_security = off', 'SET quote_all_identifiers = off',
         'SET DateStyle = ISO', 'SET IntervalStyle = postgres', 'SET extra_float_digits = 3',
         'SET jit = off', 'SET max_parallel_workers_per_gather = 0', 'SET plan_cache_mode = force_generic_plan',
-        'SET statement_timeout = 0', 'SET lock_timeout = 0', 'SET idle_in_transaction_session_timeout = 0',
-        'PREPARE server(text) AS ' || sidecar.as_json(sidecar.server_sql()),
-        'PREPARE published(text) AS ' || sidecar.as_json(sidecar.tables_sql(sidecar.published_sql(), false))));
+        'SET statement_timeout = 0', 'SET lock_timeout = 0', 'SET idle_in_transaction_session_timeout = 0'));
 
     -- Not every version has these two.
     PERFORM sidecar.ask(link, sidecar.as_json($sql$
@@ -73,12 +70,19 @@ BEGIN
         WHERE current_setting(name, true) IS NOT NULL$sql$));
 END $$;
 
+-- Planning the queries of a look takes longer than running them.
+CREATE PROCEDURE sidecar.prepare_look()
+BEGIN ATOMIC
+    SELECT sidecar.dblink_exec('look', format('PREPARE server(text) AS %s; PREPARE published(text) AS %s',
+        sidecar.as_json(sidecar.server_sql()), sidecar.as_json(sidecar.tables_sql(sidecar.published_sql(), false))));
+END;
+
 -- The values of all fields of the file, and of the last one that was accepted.
 CREATE FUNCTION sidecar.text_of_files() RETURNS text
 RETURN (SELECT string_agg(value, ' ') FROM (SELECT item FROM sidecar.file_entry UNION SELECT item FROM sidecar.entry) entry, jsonb_each_text(item));
 
 -- Gives the published tables, or if there is no publication, those that the file mentions.
-CREATE FUNCTION sidecar.ask_for_tables(link text, with_columns boolean) RETURNS jsonb
+CREATE FUNCTION sidecar.ask_for_tables(with_columns boolean) RETURNS jsonb
 LANGUAGE plpgsql AS $$
 DECLARE
     is_published boolean := (SELECT has_publication FROM sidecar.seen_server);
@@ -86,16 +90,16 @@ DECLARE
     argument text := CASE WHEN is_published THEN (SELECT publication::text FROM sidecar.state) ELSE sidecar.text_of_files() END;
 BEGIN
     IF is_published AND NOT with_columns THEN
-        RETURN sidecar.ask(link, format('EXECUTE published(%L)', argument));
+        RETURN sidecar.ask('look', format('EXECUTE published(%L)', argument));
     END IF;
-    RETURN sidecar.ask(link, sidecar.as_json(sidecar.tables_sql(replace(chosen, '$1', quote_literal(argument) || '::text'), with_columns)));
+    RETURN sidecar.ask('look', sidecar.as_json(sidecar.tables_sql(replace(chosen, '$1', quote_literal(argument) || '::text'), with_columns)));
 END $$;
 
 -- One query gives the tables with their columns, so both are of one moment.
-CREATE PROCEDURE sidecar.read_tables(link text)
+CREATE PROCEDURE sidecar.read_tables()
 LANGUAGE plpgsql AS $$
 DECLARE
-    answer jsonb := sidecar.ask_for_tables(link, with_columns => true);
+    answer jsonb := sidecar.ask_for_tables(with_columns => true);
 BEGIN
     DELETE FROM sidecar.seen_table;
     DELETE FROM sidecar.seen_column;
@@ -118,12 +122,13 @@ LANGUAGE plpgsql AS $$
 BEGIN
     IF NOT sidecar.is_connected('look') THEN
         CALL sidecar.open('look', '');
+        CALL sidecar.prepare_look();
     END IF;
     DELETE FROM sidecar.seen_server;
     INSERT INTO sidecar.seen_server
     SELECT seen.* FROM sidecar.state,
          jsonb_populate_recordset(NULL::sidecar.seen_server, sidecar.ask('look', format('EXECUTE server(%L)', publication))) seen;
-    IF sidecar.ask_for_tables('look', with_columns => false) IS DISTINCT FROM (SELECT tables FROM sidecar.round) THEN
-        CALL sidecar.read_tables('look');
+    IF sidecar.ask_for_tables(with_columns => false) IS DISTINCT FROM (SELECT tables FROM sidecar.round) THEN
+        CALL sidecar.read_tables();
     END IF;
 END $$;
