@@ -55,13 +55,14 @@ LANGUAGE plpgsql AS $$
 DECLARE
     each sidecar.file_entry;
     passed jsonb[] := ARRAY(SELECT item FROM sidecar.entry WHERE has_passed);
+    is_owed boolean := EXISTS (SELECT FROM sidecar.entry WHERE is_purge_owed);
 BEGIN
     FOR each IN SELECT * FROM sidecar.file_entry LOOP
         CALL sidecar.find_unknown_table(each);
     END LOOP;
     IF NOT EXISTS (SELECT FROM sidecar.file_entry WHERE problem IS NOT NULL) THEN
         DELETE FROM sidecar.entry;
-        INSERT INTO sidecar.entry (number, item, has_passed) SELECT number, item, item = ANY (passed) FROM sidecar.file_entry;
+        INSERT INTO sidecar.entry (number, item, has_passed, is_purge_owed) SELECT number, item, item = ANY (passed), is_owed FROM sidecar.file_entry;
         UPDATE sidecar.state SET is_pruned = false;
     END IF;
 END $$;
@@ -84,14 +85,16 @@ BEGIN ATOMIC
          mlcache.alter_query(query.key);
 END;
 
-CREATE PROCEDURE sidecar.purge_all()
+-- A relay that is new would take this purge for part of its first one, which it does not repeat.  If that takes
+-- longer than we wait, it comes late enough for slow readers.
+CREATE PROCEDURE sidecar.purge_owed()
 LANGUAGE plpgsql AS $$
 DECLARE
-    rules int[] := ARRAY(SELECT id FROM sidecar.rule);
+    rules int[] := ARRAY(SELECT sidecar.rule_of(item) FROM sidecar.entry WHERE is_purge_owed);
 BEGIN
+    PERFORM mlcache.wait_applied(mlcache.fill_version(), '2 s') WHERE EXISTS (SELECT FROM sidecar.rule);
     CALL sidecar.purge(rules);
-    UPDATE sidecar.state SET is_purge_owed = false;
-    RAISE INFO 'all rules are purged, since a commit may have waited for a standby until its keys had been deleted';
+    UPDATE sidecar.entry SET is_purge_owed = false;
 END $$;
 
 -- A table has another stamp, but the same facts.  So only columns that are not kept are new, but values may show them.
@@ -136,7 +139,7 @@ BEGIN
     END IF;
 END $$;
 
--- The purge of a new rule is not repeated for slow readers, so it gets another.
+-- The purge of a new rule is not repeated for slow readers, so another is owed.
 CREATE PROCEDURE sidecar.attach(each sidecar.entry)
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -145,10 +148,7 @@ BEGIN
     IF each.item ->> 'query' IS NOT NULL THEN
         CALL sidecar.check_query(each.item ->> 'key');
     END IF;
-    IF outcome = 'attach' THEN
-        CALL sidecar.purge(ARRAY[sidecar.rule_of(each.item)]);
-    END IF;
-    UPDATE sidecar.entry SET status = 'attached', problem = NULL WHERE number = each.number;
+    UPDATE sidecar.entry SET status = 'attached', problem = NULL, is_purge_owed = is_purge_owed OR outcome = 'attach' WHERE number = each.number;
 END $$;
 
 -- A sample that has failed is not repeated, since keys that are not the rule's may be absent for a moment.

@@ -90,7 +90,7 @@ BEGIN
         UPDATE sidecar.state SET copy_failure = error, copied_at = clock_timestamp();
         CALL sidecar.order_copy('the last attempt has failed');
     END IF;
-    CALL sidecar.disconnect('copy');
+    CALL sidecar.disconnect('slot');
 END $$;
 
 -- Brings the rules of a good copy up to date.
@@ -104,9 +104,6 @@ BEGIN
     FOREACH table_name IN ARRAY ARRAY(SELECT sidecar.changed_tables()) LOOP
         CALL sidecar.take('follow a migration of ' || table_name, format('adapt(%L)', table_name));
     END LOOP;
-    IF (SELECT is_purge_owed FROM sidecar.state) AND NOT sidecar.commit_waits() THEN
-        CALL sidecar.take('purge the rules', 'purge_all()');
-    END IF;
     FOREACH number IN ARRAY due LOOP
         CALL sidecar.speak_of(number);
         CALL sidecar.take('deploy entry ' || number, format('deploy_entry(%s)', number));
@@ -114,6 +111,9 @@ BEGIN
     IF due <> '{}' THEN
         CALL sidecar.speak_of(NULL);
         CALL sidecar.take('index the copy', 'index_lookups()');
+    END IF;
+    IF EXISTS (SELECT FROM sidecar.entry WHERE is_purge_owed) AND NOT sidecar.commit_may_wait() THEN
+        CALL sidecar.take('purge the rules', 'purge_owed()');
     END IF;
     CALL sidecar.note_passed_samples();
     IF (SELECT NOT is_pruned AND (SELECT bool_and(status = 'attached') FROM sidecar.entry) FROM sidecar.state) THEN

@@ -27,7 +27,7 @@ RETURN (SELECT CASE
     ELSE ARRAY(
         SELECT sidecar.refusals()
         UNION ALL SELECT sidecar.rule_problems()
-        UNION ALL SELECT 'a commit on the primary waits for a standby.' WHERE is_purge_owed
+        UNION ALL SELECT 'a commit on the primary may be waiting for a standby. All rules are purged afterwards.' WHERE sidecar.commit_may_wait()
         UNION ALL SELECT 'the subscription is not connected.' WHERE NOT EXISTS (SELECT FROM sidecar.seen_slot WHERE is_ours AND is_active)) END
     FROM sidecar.state, sidecar.round);
 

@@ -140,9 +140,11 @@ END;
 
 -- ---- Which purges are owed ----
 
--- Such a commit becomes visible after the last deletion of its keys, which comes two seconds after it was sent.
-CREATE FUNCTION sidecar.commit_waits() RETURNS boolean STABLE
-RETURN EXISTS (SELECT FROM sidecar.waiting_commit, sidecar.round WHERE since < looked_at - interval '900 ms');
+-- Might a commit be waiting for a standby for so long that it becomes visible after the last deletion of its keys?
+-- That deletion comes two seconds after the commit was sent.
+CREATE FUNCTION sidecar.commit_may_wait() RETURNS boolean STABLE
+RETURN EXISTS (SELECT FROM sidecar.waiting_commit, sidecar.round WHERE since < looked_at - interval '900 ms')
+    OR EXISTS (SELECT FROM sidecar.seen_server WHERE standbys <> '' AND NOT sees_waits);
 
 -- What can come and go without a trace may have done so while we were not looking.
 CREATE PROCEDURE sidecar.owe_for_absence()
@@ -150,6 +152,8 @@ LANGUAGE plpgsql AS $$
 DECLARE
     long_ago constant timestamptz := clock_timestamp() - interval '3 s';
     last sidecar.round := (SELECT round FROM sidecar.round);
+    has_standbys boolean := (SELECT standbys <> '' FROM sidecar.seen_server);
+    subscribed_at timestamptz := (SELECT min(backend_start) FROM pg_stat_subscription JOIN pg_stat_activity USING (pid));
 BEGIN
     -- That is a partition with its rows.
     IF last.looked_at IS NULL OR last.looked_at < long_ago THEN
@@ -157,19 +161,17 @@ BEGIN
     END IF;
 
     -- And it is a commit's wait for a standby, if the subscription has run meanwhile.
-    UPDATE sidecar.state SET is_purge_owed = true
-    FROM sidecar.seen_server, pg_stat_subscription JOIN pg_stat_activity USING (pid)
-    WHERE standbys <> '' AND sees_waits AND greatest(last.watched_at, backend_start) < long_ago;
-
-    UPDATE sidecar.round SET looked_at = clock_timestamp(), watched_at = CASE WHEN standbys = '' OR sees_waits THEN clock_timestamp() ELSE watched_at END
-    FROM sidecar.seen_server;
+    IF (has_standbys OR last.had_standbys) AND subscribed_at < long_ago AND (last.looked_at < long_ago) IS NOT FALSE THEN
+        UPDATE sidecar.entry SET is_purge_owed = true;
+    END IF;
+    UPDATE sidecar.round SET looked_at = clock_timestamp(), had_standbys = has_standbys;
 END $$;
 
 CREATE PROCEDURE sidecar.owe_for_waits()
 BEGIN ATOMIC
     DELETE FROM sidecar.waiting_commit USING sidecar.seen_server WHERE xid <> ALL (waiting);
     INSERT INTO sidecar.waiting_commit SELECT unnest(waiting), looked_at FROM sidecar.seen_server, sidecar.round ON CONFLICT DO NOTHING;
-    UPDATE sidecar.state SET is_purge_owed = true WHERE NOT is_purge_owed AND sidecar.commit_waits();
+    UPDATE sidecar.entry SET is_purge_owed = true WHERE NOT is_purge_owed AND (SELECT sidecar.commit_may_wait());
 END;
 
 -- A reason for a new copy is stored, since its evidence may not last.

@@ -39,8 +39,7 @@ CREATE TABLE sidecar.state (
     pause interval NOT NULL DEFAULT '0',-- from then until the next attempt may begin
     copy_failure text,                  -- the error of that attempt
 
-    is_purge_owed boolean NOT NULL DEFAULT false,   -- of all rules, once no commit waits for a standby
-    is_pruned boolean NOT NULL DEFAULT false        -- there are no rules but those of sidecar.entry
+    is_pruned boolean NOT NULL DEFAULT false    -- there are no rules but those of sidecar.entry
 );
 INSERT INTO sidecar.state (publication, locale) VALUES (:'publication', string_to_array(:'locale', E'\n'));
 
@@ -55,6 +54,7 @@ CREATE TABLE sidecar.entry (
     item jsonb NOT NULL,
     status text NOT NULL DEFAULT 'due' CHECK (status IN ('due', 'attached', 'refused')),
     problem text,
+    is_purge_owed boolean NOT NULL DEFAULT false,
     has_passed boolean NOT NULL DEFAULT false,  -- its sample of keys, which a new copy therefore does not repeat
     samples int NOT NULL DEFAULT 0,             -- that have been repeated without a verdict
     sample_at timestamptz DEFAULT '-infinity'   -- when the next is due; NULL after one has failed
@@ -65,7 +65,7 @@ CREATE UNLOGGED TABLE sidecar.round (
     request bigint NOT NULL DEFAULT 0,  -- the last health check that had asked when the round began
     failures text[] NOT NULL DEFAULT '{}',      -- of this round's steps
     looked_at timestamptz,              -- the last look that succeeded
-    watched_at timestamptz,             -- the last look that could see commits waiting for a standby
+    had_standbys boolean,               -- synchronous ones, at that look
     tables jsonb,                       -- what the last look gave for the tables, without their columns
     advice text[],                      -- how to publish those; NULL if it has not been worked out
     confirmed pg_lsn,                   -- the slot's position at the last look
