@@ -62,7 +62,7 @@ mlc_tier_second()
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; /:54[12]/d; s/^/plain:/'
 	echo days:{single,topologies,upgrade,plants} tenancy:{python,node}
-	echo sidecar:{scenes,start,compare} tap:080 history shop plain:installcheck tap:{044,276,010}
+	echo sidecar:{scenes,start,compare,measure} tap:080 history shop plain:installcheck tap:{044,276,010}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,deciding,templates,spans,events,mirrors,idle}
 	echo django:{commands,sharing,tasks,many_to_many,gateways}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
@@ -169,6 +169,9 @@ mlc_matrix_jobs()				# VERSION|SUITE
 	echo regress isolation sidecar:{scenes,start,compare}
 	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,425,426,440,450,451,452}
 	echo tap:{013,473,600,601,602,604,650,761,800,801,802,803,804}
+
+	# A sidecar with a JSON file needs PostgreSQL 18.
+	[[ ! $1 =~ ^(forky|experimental)$ ]] || echo sidecar:{joins,files}
 
 	# The second tier runs the others on PostgreSQL 18.
 	if [ "$1" = forky ]; then

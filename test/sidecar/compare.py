@@ -102,6 +102,28 @@ class Compare(unittest.TestCase):
         self.assertEqual(cache.info()["rdb_changes_since_last_save"], changes)
         self.assertEqual(list((WORK / "compare/compare").iterdir()), [])
 
+    def test_json_file(self):
+        self.plant()
+        table = {"relation": "public.product", "key": "shop:product/{id}", "action": "delete"}
+        page = {"key": "page/{id}", "query": "SELECT * FROM product WHERE id = {id}"}
+        file = "\ufeff" + json.dumps([page, table], indent=1).replace("\n", "\r\n")
+        status, report = compare(file)
+        self.assertEqual(status, 1)
+        self.assertRegex(report, r"^entry 1 \('page/{id}'\):\n  not compared: .*query.\n"
+                                 r"entry 2: public.product shop:product/{id}\n  200 keys: 198 ")
+
+        store("shop:product/{id}", "SELECT * FROM product WHERE id <= 200")
+        self.assertEqual(compare(json.dumps([page, table]))[0], 0)
+        for file, words in [
+            (json.dumps([page]), "not compared"),
+            (json.dumps([table, {**table, "relation": "gone"}]), "has no table public.gone"),
+            (json.dumps([table, {"relation": "product"}]), 'not compared: it has no "key"'),
+            (json.dumps([table])[:-1], "not valid JSON"),
+        ]:
+            status, report = compare(file)
+            self.assertEqual(status, 2)
+            self.assertIn(words, report)
+
     @unittest.skipUnless(shutil.which("pgbouncer"), "there is no pgbouncer")
     def test_true_cache_through_a_pooler(self):
         pooler = Pooler(primary)

@@ -9,6 +9,7 @@ import subprocess
 import unittest
 import urllib.parse
 
+from copies import GUIDES_FILE, sidecars_major
 from mlctest import LONG, PATIENCE, main, until
 from world import PASSWORD, WORK, Network, OddNetwork, Pooler, Primary, Sidecar
 from world import cache, execute, fill
@@ -70,6 +71,12 @@ class Start(unittest.TestCase):
         self.assertEqual(sidecar.stop(), 0)
         self.assertEqual(list(sidecar.dir.iterdir()), [])
         until(lambda: not primary.slots(), "the end of the slot")
+
+    @unittest.skipIf(sidecars_major() >= 18, "a JSON file works with this PostgreSQL")
+    def test_a_json_file_needs_postgres_18(self):
+        sidecar = self.start(primary, GUIDES_FILE)
+        self.assertEqual(sidecar.process.wait(PATIENCE), 1)
+        self.assertIn("needs PostgreSQL 18 or later", sidecar.log.read_text())
 
     def assert_log_ends_with(self, sidecar, words):
         until(lambda: re.search(f"{words}.*\n$", sidecar.log.read_text()), words)

@@ -138,7 +138,7 @@ class Primary(Server):
             f"port = {self.port}",
         ]
         if "output_plugin_libraries" in tool("postgres", "--describe-config"):
-            lines.append("output_plugin_libraries = 'wal2json'")
+            lines.append("output_plugin_libraries = 'wal2json, pgoutput'")
         (self.dir / "postgresql.conf").write_text("\n".join(lines))
 
     def start(self, options=""):
@@ -299,17 +299,20 @@ class Sidecar(Server):
             ),
             **variables,
         }
-        self.dir.with_suffix(".rules").write_bytes(
-            rules.encode() if isinstance(rules, str) else rules
-        )
+        self.options = options
+        self.start(rules)
+        atexit.register(self.stop)
+
+    def start(self, rules=None):
+        """Without rules, it takes the last ones.  The log begins anew."""
+        file = self.dir.with_suffix(".rules")
+        if rules is not None:
+            file.write_bytes(rules.encode() if isinstance(rules, str) else rules)
         with self.log.open("w") as log:
             self.process = subprocess.Popen(
-                [*self.command, self.dir.with_suffix(".rules"), *options],
-                env=self.environment,
-                stdout=log,
-                stderr=log,
+                [*self.command, file, *self.options], env=self.environment, stdout=log, stderr=log
             )
-        atexit.register(self.stop)
+        return self
 
     def stop(self):
         self.process.terminate()

@@ -1,0 +1,227 @@
+"""A sidecar with a JSON file: its first start, its file, and the primaries that it refuses."""
+import json
+import re
+
+from copies import GUIDE, GUIDES_FILE, GUIDES_RULES, SHOP, Case, query, rule, start_primary
+from mlctest import PATIENCE, main, until
+from world import cache, fill
+
+BOOK, CATEGORY = "shop:book/1", "shop:category/8"
+BOOKS, CATEGORIES = rule("book", "shop:book/{id}"), rule("category", "shop:category/{id}")
+
+
+def setUpModule():
+    Case.primary = start_primary()
+
+
+class FirstStart(Case):
+    def test_the_guide_from_the_first_message_to_leaving(self):
+        self.sql(SHOP + """CREATE TABLE tagging (book_id int, tag text);
+            CREATE TABLE tag (name text); CREATE VIEW shelf AS TABLE book""")
+        rules = [*GUIDES_RULES, query("tags/{id}", "SELECT tag FROM tagging WHERE book_id = {id}")]
+        self.sidecar = self.launch([*rules, query("shelf/{id}", "SELECT {id}::int FROM shelf")])
+        self.assertRegex(self.complains("CREATE PUBLICATION"), "entry 6 .*no views")
+        with self.away(rules):
+            pass
+        said = self.complains("CREATE PUBLICATION")
+        self.assertIn(said.partition("\n")[2].splitlines()[-1], self.sidecar.log.read_text())
+        tables, fix, statement = re.search(
+            r"needs these tables: (.*)\n.*REFUSES UPDATE.*(ALTER TABLE .*)\n.*(CREATE PUB.*)\n$",
+            said).groups()
+        self.assertEqual(tables, "public.book, public.category, public.tagging")
+        self.assertEqual(self.primary.slots(), [])
+
+        self.sql(fix)
+        until(lambda: "REFUSES" not in self.sidecar.complaint(), "new advice")
+        self.sql(statement)
+        self.deletes("INSERT INTO tagging VALUES (1, 'a'); DELETE FROM tagging", "tags/1", BOOK)
+
+        self.sidecar.stop()
+        until(lambda: not self.admin("SELECT bool_or(active) FROM pg_replication_slots"))
+        self.admin(re.search(r"```sql\n(SELECT pg_drop.*?)```", GUIDE, re.S)[1])
+        self.assertEqual(self.primary.slots(), [])
+
+    def test_a_primary_that_the_slot_could_harm_has_none(self):
+        self.follow([BOOKS])
+        for setting, value, good in [("max_slot_wal_keep_size", "-1", "1GB"),
+                                     ("synchronous_standby_names", "ANY 1 (*)", "")]:
+            with self.subTest(setting), self.deleting(BOOK):
+                self.primary.set(setting, value)
+                try:
+                    self.complains(setting)
+                    until(lambda: not self.primary.slots(), "the slot to go")
+                finally:
+                    self.primary.set(setting, good)
+
+    def test_a_table_whose_changes_may_not_all_come_is_named(self):
+        self.follow([BOOKS])
+        alter = "ALTER PUBLICATION mlcache"
+        partitioned = ("CREATE TABLE t (id int PRIMARY KEY) PARTITION BY HASH (id);"
+                       "CREATE TABLE p PARTITION OF t FOR VALUES WITH (MODULUS 1, REMAINDER 0);"
+                       f"{alter} ADD TABLE t")
+        cases = [
+            ("ALTER TABLE book REPLICA IDENTITY NOTHING", "public.book has no replica identity",
+             "ALTER TABLE book REPLICA IDENTITY DEFAULT"),
+            ("ALTER TABLE book ENABLE ROW LEVEL SECURITY", "BYPASSRLS",
+             "ALTER TABLE book DISABLE ROW LEVEL SECURITY"),
+            ("REVOKE pg_read_all_data FROM cache", "public.book cannot be read",
+             "GRANT pg_read_all_data TO cache"),
+            ("CREATE TABLE t (PRIMARY KEY (id)) INHERITS (book)", "a child table", "DROP TABLE t"),
+            (f"{partitioned}; ALTER TABLE p SET UNLOGGED", "is unlogged", "DROP TABLE t"),
+            (f"{partitioned}, p", "public.p is a partition of another", "DROP TABLE t"),
+            (f"{partitioned}; {alter} SET (publish_via_partition_root = false)",
+             "needs publish_via_partition_root", "DROP TABLE t"),
+            ("CREATE TABLE t (a int, b int GENERATED ALWAYS AS (a) STORED PRIMARY KEY);"
+             f"{alter} ADD TABLE t", "has a generated column", "DROP TABLE t"),
+            (f"{alter} SET (publish = 'insert')", "leaves out some changes",
+             f"{alter} SET (publish = 'insert, update, delete, truncate')"),
+            ("DROP PUBLICATION mlcache; CREATE PUBLICATION mlcache FOR ALL TABLES", "ALL TABLES",
+             "DROP PUBLICATION mlcache; CREATE PUBLICATION mlcache FOR TABLE book"),
+        ]
+        if int(self.sql("SHOW server_version_num")) >= 150000:
+            cases += [
+                (f"{alter} SET TABLE book WHERE (id > 1)", "row filter", f"{alter} SET TABLE book"),
+                (f"{alter} SET TABLE book (id)", "column list", f"{alter} SET TABLE book"),
+                (f"{alter} ADD TABLES IN SCHEMA public", "has a schema", f"{alter} SET TABLE book"),
+            ]
+        for mistake, fragment, mend in cases:
+            with self.subTest(fragment):
+                self.forget_pause()
+                self.admin(mistake)
+                try:
+                    self.assertIn(fragment, self.sidecar.complaint())
+                finally:
+                    self.admin(mend)
+                self.sidecar.healthy()
+        self.deletes("UPDATE book SET cost = 1", BOOK)
+
+    def test_another_encoding_is_refused(self):
+        self.use_database("TEMPLATE template0 ENCODING LATIN1")
+        self.sql(SHOP)
+        self.publish("book")
+        self.sidecar = self.launch([BOOKS])
+        self.complains("has the encoding LATIN1")
+
+
+class File(Case):
+    def test_a_file_with_a_mistake_is_refused_with_its_cause_and_deletes_nothing(self):
+        self.follow([BOOKS, CATEGORIES])
+        good = json.dumps(rule("book", "shop:other/{id}"))
+        fill(BOOK, CATEGORY, "shop:other/1")
+        self.sidecar.stop()
+        for file, cause in [
+            (f'[{good},\r\n{{"relation": "book",}}]', "not valid JSON.*line 2"),
+            (f"// rules\n[{good}]", "not valid JSON.*line 1"),
+            (f"[{good}]".encode("utf-16-le"), "neither UTF-8 nor UTF-16"),
+            (f'[{good}, "é"]'.encode("latin-1"), "neither UTF-8 nor UTF-16"),
+            (good, "not a JSON array"),
+            ("[]", "has no rule"),
+            (f'[{good}, 1, {{"key": "k"}}, {good[:-1]}, "key": "k"}}, {{"relation": "book",'
+             f' "key": "k"}}, {good[:-1]}, "servers": ["pages"]}}]',
+             'entry 2: it is not a JSON object.*entry 3 .*neither "relation" nor "query".*'
+             'entry 4 .*"key" twice.*entry 5 .*"action": "delete".*entry 6 .*Leave out "servers"'),
+        ]:
+            with self.subTest(cause):
+                self.assertEqual(self.sidecar.start(file).process.wait(PATIENCE), 1)
+                self.assertRegex(self.sidecar.log.read_text(), "(?s)" + cause)
+
+        self.sidecar.start(json.dumps([json.loads(good), rule("bok", "b/{title}")]))
+        self.assertIn("entry 2 ('b/{title}'): relation \"bok\" does not exist",
+                      self.complains("the file is not taken"))
+        fill("shop:book/2")
+        self.sql("UPDATE book SET cost = 1 WHERE id = 2")
+        until(lambda: not cache.exists("shop:book/2"), "the rule of the previous file")
+        self.assertEqual(cache.exists(BOOK, CATEGORY, "shop:other/1"), 3)
+
+    def test_a_file_as_windows_saves_it(self):
+        windows = GUIDES_FILE.replace("\n", "\r\n")
+        self.follow(windows.encode("utf-8-sig"))
+        with self.deleting("", f"{BOOK} shop:book_page/1"):
+            self.sidecar.stop()
+            self.sidecar.start(windows.encode("utf-16"))
+
+    def test_a_new_file_purges_what_it_changes(self):
+        self.follow([BOOKS, CATEGORIES])
+        other = query("other/{id}", "SELECT * FROM book WHERE id = {id}", capture="trigger",
+                      servers=["redis"])
+        with self.deleting(f"{BOOK} other/1", CATEGORY), self.away([CATEGORIES, other]):
+            pass
+        self.deletes("UPDATE book SET cost = 1", "other/1", BOOK)
+
+        with self.subTest("it names a column that comes with it"):
+            with self.away([CATEGORIES, rule("book", "isbn/{isbn}")]):
+                self.sql("ALTER TABLE book ADD isbn int DEFAULT 5")
+            self.sidecar.healthy()
+            self.assertEqual(self.sidecar.sql("SELECT min(isbn::text) FROM book"), "5")
+
+        with self.subTest("it names a column that is gone, which costs only that entry"):
+            self.deletes("ALTER TABLE book DROP cost", "isbn/5")
+            with self.away([rule("book", "cost/{cost}"), CATEGORIES]):
+                pass
+            self.assertRegex(self.complains("does not exist"), "^[^\n]*entry 1 .*cost.*\n$")
+            fill(CATEGORY)
+            self.sql("DELETE FROM category")
+            until(lambda: not cache.exists(CATEGORY), "the other entry")
+
+        with self.subTest("it has two queries for one key"):
+            with self.away([other, {**other, "query": "SELECT * FROM category WHERE id = {id}"}]):
+                pass
+            self.complains("entry 2 repeats")
+
+    def test_a_table_that_is_swapped_costs_only_its_rules(self):
+        self.follow([BOOKS, CATEGORIES])
+        self.sql("ALTER TABLE book RENAME TO old; CREATE TABLE book (LIKE old INCLUDING ALL)")
+        self.complains("entry 1 ('shop:book/{id}'): relation \"book\" does not exist")
+        fill(CATEGORY)
+        self.sql("DELETE FROM category")
+        until(lambda: not cache.exists(CATEGORY), "the other entry")
+        fill(BOOK)
+        self.sql("ALTER PUBLICATION mlcache ADD TABLE book")
+        self.sidecar.healthy()
+        self.assertFalse(cache.exists(BOOK))
+
+
+class Sample(Case):
+    LOGINS = [f"user/{number}" for number in range(900, 905)]
+
+    def test_logins_stay_until_the_rule_is_confirmed(self):
+        self.sql(SHOP)
+        self.publish("book")
+        fill(*self.LOGINS, "named/9f8e")
+        rules = [rule("book", "user/{id}"), rule("book", "named/{title}")]
+        self.sidecar = self.launch(rules)
+        self.assertIn('give the entry "confirmed": true', self.complains("entry 2 "))
+        with self.away(rules[:1]):
+            pass
+        self.complains("rule not confirmed")
+        for migration in "GRANT SELECT ON book TO PUBLIC", "VACUUM FULL book":
+            self.sql(migration)
+            self.complains("rule not confirmed")
+        self.assertEqual(cache.exists(*self.LOGINS, "named/9f8e"), 6)
+        with self.away([{**rules[0], "confirmed": True}]):
+            pass
+        self.sidecar.healthy()
+        self.assertEqual(cache.exists(*self.LOGINS), 0)
+
+    def test_a_sample_that_could_not_be_taken_is_repeated_and_then_lasts(self):
+        self.sql(SHOP)
+        self.publish("book")
+        cache.execute_command("ACL SETUSER sampler on >p ~* &* +@all -scan")
+        self.addCleanup(cache.execute_command, "ACL DELUSER sampler")
+        url = f"unix://sampler:p@{cache.get_connection_kwargs()['path']}?timeout={PATIENCE}000"
+        self.sidecar = self.launch([rule("book", "user/{id}")], MLCACHE_REDIS_URL=url)
+        self.complains("entry 1 ")
+        cache.execute_command("ACL SETUSER sampler +scan")
+        self.sidecar.healthy()
+
+        # The application caches that these rows do not exist, while the sidecar has no copy.
+        fill("user/1")
+        self.sql("ALTER PUBLICATION mlcache SET (publish = 'insert')")
+        until(lambda: not cache.exists("user/1"), "the purge at the end of the copy")
+        fill(*self.LOGINS)
+        self.sql("ALTER PUBLICATION mlcache SET (publish = 'insert, update, delete, truncate')")
+        self.sidecar.healthy()
+        self.assertEqual(cache.exists(*self.LOGINS), 0)
+
+
+main()
