@@ -2,7 +2,7 @@
 from fnmatch import fnmatchcase
 
 from day import Day, split
-from promises import HOSTED_LOSS, HOSTED_RESTART, HOSTED_REWRITE, PURGES, promise_of
+from promises import HOSTED_DDL, HOSTED_LOSS, HOSTED_RESTART, HOSTED_REWRITE, PURGES, promise_of
 from steps import STEPS
 
 # The manual has a row for an operation of the first list that meets one of the second.
@@ -19,7 +19,7 @@ NEW_PROCESSES = ("Redis is unreachable", "Redis loses its last writes")
 # After a restart the relay reads recent commits again, whose rows may no longer fit their table.
 RESTART_AFTER_DDL = "A restart of Redis, PostgreSQL or the relay"
 MIGRATIONS = ("TRUNCATE", "Renaming a table", "Swapping a table", "Changing a rule",
-              "Detaching a rule")
+              "Detaching a rule", HOSTED_DDL, HOSTED_REWRITE, HOSTED_LOSS)
 
 
 def rows_of(day: Day, index: int) -> list[str]:
@@ -30,6 +30,9 @@ def patterns_of(day: Day, index: int) -> list[str]:
     steps = [(STEPS[name], table) for name, table in map(split, day.rounds[index].steps)]
     patterns = [each for step, table in steps for each in step.promise(day.kind).allows(table)]
     rows = rows_of(day, index)
+    # A sidecar reads its file only as it starts.
+    if any(step is STEPS["change_file"] for step, _ in steps):
+        rows.append(HOSTED_RESTART)
     # The relay takes seconds to see that a move is over, and the next round may begin sooner.
     if index > 0 and MOVE in rows_of(day, index - 1):
         rows.append(MOVE)
