@@ -30,6 +30,7 @@ CONTESTANTS = {contestant.name: contestant for contestant in [
     Contestant("signals", caches_pages=True, glue="shop.signals"),
     Contestant("wal2json", caches_pages=True),
     Contestant("delete", caches_pages=True, is_mlcache=True, glue="shop.rules"),
+    Contestant("sidecar", caches_pages=True, is_mlcache=True),
     Contestant("mlcache.django", is_mlcache=True, app="mlcache.django"),
 ]}
 NO_CACHE = Contestant("none")

@@ -18,20 +18,16 @@ LOST_SHARE = 0.8        # The cache counts as lost if this share of the bystande
 
 
 def lasting_findings(world: World) -> list[str]:
-    """Returns the warnings of health() that do not end by themselves."""
+    """Returns the findings of health() or of the sidecar's check that do not end by themselves."""
     give_up = time.monotonic() + PATIENCE
-    while world.has_extension:
-        findings = world.postgres.sql(
-            "SELECT 'health(): ' || finding FROM mlcache.health() WHERE severity <> 'info'")
-        if not findings or time.monotonic() > give_up:
-            return findings
+    while (findings := world.findings()) and time.monotonic() < give_up:
         time.sleep(1)
-    return []
+    return findings
 
 
 def logged_warnings(world: World) -> list[str]:
     # pg_basebackup's warning about the socket in the data directory is the benchmark's own doing.
-    lines = world.new_log_lines("primary") + world.new_log_lines("standby")
+    lines = [line for log in ("primary", "standby", "sidecar") for line in world.new_log_lines(log)]
     return [*(line for line in lines if "WARNING" in line and "special file" not in line),
             *world.new_log_lines("consumer"), *world.seen.warnings]
 

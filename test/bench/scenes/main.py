@@ -15,18 +15,20 @@ from judge import judge
 from matrix import MANUAL, Outcome, check, print_matrix, print_versions
 from mlctest import name_unix_sockets
 from scenes import SCENES
+from servers import postgres_major
+from sidecar import OLDEST_POSTGRES
 from world import World, make_template
 
 WORK = Path(os.environ["MLC_WORK"])
 TEMPLATE = WORK / "template"
 
 
-def play(run: int, scene: str, contestant: str) -> Outcome:
+def play(run: int, scene: str, contestant: str, settings: list[str]) -> Outcome:
     try:
         with ExitStack() as cleanup:
             world = World(CONTESTANTS[contestant], WORK / f"{scene}-{contestant}-{run}", cleanup)
             cleanup.callback(world.remove_data)
-            world.open(TEMPLATE)
+            world.open(TEMPLATE, settings)
             count = SCENES[scene].play(world)
             harms = judge(world, SCENES[scene])
     except Exception:
@@ -62,6 +64,12 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> bool:
     options = parse_arguments()
+    if "sidecar" in options.contestants and postgres_major() < OLDEST_POSTGRES:
+        print(f"# The contestant sidecar is left out, since it needs PostgreSQL {OLDEST_POSTGRES}"
+              f" or later, and this is {postgres_major()}.", flush=True)
+        options.contestants.remove("sidecar")
+        if not options.contestants:
+            return False
     # An exception lets each scene stop its servers.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     name_unix_sockets(redis)
@@ -71,8 +79,9 @@ def main() -> bool:
     pool = ProcessPoolExecutor(options.jobs, multiprocessing.get_context("fork"))
     try:
         # The last scenes take longest, so they begin first.
-        plays = [pool.submit(play, run, scene, contestant) for run in range(options.runs)
-                 for scene in reversed(options.scenes) for contestant in options.contestants]
+        plays = [pool.submit(play, run, scene, contestant, options.settings)
+                 for run in range(options.runs) for scene in reversed(options.scenes)
+                 for contestant in options.contestants]
         for finished in as_completed(plays):
             log(finished.result())
     finally:

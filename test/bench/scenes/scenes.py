@@ -454,7 +454,7 @@ def restore(world: World) -> None:
 @scene("The operator empties the cache", may_reload=True)
 def flush(world: World) -> None:
     if world.contestant.is_mlcache:
-        world.postgres.sql("SELECT mlcache.invalidate_pattern('*')")
+        (world.sidecar or world.postgres).sql("SELECT mlcache.invalidate_pattern('*')")
     else:
         world.web.run(world.contestant.flush)
     world.settle()
@@ -471,15 +471,24 @@ def test_suite(world: World) -> None:
     world.process(Deployment(runs_tests=True)).run("manage('test', 'shop.tests', '--noinput')")
 
 
+def drop_slot(world: World) -> None:
+    until(lambda: world.postgres.sql("SELECT pg_drop_replication_slot(slot_name)"
+                                     " FROM pg_replication_slots WHERE NOT active"))
+
+
 @scene("The invalidation is uninstalled")
 def uninstall(world: World) -> None:
     if world.has_extension:
         world.postgres.sql("DROP EXTENSION mlcache CASCADE; DROP SCHEMA mlcache")
         world.has_extension = False
+    elif world.sidecar:
+        world.sidecar.stop()
+        world.sidecar = None
+        drop_slot(world)
+        world.sql("DROP PUBLICATION mlcache")
     elif world.consumer:
         world.stop_consumer()
-        until(lambda: world.postgres.sql("SELECT pg_drop_replication_slot(slot_name)"
-                                         " FROM pg_replication_slots WHERE NOT active"))
+        drop_slot(world)
     until(lambda: not world.postgres.sql("TABLE pg_replication_slots"), "no slot", pause=0.1)
 
     world.contestant = Contestant("uninstalled", caches_pages=world.contestant.caches_pages)

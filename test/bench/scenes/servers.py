@@ -1,5 +1,6 @@
 """A PostgreSQL and a Redis that a scene can stop and start.  Both listen only on unix sockets."""
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -13,6 +14,11 @@ from mlctest import PATIENCE, until
 
 BINDIR = Path(os.environ["MLC_PG_BINDIR"])
 SERVERS_USER = os.environ["MLC_RUN_AS"] or None
+
+
+def postgres_major() -> int:
+    version = subprocess.check_output([BINDIR / "pg_config", "--version"], text=True)
+    return int(re.findall(r"\d+", version)[0])
 
 
 def make_directory(path: Path) -> None:
@@ -34,12 +40,14 @@ class Server:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.log = directory.with_suffix(".log")
+        self.environment = dict(os.environ)
         self.process: subprocess.Popen[bytes] | None = None
 
     def launch(self, *command: str | Path) -> None:
         with self.log.open("a") as log:
-            self.process = subprocess.Popen(command, user=SERVERS_USER, cwd="/",
-                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(command, env=self.environment, user=SERVERS_USER,
+                                            cwd="/", stdin=subprocess.DEVNULL, stdout=log,
+                                            stderr=log)
 
     def send_signal(self, number: int) -> None:
         assert self.process, f"{self.directory.name} is not running"

@@ -11,6 +11,7 @@ from contestants import NO_CACHE, Contestant, Deployment
 from mlctest import quiesce, until
 from process import Observations, Process
 from servers import BINDIR, Postgres, Redis, make_directory, run_program
+from sidecar import Sidecar, prepare_primary
 
 # Product 21 does not exist at first.
 PAGES = [*(f"product:{n}" for n in range(1, 22)), *(f"category:{n}" for n in range(1, 5)),
@@ -41,7 +42,7 @@ def make_template(home: Path, settings: list[str]) -> None:
     postgres.configure("listen_addresses = ''", "fsync = off", "shared_buffers = 32MB",
                        "wal_keep_size = 8MB", *settings)
     if postgres.knows_setting("output_plugin_libraries"):
-        postgres.configure("output_plugin_libraries = 'mlcache, wal2json'")
+        postgres.configure("output_plugin_libraries = 'mlcache, pgoutput, wal2json'")
     with ExitStack() as cleanup:
         cleanup.callback(postgres.stop)
         postgres.start()
@@ -73,33 +74,39 @@ class World:
         self.foreign_keys: list[str] = []       # They are no pages, and must survive.
         self.has_extension = False
         self.consumer: subprocess.Popen[bytes] | None = None
+        self.sidecar: Sidecar | None = None
         self.redis = Redis(home / "redis")
         self.primary = Postgres(home / "primary")
         self.standby = Postgres(home / "standby")
         self.postgres = self.primary            # the one that takes writes
         self.log_offsets: dict[Path, int] = {}
 
-    def open(self, template: Path) -> None:
+    def open(self, template: Path, settings: list[str]) -> None:
         run_program("cp", "-RP", "--preserve=mode", template, self.home)
         for end in self.redis.crash, self.primary.crash, self.standby.crash, self.stop_consumer:
             self.cleanup.callback(end)
         make_directory(self.redis.directory)
         self.redis.start()
         self.restore_link()
-        if self.contestant.is_mlcache:
+        if self.contestant.name == "sidecar":
+            self.primary.configure("wal_level = logical", "max_slot_wal_keep_size = 1GB")
+        elif self.contestant.is_mlcache:
             self.primary.configure("wal_level = logical", "shared_preload_libraries = mlcache")
         elif self.contestant.name == "wal2json":
             self.primary.configure("wal_level = logical")
         self.primary.start()
 
         self.start_release("")
-        if self.contestant.is_mlcache:
+        if self.contestant.name == "sidecar":
+            self.start_sidecar(settings)
+        elif self.contestant.is_mlcache:
             self.install_extension("shop")
             self.has_extension = True
             self.web.run("manage('migrate')")
-            self.add_foreign_keys(*SESSION_AND_QUEUE)
         elif self.contestant.name == "wal2json":
             self.start_consumer()
+        if self.contestant.is_mlcache:
+            self.add_foreign_keys(*SESSION_AND_QUEUE)
         self.warm()
         assert not self.stale_pages() and not self.seen.errors, self.seen
         self.seen.warnings.clear()
@@ -149,6 +156,14 @@ class World:
                 OPTIONS (url 'unix://{self.home}/link');
             GRANT USAGE ON FOREIGN SERVER redis TO shop""", database=database)
 
+    def start_sidecar(self, settings: list[str]) -> None:
+        prepare_primary(self.primary)
+        self.sidecar = sidecar = Sidecar(self.home)
+        self.cleanup.callback(sidecar.stop)
+        sidecar.start(settings)
+        sidecar.settle()
+        assert not sidecar.findings(), sidecar.log.read_text()
+
     def start_consumer(self) -> None:
         for table in "shop_product", "shop_product_tags", "shop_brand":
             self.sql(f"ALTER TABLE {table} REPLICA IDENTITY FULL")
@@ -168,6 +183,8 @@ class World:
         """Waits until all invalidations that will ever come have reached Redis."""
         if self.has_extension:
             quiesce(self.postgres.sql)
+        elif self.sidecar:
+            self.sidecar.settle()
         elif self.consumer:
             self.redis.client.set("fence", "")
             until(self._consumer_is_done, "the consumer", pause=0.1)
@@ -214,6 +231,15 @@ class World:
         (self.home / "writable").symlink_to("standby")
         self.reconnect()
 
+    def findings(self) -> list[str]:
+        """Returns what mlcache's monitoring warns of just now."""
+        if self.sidecar:
+            return self.sidecar.findings()
+        if self.has_extension:
+            return self.postgres.sql(
+                "SELECT 'health(): ' || finding FROM mlcache.health() WHERE severity <> 'info'")
+        return []
+
     def new_log_lines(self, name: str) -> list[str]:
         """Returns what a server or the consumer has logged during the scene."""
         log = self.home / f"{name}.log"
@@ -225,3 +251,4 @@ class World:
         """The logs stay."""
         for server in self.redis, self.primary, self.standby:
             shutil.rmtree(server.directory, ignore_errors=True)
+        shutil.rmtree(self.home / "sidecar", ignore_errors=True)
