@@ -146,13 +146,15 @@ class File(Case):
                       servers=["redis"])
         with self.deleting(f"{BOOK} other/1", CATEGORY), self.away([CATEGORIES, other]):
             pass
-        self.deletes("UPDATE book SET cost = 1", "other/1", BOOK)
+        for cost in 1, 2:
+            self.deletes(f"UPDATE book SET cost = {cost}", "other/1", BOOK)
 
         with self.subTest("it names a column that comes with it"):
             with self.away([CATEGORIES, rule("book", "isbn/{isbn}")]):
                 self.sql("ALTER TABLE book ADD isbn int DEFAULT 5")
             self.sidecar.healthy()
             self.assertEqual(self.sidecar.sql("SELECT min(isbn::text) FROM book"), "5")
+            self.assertNotIn("rules of public.book are purged", self.sidecar.log.read_text())
 
         with self.subTest("it names a column that is gone, which costs only that entry"):
             self.deletes("ALTER TABLE book DROP cost", "isbn/5")

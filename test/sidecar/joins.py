@@ -34,12 +34,11 @@ class Following(Case):
 
         with self.subTest("a restart, a crash and a restart of the primary keep the cache"):
             for end in self.sidecar.stop, self.sidecar.crash:
-                # A crash repeats what Redis has got since the last checkpoint.
-                self.sidecar.sql("CHECKPOINT")
                 with self.deleting("shop:book/5 shop:book_page/2", "shop:category/3"):
                     end()
                     self.sql("UPDATE category SET name = name || '!' WHERE id = 8;"
                              "INSERT INTO book VALUES (5, 6); DELETE FROM book WHERE id = 5")
+                    # Kubernetes does this to a volume.
                     self.sidecar.dir.joinpath("sidecar-data").chmod(0o2770)
                     self.sidecar.start()
             with self.deleting(BOOK, CATEGORY):
@@ -196,6 +195,7 @@ class Following(Case):
         self.complains("another sidecar uses this publication", second)
         self.deletes("UPDATE book SET cost = 1 WHERE id = 1", BOOK)
         self.assertEqual(self.primary.slots(), slots)
+        until(lambda: "another sidecar" in second.log.read_text(), "the second one's log")
         self.sidecar.stop()
         self.sidecar = second
         self.deletes("UPDATE book SET cost = 2 WHERE id = 1", BOOK, CATEGORY)
