@@ -205,7 +205,7 @@ class Sample(Case):
         self.sidecar.healthy()
         self.assertEqual(cache.exists(*self.LOGINS), 0)
 
-    def test_a_sample_that_could_not_be_taken_is_repeated_and_then_lasts(self):
+    def test_a_sample_that_could_not_be_taken_is_repeated(self):
         self.sql(SHOP)
         self.publish("book")
         cache.execute_command("ACL SETUSER sampler on >p ~* &* +@all -scan")
@@ -216,14 +216,13 @@ class Sample(Case):
         cache.execute_command("ACL SETUSER sampler +scan")
         self.sidecar.healthy()
 
-        # The application caches that these rows do not exist, while the sidecar has no copy.
-        fill("user/1")
-        self.sql("ALTER PUBLICATION mlcache SET (publish = 'insert')")
-        until(lambda: not cache.exists("user/1"), "the purge at the end of the copy")
-        fill(*self.LOGINS)
-        self.sql("ALTER PUBLICATION mlcache SET (publish = 'insert, update, delete, truncate')")
-        self.sidecar.healthy()
-        self.assertEqual(cache.exists(*self.LOGINS), 0)
+    def test_a_key_column_that_becomes_text_is_sampled_again(self):
+        self.follow([rule("book", "user/{id}")])
+        logins = [f"user/session/{number}" for number in range(5)]
+        fill(*logins)
+        self.sql("ALTER TABLE book ALTER id TYPE text")
+        self.complains("have no row")
+        self.assertEqual(cache.exists(*logins), 5)
 
 
 main()

@@ -25,7 +25,7 @@ BEGIN
     CALL sidecar.create_tables(sidecar.words_of(sidecar.text_of_files()));
     FOR each IN SELECT * FROM sidecar.file_entry ORDER BY number LOOP
         BEGIN
-            PERFORM mlcache.apply_rules(jsonb_build_array(sidecar.as_deployed(each.item, false)), dry_run => true);
+            PERFORM mlcache.apply_rules(jsonb_build_array(sidecar.as_deployed(each.item)), dry_run => true);
             needed := needed || sidecar.tables_of(each.item);
         EXCEPTION WHEN OTHERS THEN
             GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;

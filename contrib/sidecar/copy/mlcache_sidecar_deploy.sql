@@ -17,8 +17,8 @@ BEGIN ATOMIC
 END;
 
 -- With "capture", a query would ignore updates of the columns that are not kept.
-CREATE FUNCTION sidecar.as_deployed(item jsonb, has_passed boolean) RETURNS jsonb
-RETURN item - 'capture' - 'servers' || CASE WHEN has_passed THEN '{"confirmed": true}'::jsonb ELSE '{}' END;
+CREATE FUNCTION sidecar.as_deployed(item jsonb) RETURNS jsonb
+RETURN item - 'capture' - 'servers';
 
 -- An error of apply_rules() for one item, in the sidecar's terms.  The message calls each such item entry 1.
 CREATE FUNCTION sidecar.explain_entry(code text, message text, detail text, hint text) RETURNS text
@@ -38,7 +38,7 @@ DECLARE
     unknown text;
 BEGIN
     BEGIN
-        PERFORM mlcache.apply_rules(jsonb_build_array(sidecar.as_deployed(each.item, false)), dry_run => true);
+        PERFORM mlcache.apply_rules(jsonb_build_array(sidecar.as_deployed(each.item)), dry_run => true);
     EXCEPTION WHEN OTHERS THEN
         IF SQLSTATE IN ('42P01', '3F000') THEN
             unknown := sidecar.explain_entry(SQLSTATE, SQLERRM, NULL, NULL);
@@ -54,7 +54,6 @@ CREATE PROCEDURE sidecar.accept_file()
 LANGUAGE plpgsql AS $$
 DECLARE
     each sidecar.file_entry;
-    passed jsonb[] := ARRAY(SELECT item FROM sidecar.entry WHERE has_passed);
     is_owed boolean := EXISTS (SELECT FROM sidecar.entry WHERE is_purge_owed);
 BEGIN
     FOR each IN SELECT * FROM sidecar.file_entry LOOP
@@ -62,7 +61,7 @@ BEGIN
     END LOOP;
     IF NOT EXISTS (SELECT FROM sidecar.file_entry WHERE problem IS NOT NULL) THEN
         DELETE FROM sidecar.entry;
-        INSERT INTO sidecar.entry (number, item, has_passed, is_purge_owed) SELECT number, item, item = ANY (passed), is_owed FROM sidecar.file_entry;
+        INSERT INTO sidecar.entry (number, item, is_purge_owed) SELECT number, item, is_owed FROM sidecar.file_entry;
         UPDATE sidecar.state SET is_pruned = false;
     END IF;
 END $$;
@@ -143,7 +142,7 @@ END $$;
 CREATE PROCEDURE sidecar.attach(each sidecar.entry)
 LANGUAGE plpgsql AS $$
 DECLARE
-    outcome text := (SELECT change FROM mlcache.apply_rules(jsonb_build_array(sidecar.as_deployed(each.item, each.has_passed))) WHERE change <> 'extra');
+    outcome text := (SELECT change FROM mlcache.apply_rules(jsonb_build_array(sidecar.as_deployed(each.item))) WHERE change <> 'extra');
 BEGIN
     IF each.item ->> 'query' IS NOT NULL THEN
         CALL sidecar.check_query(each.item ->> 'key');
@@ -222,12 +221,6 @@ END $$;
 CREATE PROCEDURE sidecar.prune()
 LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM mlcache.apply_rules((SELECT jsonb_agg(sidecar.as_deployed(item, has_passed) ORDER BY number) FROM sidecar.entry), prune => true);
+    PERFORM mlcache.apply_rules((SELECT jsonb_agg(sidecar.as_deployed(item) ORDER BY number) FROM sidecar.entry), prune => true);
     UPDATE sidecar.state SET is_pruned = true;
 END $$;
-
-CREATE PROCEDURE sidecar.note_passed_samples()
-BEGIN ATOMIC
-    UPDATE sidecar.entry SET has_passed = true, problem = NULL
-    WHERE status = 'attached' AND NOT has_passed AND NOT sidecar.is_held(sidecar.rule_of(item));
-END;

@@ -115,7 +115,6 @@ BEGIN
     IF EXISTS (SELECT FROM sidecar.entry WHERE is_purge_owed) AND NOT sidecar.commit_may_wait() THEN
         CALL sidecar.take('purge the rules', 'purge_owed()');
     END IF;
-    CALL sidecar.note_passed_samples();
     IF (SELECT NOT is_pruned AND (SELECT bool_and(status = 'attached') FROM sidecar.entry) FROM sidecar.state) THEN
         CALL sidecar.take('deploy the file', 'prune()');
     END IF;

@@ -16,7 +16,7 @@ BEGIN ATOMIC
     (SELECT format('%s: %s', sidecar.name_entry(number, item), problem) FROM sidecar.file_entry WHERE problem IS NOT NULL ORDER BY number)
     UNION ALL SELECT 'the file is not taken, and no rule has been changed.' WHERE NOT sidecar.is_file_accepted()
     UNION ALL (SELECT format('%s: %s', sidecar.name_entry(number, item), coalesce(problem, 'it is not attached yet.'))
-               FROM sidecar.entry WHERE problem IS NOT NULL OR status <> 'attached' ORDER BY number);
+               FROM sidecar.entry WHERE status <> 'attached' OR problem IS NOT NULL AND sidecar.is_held(sidecar.rule_of(item)) ORDER BY number);
 END;
 
 -- What a round has left undone.  After a failure the state may be old, so only the failure is told.

@@ -55,8 +55,7 @@ CREATE TABLE sidecar.entry (
     status text NOT NULL DEFAULT 'due' CHECK (status IN ('due', 'attached', 'refused')),
     problem text,
     is_purge_owed boolean NOT NULL DEFAULT false,
-    has_passed boolean NOT NULL DEFAULT false,  -- its sample of keys, which a new copy therefore does not repeat
-    samples int NOT NULL DEFAULT 0,             -- that have been repeated without a verdict
+    samples int NOT NULL DEFAULT 0,             -- of its keys, that have been repeated without a verdict
     sample_at timestamptz DEFAULT '-infinity'   -- when the next is due; NULL after one has failed
 );
 
