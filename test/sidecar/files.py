@@ -216,6 +216,14 @@ class Sample(Case):
         cache.execute_command("ACL SETUSER sampler +scan")
         self.sidecar.healthy()
 
+    def test_the_sample_waits_for_a_copy_that_is_behind(self):
+        self.follow([CATEGORIES])
+        with self.away([CATEGORIES, rule("book", "user/{id}")]):
+            self.sql("INSERT INTO category SELECT generate_series(10, 200000)")
+            self.sql("INSERT INTO book SELECT generate_series(900, 905)")
+            fill(*self.LOGINS)
+        self.sidecar.healthy()
+
     def test_a_key_column_that_becomes_text_is_sampled_again(self):
         self.follow([rule("book", "user/{id}")])
         logins = [f"user/session/{number}" for number in range(5)]

@@ -161,6 +161,19 @@ BEGIN
     WHERE number = each.number;
 END $$;
 
+-- A sample looks up the rows of keys, and the newest keys have none in a copy that is behind.
+CREATE FUNCTION sidecar.has_caught_up() RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    FOR try IN 1 .. 100 LOOP
+        IF EXISTS (SELECT FROM pg_stat_subscription, sidecar.seen_server WHERE received_lsn >= wal) THEN
+            RETURN true;
+        END IF;
+        PERFORM pg_sleep(0.02);
+    END LOOP;
+    RETURN false;
+END $$;
+
 CREATE VIEW sidecar.due_entry AS
 SELECT number FROM sidecar.entry
 WHERE status = 'due' OR status = 'attached' AND sample_at < clock_timestamp() AND sidecar.is_held(sidecar.rule_of(item));

@@ -104,16 +104,18 @@ BEGIN
     FOREACH table_name IN ARRAY ARRAY(SELECT sidecar.changed_tables()) LOOP
         CALL sidecar.take('follow a migration of ' || table_name, format('adapt(%L)', table_name));
     END LOOP;
-    FOREACH number IN ARRAY due LOOP
-        CALL sidecar.speak_of(number);
-        CALL sidecar.take('deploy entry ' || number, format('deploy_entry(%s)', number));
-    END LOOP;
-    IF due <> '{}' THEN
+    IF due <> '{}' AND sidecar.has_caught_up() THEN
+        FOREACH number IN ARRAY due LOOP
+            CALL sidecar.speak_of(number);
+            CALL sidecar.take('deploy entry ' || number, format('deploy_entry(%s)', number));
+        END LOOP;
         CALL sidecar.speak_of(NULL);
-        CALL sidecar.take('index the copy', 'index_lookups()');
     END IF;
     IF EXISTS (SELECT FROM sidecar.entry WHERE is_purge_owed) AND NOT sidecar.commit_may_wait() THEN
         CALL sidecar.take('purge the rules', 'purge_owed()');
+    END IF;
+    IF NOT (SELECT is_pruned FROM sidecar.state) THEN
+        CALL sidecar.take('index the copy', 'index_lookups()');
     END IF;
     IF (SELECT NOT is_pruned AND (SELECT bool_and(status = 'attached') FROM sidecar.entry) FROM sidecar.state) THEN
         CALL sidecar.take('deploy the file', 'prune()');
@@ -184,7 +186,8 @@ BEGIN
     INSERT INTO sidecar.round DEFAULT VALUES;
     DELETE FROM sidecar.outcome;
     INSERT INTO sidecar.outcome VALUES (0, NULL, ARRAY['it is starting.']);
-    UPDATE sidecar.entry SET status = 'due', samples = 0, sample_at = '-infinity';
+    UPDATE sidecar.entry SET status = 'due' WHERE status = 'refused';
+    UPDATE sidecar.entry SET samples = 0, sample_at = '-infinity';
     UPDATE sidecar.state SET pause = '0';
     LOOP
         CALL sidecar.begin_round();

@@ -15,7 +15,7 @@ CREATE FUNCTION sidecar.rule_problems() RETURNS SETOF text
 BEGIN ATOMIC
     (SELECT format('%s: %s', sidecar.name_entry(number, item), problem) FROM sidecar.file_entry WHERE problem IS NOT NULL ORDER BY number)
     UNION ALL SELECT 'the file is not taken, and no rule has been changed.' WHERE NOT sidecar.is_file_accepted()
-    UNION ALL (SELECT format('%s: %s', sidecar.name_entry(number, item), coalesce(problem, 'it is not attached yet.'))
+    UNION ALL (SELECT format('%s: %s', sidecar.name_entry(number, item), coalesce(problem, 'it is attached once the copy has caught up.'))
                FROM sidecar.entry WHERE status <> 'attached' OR problem IS NOT NULL AND sidecar.is_held(sidecar.rule_of(item)) ORDER BY number);
 END;
 
