@@ -170,6 +170,15 @@ class File(Case):
                 pass
             self.complains("entry 2 repeats")
 
+    def test_a_search_path_ends_with_its_file(self):
+        page = query("page/{id}", "SELECT * FROM book WHERE id = {id}")
+        self.follow([{**page, "search_path": "acme"}], "book, acme.book",
+                    SHOP + "CREATE SCHEMA acme CREATE TABLE book (id int PRIMARY KEY)")
+        self.deletes("UPDATE book SET cost = 1", "", "page/1")
+        with self.away([page]):
+            pass
+        self.deletes("UPDATE book SET cost = 2", "page/1")
+
     def test_a_table_that_is_swapped_costs_only_its_rules(self):
         self.follow([BOOKS, CATEGORIES])
         self.sql("ALTER TABLE book RENAME TO old; CREATE TABLE book (LIKE old INCLUDING ALL)")

@@ -16,9 +16,11 @@ BEGIN ATOMIC
         WHERE mistake IS NOT NULL ORDER BY number);
 END;
 
--- With "capture", a query would ignore updates of the columns that are not kept.
+-- With "capture", a query would ignore updates of the columns that are not kept.  Without "search_path", it would keep
+-- that of an earlier file.
 CREATE FUNCTION sidecar.as_deployed(item jsonb) RETURNS jsonb
-RETURN item - 'capture' - 'servers';
+RETURN CASE WHEN item ->> 'query' IS NULL THEN '{}' ELSE '{"search_path": "public"}'::jsonb END
+       || (jsonb_strip_nulls(item) - 'capture' - 'servers');
 
 -- An error of apply_rules() for one item, in the sidecar's terms.  The message calls each such item entry 1.
 CREATE FUNCTION sidecar.explain_entry(code text, message text, detail text, hint text) RETURNS text
