@@ -76,6 +76,7 @@ class Following(Case):
             ["ALTER PUBLICATION mlcache SET (publish = 'insert')", move, publish],
             ["ALTER PUBLICATION mlcache DROP TABLE book", move,
              "ALTER PUBLICATION mlcache ADD TABLE book"],
+            ["ALTER SCHEMA public RENAME TO blue", "ALTER SCHEMA blue RENAME TO public"],
             [swap, "INSERT INTO twin VALUES (3, 7)", swap],
             ["ALTER TABLE book RENAME category_id TO x; ALTER TABLE book RENAME shelf TO"
              " category_id; ALTER TABLE book RENAME x TO shelf"],

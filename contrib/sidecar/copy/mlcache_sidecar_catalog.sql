@@ -153,11 +153,12 @@ CREATE FUNCTION sidecar.mentioned_sql() RETURNS text RETURN $$
 -- Gives the rows of sidecar.seen_table for the tables that another query chooses.
 --
 -- The stream names tables, so a change may have gone to the wrong one while two had swapped their names.  A rename changes
--- the row of a table's type, which a GRANT or a new column does not.  So that row is a fact, and the table's own a stamp.
+-- the row of a table's type, which a GRANT or a new column does not.  So that row and the schema's are facts, and the
+-- table's own is in its stamp.
 CREATE FUNCTION sidecar.tables_sql(chosen text, schemas name[], with_columns boolean) RETURNS text RETURN format($$
     SELECT format('%%I.%%I', nspname, relname) AS name, nspname AS schema_name, c.oid,
-           concat_ws(' ', chosen.facts, parts.facts, (SELECT xmin FROM pg_type WHERE oid = c.reltype)) AS facts,
-           concat_ws(' ', n.xmin, c.xmin, (%s), (%s), namesakes) AS stamp, namesakes,
+           concat_ws(' ', chosen.facts, parts.facts, (SELECT xmin FROM pg_type WHERE oid = c.reltype), n.xmin) AS facts,
+           concat_ws(' ', c.xmin, (%s), (%s), namesakes) AS stamp, namesakes,
            (%s) AS key, relreplident AS identity, relkind = 'p' AS is_partitioned, relpersistence = 'p' AS is_logged, is_whole,
            has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AS is_readable,
            row_security_active(c.oid) AS has_row_security,
