@@ -215,10 +215,11 @@ class Meaning(Case):
             rule(odd, "t/{I d}/{mood}/{path}/{at}"),
             query("low/{m}", f"SELECT * FROM {odd} WHERE mail = {{m}}", confirmed=True),
             query("tag/{t}", f"SELECT * FROM {odd} WHERE {{t}} = ANY (tags) AND mood < 'a''$$'"),
-            query("invites/{id}", f'SELECT i.* FROM {odd} a JOIN invite i USING (mail)'
+            query("invites/{id}", f'SELECT i.* FROM {odd} a JOIN guest i USING (mail)'
                                   ' WHERE "I d" = {id}'),
             rule("invite", "invite/{code}"),
-        ], f"{odd}, invite", f"""
+            rule("invite", "invited/{mail}"),
+        ], f"{odd}, guest, invite", f"""
             CREATE TYPE mood AS ENUM ('z', 'a''$$'); CREATE DOMAIN whole AS int;
             CREATE DOMAIN serial_number AS whole; CREATE SCHEMA "My S";
             CREATE COLLATION own (provider = libc, locale = 'C');
@@ -228,9 +229,12 @@ class Meaning(Case):
             CREATE TABLE invite (mail citext, code text COLLATE own, extra json, spot point,
                                  source regclass, length interval, share float8);
             ALTER TABLE invite REPLICA IDENTITY FULL;
-            INSERT INTO invite SELECT 'ann@b', 'c', '{{}}', '(1,1)', 'invite', '-1 day 1 s', 0.1
-            FROM generate_series(1, 2)""")
-        self.deletes("UPDATE invite SET code = 'd'", "invites/1 invite/c invite/d", "invites/2")
+            INSERT INTO invite SELECT mail, 'c', '{{}}', '(1,1)', 'invite', '-1 day 1 s', 0.1
+            FROM unnest(ARRAY['Bob', 'bob', 'bob']) mail;
+            CREATE TABLE guest (mail citext PRIMARY KEY); INSERT INTO guest VALUES ('ann@b')""")
+        self.deletes("DELETE FROM guest", "invites/1", "invites/2")
+        self.deletes("UPDATE invite SET code = 'd' WHERE mail::text = 'bob'",
+                     "invite/c invite/d invited/bob", "invited/Bob")
         self.deletes(f"UPDATE {odd} SET tags = '{{w}}'",
                      "t/1/z/a.b/2020-01-31 low/ANN@b tag/u tag/w", "tag/x")
         self.deletes(f"TRUNCATE {odd}", "t/2/z/a/2020-01-31", "t/lock/z/a/2020-01-31")

@@ -38,15 +38,11 @@ END;
 
 -- ---- The tables ----
 
--- The subscription finds a row of a table without a key by comparing all columns.
-CREATE FUNCTION sidecar.has_equality(type text) RETURNS boolean
-LANGUAGE plpgsql AS $$
-BEGIN
-    EXECUTE format('SELECT DISTINCT NULL::%s', type);
-    RETURN true;
-EXCEPTION WHEN undefined_function THEN
-    RETURN false;
-END $$;
+-- The subscription finds a row of a table without a key by comparing all columns.  It finds the right one only if equal
+-- values are spelled alike, unlike 1.0 and 1.00, or "Red" and "red" in citext.
+CREATE FUNCTION sidecar.has_exact_equality(c sidecar.seen_column) RETURNS boolean
+RETURN c.labels IS NOT NULL OR c.type_name IN ('bool', 'int2', 'int4', 'int8', 'text', 'varchar', 'bpchar', 'uuid', 'bytea', 'inet',
+                                               'date', 'time', 'timestamp', 'timestamptz');
 
 -- The type of a kept column, if it means the same here as on the primary, and otherwise sidecar.opaque.
 -- The built-in types that are left out read their values by a catalog or a setting of the server.
@@ -54,10 +50,10 @@ CREATE FUNCTION sidecar.local_type(c sidecar.seen_column) RETURNS text
 RETURN (SELECT CASE
     WHEN c.collation_name IS NOT NULL AND (c.collation_schema <> 'pg_catalog' OR to_regcollation(quote_ident(c.collation_name)) IS NULL)
         THEN 'sidecar.opaque'
+    WHEN t.key IS NULL AND NOT sidecar.has_exact_equality(c) THEN 'sidecar.opaque'
     WHEN c.labels IS NOT NULL THEN type
     WHEN c.type_name = 'citext' THEN 'public.citext'
     WHEN c.type_schema <> 'pg_catalog' OR c.type_name ~ '^_?(reg|pg_|money$|aclitem$|xml$)' OR to_regtype(type) IS NULL THEN 'sidecar.opaque'
-    WHEN t.key IS NULL AND NOT sidecar.has_equality(type) THEN 'sidecar.opaque'
     ELSE type END
     FROM format('%I.%I', c.type_schema, c.type_name) type, sidecar.seen_table t WHERE t.name = c.relation);
 
