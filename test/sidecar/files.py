@@ -126,7 +126,7 @@ class File(Case):
                 self.assertRegex(self.sidecar.log.read_text(), "(?s)" + cause)
 
         self.sidecar.start(json.dumps([json.loads(good), rule("bok", "b/{title}")]))
-        self.assertIn("entry 2 ('b/{title}'): relation \"bok\" does not exist",
+        self.assertIn("entry 2 ('b/{title}'): field \"relation\": relation \"bok\" does not",
                       self.complains("the file is not taken"))
         fill("shop:book/2")
         self.sql("UPDATE book SET cost = 1 WHERE id = 2")
@@ -192,7 +192,7 @@ class File(Case):
     def test_a_table_that_is_swapped_costs_only_its_rules(self):
         self.follow([BOOKS, CATEGORIES])
         self.sql("ALTER TABLE book RENAME TO old; CREATE TABLE book (LIKE old INCLUDING ALL)")
-        self.complains("entry 1 ('shop:book/{id}'): relation \"book\" does not exist")
+        self.complains("entry 1 ('shop:book/{id}'): field \"relation\": relation \"book\" does not")
         fill(CATEGORY)
         self.sql("DELETE FROM category")
         until(lambda: not cache.exists(CATEGORY), "the other entry")

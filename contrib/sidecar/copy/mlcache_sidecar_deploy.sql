@@ -24,7 +24,7 @@ RETURN CASE WHEN item ->> 'query' IS NULL THEN '{}' ELSE '{"search_path": "publi
 
 -- An error of apply_rules() for one item, in the sidecar's terms.  The message calls each such item entry 1.
 CREATE FUNCTION sidecar.explain_entry(code text, message text, detail text, hint text) RETURNS text
-RETURN sidecar.explain(regexp_replace(message, '^entry 1( \(''.*''\))?(, field "\w+")?: ', ''), detail, CASE
+RETURN sidecar.explain(regexp_replace(message, '^entry 1( \(''.*''\))?[:,] ', ''), detail, CASE
     WHEN code IN ('42P01', '3F000') THEN
         'Rules can use only published tables, and no views. Write schema.table unless it is in public. Before you add a table '
         'to the publication, give it a primary key or REPLICA IDENTITY FULL, or the primary refuses its updates.'
