@@ -78,6 +78,10 @@ class Start(unittest.TestCase):
         self.assertEqual(sidecar.process.wait(PATIENCE), 1)
         self.assertIn("needs PostgreSQL 18 or later", sidecar.log.read_text())
 
+    def test_a_heading_is_a_malformed_line_and_no_json(self):
+        sidecar = self.start(primary, "[products]\nproduct shop:product/{id}")
+        until(lambda: "could not attach line 1" in sidecar.complaint(), "the complaint", pause=0.1)
+
     def assert_log_ends_with(self, sidecar, words):
         until(lambda: re.search(f"{words}.*\n$", sidecar.log.read_text()), words)
 
