@@ -1,5 +1,7 @@
 """A sidecar with a JSON file, by the rule and the facts of contrib/sidecar/copy/README.md."""
+import os
 import shutil
+import signal
 
 from copies import GUIDES_RULES, SHOP, Case, query, rule, start_primary
 from mlctest import main, until
@@ -47,6 +49,11 @@ class Following(Case):
                 self.primary.start()
                 self.sql("UPDATE book SET cost = 1 WHERE id = 1")
         self.assertNotIn(PASSWORD[:4], self.sidecar.log.read_text())
+
+        with self.subTest("it ends although a process of its server hangs"):
+            os.kill(self.sidecar.sql("SELECT pid FROM pg_stat_activity"
+                                     " WHERE backend_type = 'checkpointer'"), signal.SIGSTOP)
+            self.assertEqual(self.sidecar.stop(), 0)
 
     def test_a_change_of_other_columns_purges_only_their_table(self):
         self.follow(RULES, schema=SHOP + """
