@@ -150,18 +150,18 @@ RETURN EXISTS (SELECT FROM sidecar.waiting_commit, sidecar.round WHERE since < l
 CREATE PROCEDURE sidecar.owe_for_absence()
 LANGUAGE plpgsql AS $$
 DECLARE
-    long_ago constant timestamptz := clock_timestamp() - interval '3 s';
     last sidecar.round := (SELECT round FROM sidecar.round);
+    absence interval := coalesce(clock_timestamp() - last.looked_at, 'infinity');
     has_standbys boolean := (SELECT standbys <> '' FROM sidecar.seen_server);
     subscribed_at timestamptz := (SELECT min(backend_start) FROM pg_stat_subscription JOIN pg_stat_activity USING (pid));
 BEGIN
     -- That is a partition with its rows.
-    IF last.looked_at IS NULL OR last.looked_at < long_ago THEN
+    IF absence > '3 s' THEN
         UPDATE sidecar.copied_table SET stamp = NULL WHERE name IN (SELECT name FROM sidecar.seen_table WHERE is_partitioned);
     END IF;
 
-    -- And it is a commit's wait for a standby, if the subscription has run meanwhile.
-    IF (has_standbys OR last.had_standbys) AND subscribed_at < long_ago AND (last.looked_at < long_ago) IS NOT FALSE THEN
+    -- And it is a commit's wait for a standby that has outlasted its deletions, if the subscription has run meanwhile.
+    IF (has_standbys OR last.had_standbys) AND absence > '2 s' AND subscribed_at < clock_timestamp() - interval '2 s' THEN
         UPDATE sidecar.entry SET is_purge_owed = true;
     END IF;
     UPDATE sidecar.round SET looked_at = clock_timestamp(), had_standbys = has_standbys;
