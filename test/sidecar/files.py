@@ -179,16 +179,6 @@ class File(Case):
             pass
         self.deletes("UPDATE book SET cost = 2", "page/1")
 
-    def test_an_unpublished_relation_that_hides_a_table_is_named(self):
-        page = query("page/{id}", "SELECT * FROM book WHERE id = {id}", search_path='"A,", Public')
-        self.follow([page], schema=SHOP + 'CREATE SCHEMA "A," CREATE TABLE category ()')
-        with self.deleting("page/1"):
-            self.sql('CREATE VIEW "A,".book AS SELECT 1 AS id')
-            self.assertIn('finds "A,".book before public.book', self.sidecar.complaint())
-            until(lambda: not cache.exists("page/1"), "a purge")
-            fill("page/1")
-            self.sql('DROP VIEW "A,".book')
-
     def test_a_table_that_is_swapped_costs_only_its_rules(self):
         self.follow([BOOKS, CATEGORIES])
         self.sql("ALTER TABLE book RENAME TO old; CREATE TABLE book (LIKE old INCLUDING ALL)")

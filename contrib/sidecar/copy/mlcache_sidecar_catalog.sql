@@ -131,12 +131,6 @@ CREATE FUNCTION sidecar.parts_sql() RETURNS text RETURN format($$
 CREATE FUNCTION sidecar.detachments_sql() RETURNS text RETURN $$
     CASE c.relkind WHEN 'p' THEN pg_stat_get_tuples_deleted('pg_inherits'::regclass) END$$;
 
--- The other schemas, among those given, that have a relation of the table's name.  Such a relation may hide the table
--- in a query's search_path, and the copy knows only what is published.
-CREATE FUNCTION sidecar.namesakes_sql(schemas name[]) RETURNS text RETURN format($$
-    ARRAY(SELECT nspname FROM pg_namespace other JOIN pg_class namesake ON relnamespace = other.oid
-          WHERE nspname = ANY (%L::name[]) AND relname = c.relname AND namesake.oid <> c.oid ORDER BY 1)$$, schemas);
-
 -- A table that has left the publication and returned has another row there.  PostgreSQL 14 has no row filters or column lists.
 CREATE FUNCTION sidecar.published_sql() RETURNS text RETURN $$
     SELECT prrelid AS oid, concat_ws(' ', p.oid, p.xmin, r.oid) AS facts,
@@ -155,16 +149,15 @@ CREATE FUNCTION sidecar.mentioned_sql() RETURNS text RETURN $$
 -- The stream names tables, so a change may have gone to the wrong one while two had swapped their names.  A rename changes
 -- the row of a table's type, which a GRANT or a new column does not.  So that row and the schema's are facts, and the
 -- table's own is in its stamp.
-CREATE FUNCTION sidecar.tables_sql(chosen text, schemas name[], with_columns boolean) RETURNS text RETURN format($$
+CREATE FUNCTION sidecar.tables_sql(chosen text, with_columns boolean) RETURNS text RETURN format($$
     SELECT format('%%I.%%I', nspname, relname) AS name, nspname AS schema_name, c.oid,
            concat_ws(' ', chosen.facts, parts.facts, (SELECT xmin FROM pg_type WHERE oid = c.reltype), n.xmin) AS facts,
-           concat_ws(' ', c.xmin, (%s), (%s), namesakes) AS stamp, namesakes,
+           concat_ws(' ', c.xmin, (%s), (%s)) AS stamp,
            (%s) AS key, relreplident AS identity, relkind = 'p' AS is_partitioned, relpersistence = 'p' AS is_logged, is_whole,
            has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AS is_readable,
            row_security_active(c.oid) AS has_row_security,
            parts.oids AS parts, without_identity, has_unsent_parts, (%s) AS columns
-    FROM (%s) chosen JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace,
-         LATERAL (%s) parts, LATERAL (SELECT %s AS namesakes) others
+    FROM (%s) chosen JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace, LATERAL (%s) parts
     ORDER BY c.oid$$,
     sidecar.columns_stamp_sql(), sidecar.detachments_sql(), sidecar.key_sql('c'),
-    CASE WHEN with_columns THEN sidecar.columns_sql() ELSE 'NULL::jsonb' END, chosen, sidecar.parts_sql(), sidecar.namesakes_sql(schemas));
+    CASE WHEN with_columns THEN sidecar.columns_sql() ELSE 'NULL::jsonb' END, chosen, sidecar.parts_sql());

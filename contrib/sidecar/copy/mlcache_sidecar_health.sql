@@ -11,24 +11,12 @@ BEGIN ATOMIC
     UNION ALL SELECT copy_failure FROM sidecar.state WHERE copy_failure IS NOT NULL;
 END;
 
--- The entries whose queries read a published table here, but on the primary perhaps another relation of that name.
-CREATE FUNCTION sidecar.hidden_tables() RETURNS SETOF text
-BEGIN ATOMIC
-    SELECT DISTINCT format('%s: its search_path finds %s before %s. Publish the first, or take its schema out of the path.',
-                           sidecar.name_entry(number, item), hider, t.name)
-    FROM sidecar.entry, sidecar.path_of(item) path, mlcache.document_sources source, sidecar.seen_table t, unnest(namesakes) namesake,
-         format('%I.%I', namesake, (parse_ident(t.name))[2]) hider
-    WHERE source.key = item ->> 'key' AND source.relation = to_regclass(t.name) AND to_regclass(hider) IS NULL
-      AND array_position(path, namesake) < array_position(path, t.schema_name);
-END;
-
 CREATE FUNCTION sidecar.rule_problems() RETURNS SETOF text
 BEGIN ATOMIC
     (SELECT format('%s: %s', sidecar.name_entry(number, item), problem) FROM sidecar.file_entry WHERE problem IS NOT NULL ORDER BY number)
     UNION ALL SELECT 'the file is not taken, and no rule has been changed.' WHERE NOT sidecar.is_file_accepted()
     UNION ALL (SELECT format('%s: %s', sidecar.name_entry(number, item), coalesce(problem, 'it is attached once the copy has caught up.'))
-               FROM sidecar.entry WHERE status <> 'attached' OR problem IS NOT NULL AND sidecar.is_held(sidecar.rule_of(item)) ORDER BY number)
-    UNION ALL SELECT sidecar.hidden_tables();
+               FROM sidecar.entry WHERE status <> 'attached' OR problem IS NOT NULL AND sidecar.is_held(sidecar.rule_of(item)) ORDER BY number);
 END;
 
 -- What a round has left undone.  After a failure the state may be old, so only the failure is told.

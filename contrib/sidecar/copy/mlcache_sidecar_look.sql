@@ -70,20 +70,11 @@ BEGIN
         WHERE current_setting(name, true) IS NOT NULL$sql$));
 END $$;
 
--- The schemas of an entry's search_path, in their order.
-CREATE FUNCTION sidecar.path_of(item jsonb) RETURNS name[]
-RETURN ARRAY(SELECT coalesce(replace(part[1], '""', '"'), lower(part[2] COLLATE "C"))::name
-             FROM regexp_matches(item ->> 'search_path', '"((?:[^"]|"")*)"|([^\s,"]+)', 'g') part);
-
--- Only an earlier schema of a path can hide a table.
-CREATE FUNCTION sidecar.hiding_schemas() RETURNS name[]
-RETURN ARRAY(SELECT DISTINCT unnest(path[:cardinality(path) - 1]) FROM sidecar.file_entry, sidecar.path_of(item) path ORDER BY 1);
-
 -- Planning the queries of a look takes longer than running them.
 CREATE PROCEDURE sidecar.prepare_look()
 BEGIN ATOMIC
     SELECT sidecar.dblink_exec('look', format('PREPARE server(text) AS %s; PREPARE published(text) AS %s',
-        sidecar.as_json(sidecar.server_sql()), sidecar.as_json(sidecar.tables_sql(sidecar.published_sql(), sidecar.hiding_schemas(), false))));
+        sidecar.as_json(sidecar.server_sql()), sidecar.as_json(sidecar.tables_sql(sidecar.published_sql(), false))));
 END;
 
 -- The values of all fields of the file, and of the last one that was accepted.
@@ -101,8 +92,7 @@ BEGIN
     IF is_published AND NOT with_columns THEN
         RETURN sidecar.ask('look', format('EXECUTE published(%L)', argument));
     END IF;
-    chosen := replace(chosen, '$1', quote_literal(argument) || '::text');
-    RETURN sidecar.ask('look', sidecar.as_json(sidecar.tables_sql(chosen, sidecar.hiding_schemas(), with_columns)));
+    RETURN sidecar.ask('look', sidecar.as_json(sidecar.tables_sql(replace(chosen, '$1', quote_literal(argument) || '::text'), with_columns)));
 END $$;
 
 -- One query gives the tables with their columns, so both are of one moment.

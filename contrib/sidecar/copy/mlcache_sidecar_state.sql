@@ -83,7 +83,7 @@ CREATE UNLOGGED TABLE sidecar.seen_server (
 CREATE UNLOGGED TABLE sidecar.seen_table (
     name text PRIMARY KEY, schema_name name, oid oid, facts text, stamp text, key int2[], identity "char",
     is_partitioned boolean, is_logged boolean, is_whole boolean, is_readable boolean, has_row_security boolean,
-    parts oid[], without_identity text[], has_unsent_parts boolean, namesakes name[]
+    parts oid[], without_identity text[], has_unsent_parts boolean
 );
 CREATE UNLOGGED TABLE sidecar.seen_column (
     relation text, number int2, name name, generated text, stamp text, is_indexed boolean,
