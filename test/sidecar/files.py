@@ -116,6 +116,7 @@ class File(Case):
             (f'[{good}, "é"]'.encode("latin-1"), "neither UTF-8 nor UTF-16"),
             (good, "not a JSON array"),
             ("[]", "has no rule"),
+            (json.dumps([query("k", "TABLE book", search_path='"$user", public')]), "of .user"),
             (f'[{good}, 1, {{"key": "k"}}, {good[:-1]}, "key": "k"}}, {{"relation": "book",'
              f' "key": "k"}}, {good[:-1]}, "servers": ["pages"]}}]',
              'entry 2: it is not a JSON object.*entry 3 .*neither "relation" nor "query".*'
@@ -170,14 +171,20 @@ class File(Case):
                 pass
             self.complains("entry 2 repeats")
 
-    def test_a_search_path_ends_with_its_file(self):
+    def test_only_the_first_schema_of_todays_search_path_counts(self):
         page = query("page/{id}", "SELECT * FROM book WHERE id = {id}")
-        self.follow([{**page, "search_path": "acme"}], "book, acme.book",
+        self.follow([{**page, "search_path": "acme, public"}], "book, category, acme.book",
                     SHOP + "CREATE SCHEMA acme CREATE TABLE book (id int PRIMARY KEY)")
         self.deletes("UPDATE book SET cost = 1", "", "page/1")
         with self.away([page]):
             pass
         self.deletes("UPDATE book SET cost = 2", "page/1")
+
+        # The primary may have an unpublished acme.category.
+        with self.away([query("c/{id}", "SELECT * FROM category WHERE id = {id}",
+                              search_path="acme, public")]):
+            pass
+        self.complains('relation "category" does not exist')
 
     def test_a_table_that_is_swapped_costs_only_its_rules(self):
         self.follow([BOOKS, CATEGORIES])

@@ -222,8 +222,8 @@ class Meaning(Case):
             rule(odd, "t/{I d}/{mood}/{path}/{at}"),
             query("low/{m}", f"SELECT * FROM {odd} WHERE mail = {{m}}", confirmed=True),
             query("tag/{t}", f"SELECT * FROM {odd} WHERE {{t}} = ANY (tags) AND mood < 'a''$$'"),
-            query("invites/{id}", f'SELECT i.* FROM {odd} a JOIN guest i USING (mail)'
-                                  ' WHERE "I d" = {id}'),
+            query("invites/{id}", f'SELECT i.* FROM {odd} a JOIN public.guest i USING (mail)'
+                                  ' WHERE "I d" = {id}', search_path='"My S"'),
             rule("invite", "invite/{code}"),
             rule("invite", "invited/{mail}"),
         ], f"{odd}, guest, invite", f"""

@@ -9,7 +9,7 @@ BEGIN
     IF item ->> 'query' IS NULL THEN
         RETURN ARRAY[(item ->> 'relation')::regclass];
     END IF;
-    PERFORM set_config('search_path', item ->> 'search_path', true) WHERE item ->> 'search_path' IS NOT NULL;
+    PERFORM set_config('search_path', sidecar.schema_of(item), true);
     RETURN ARRAY(SELECT relation FROM mlcache.explain_query(item ->> 'key', item ->> 'query'));
 END $$;
 

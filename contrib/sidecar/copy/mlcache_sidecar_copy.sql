@@ -52,7 +52,7 @@ RETURN (SELECT CASE
         THEN 'sidecar.opaque'
     WHEN t.key IS NULL AND NOT sidecar.has_exact_equality(c) THEN 'sidecar.opaque'
     WHEN c.labels IS NOT NULL THEN type
-    WHEN c.type_name = 'citext' THEN 'public.citext'
+    WHEN c.type_name = 'citext' THEN 'pg_catalog.citext'
     WHEN c.type_schema <> 'pg_catalog' OR c.type_name ~ '^_?(reg|pg_|money$|aclitem$|xml$)' OR to_regtype(type) IS NULL THEN 'sidecar.opaque'
     ELSE type END
     FROM format('%I.%I', c.type_schema, c.type_name) type, sidecar.seen_table t WHERE t.name = c.relation);

@@ -5,6 +5,10 @@
 
 -- ---- The file ----
 
+-- The copy knows only published tables, so it cannot tell whether a name would fall through to a later schema on the primary.
+CREATE FUNCTION sidecar.schema_of(item jsonb) RETURNS text
+RETURN coalesce(substring(item ->> 'search_path' FROM '^\s*("(?:[^"]|"")*"|[^\s,"]+)'), 'public');
+
 -- Returns what is wrong with the file just read, whatever the primary has.
 CREATE FUNCTION sidecar.mistakes() RETURNS SETOF text
 BEGIN ATOMIC
@@ -12,6 +16,7 @@ BEGIN ATOMIC
     UNION ALL (
         SELECT sidecar.name_entry(number, item) || ': ' || mistake FROM sidecar.file_entry, coalesce(problem, CASE
             WHEN item ->> 'action' IS DISTINCT FROM 'delete' THEN 'a sidecar has no other action than "delete". Write "action": "delete".'
+            WHEN sidecar.schema_of(item) ~* '^"?\$user"?$' THEN 'the sidecar does not know your application''s role. Name a schema in place of $user.'
             WHEN sidecar.names_other_server(item) THEN 'the only server of a sidecar is "redis". Leave out "servers".' END) mistake
         WHERE mistake IS NOT NULL ORDER BY number);
 END;
@@ -19,15 +24,16 @@ END;
 -- With "capture", a query would ignore updates of the columns that are not kept.  Without "search_path", it would keep
 -- that of an earlier file.
 CREATE FUNCTION sidecar.as_deployed(item jsonb) RETURNS jsonb
-RETURN CASE WHEN item ->> 'query' IS NULL THEN '{}' ELSE '{"search_path": "public"}'::jsonb END
-       || (jsonb_strip_nulls(item) - 'capture' - 'servers');
+RETURN item - 'capture' - 'servers'
+       || CASE WHEN item ->> 'query' IS NULL THEN '{}' ELSE jsonb_build_object('search_path', sidecar.schema_of(item)) END;
 
 -- An error of apply_rules() for one item, in the sidecar's terms.  The message calls each such item entry 1.
 CREATE FUNCTION sidecar.explain_entry(code text, message text, detail text, hint text) RETURNS text
 RETURN sidecar.explain(regexp_replace(message, '^entry 1( \(''.*''\))?[:,] ', ''), detail, CASE
     WHEN code IN ('42P01', '3F000') THEN
-        'Rules can use only published tables, and no views. Write schema.table unless it is in public. Before you add a table '
-        'to the publication, give it a primary key or REPLICA IDENTITY FULL, or the primary refuses its updates.'
+        'Rules can use only published tables, and no views. Write schema.table unless it is in public, or in the first schema of '
+        'the entry''s search_path. Before you add a table to the publication, '
+        'give it a primary key or REPLICA IDENTITY FULL, or the primary refuses its updates.'
     WHEN code = '42883' THEN
         'The sidecar has only built-in functions. It cannot compare a column that the file does not name (sidecar.unkept), '
         'or whose type or collation it lacks (sidecar.opaque), as it lacks some more in a table without a primary key. '

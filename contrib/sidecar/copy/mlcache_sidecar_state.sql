@@ -4,7 +4,9 @@
 -- unlogged, since the next look replaces it.
 
 CREATE EXTENSION dblink SCHEMA sidecar;
-CREATE EXTENSION citext SCHEMA public;
+
+-- Outside a query's search_path, citext would silently compare as text.
+CREATE EXTENSION citext SCHEMA pg_catalog;
 
 SET client_min_messages = warning;
 
