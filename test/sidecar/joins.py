@@ -226,6 +226,7 @@ class Meaning(Case):
                                   ' WHERE "I d" = {id}', search_path='"My S"'),
             rule("invite", "invite/{code}"),
             rule("invite", "invited/{mail}"),
+            rule("invite", "seat/{seat}"),
         ], f"{odd}, guest, invite", f"""
             CREATE TYPE mood AS ENUM ('z', 'a''$$'); CREATE DOMAIN whole AS int;
             CREATE DOMAIN serial_number AS whole; CREATE SCHEMA "My S";
@@ -234,7 +235,7 @@ class Meaning(Case):
                 at date, tags text[], twice int GENERATED ALWAYS AS ("I d" * 2) STORED);
             INSERT INTO {odd} VALUES (1, 'z', 'Ann@b', 'a.b', '2020-01-31', '{{u,v}}');
             CREATE TABLE invite (mail citext, code text COLLATE own, extra json, spot point,
-                                 source regclass, length interval, share float8);
+                                 source regclass, length interval, share float8, seat bpchar);
             ALTER TABLE invite REPLICA IDENTITY FULL;
             INSERT INTO invite SELECT mail, 'c', '{{}}', '(1,1)', 'invite', '-1 day 1 s', 0.1
             FROM unnest(ARRAY['Bob', 'bob', 'bob']) mail;
@@ -242,6 +243,8 @@ class Meaning(Case):
         self.deletes("DELETE FROM guest", "invites/1", "invites/2")
         self.deletes("UPDATE invite SET code = 'd' WHERE mail::text = 'bob'",
                      "invite/c invite/d invited/bob", "invited/Bob")
+        self.sql("INSERT INTO invite (seat) VALUES ('a '), ('a')")
+        self.deletes("DELETE FROM invite WHERE octet_length(seat) = 1", "seat/a")
         self.deletes(f"UPDATE {odd} SET tags = '{{w}}'",
                      "t/1/z/a.b/2020-01-31 low/ANN@b tag/u tag/w", "tag/x")
         self.deletes(f"TRUNCATE {odd}", "t/2/z/a/2020-01-31", "t/lock/z/a/2020-01-31")

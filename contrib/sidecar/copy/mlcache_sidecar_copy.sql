@@ -41,7 +41,7 @@ END;
 -- The subscription finds a row of a table without a key by comparing all columns.  It finds the right one only if equal
 -- values are spelled alike, unlike 1.0 and 1.00, or "Red" and "red" in citext.
 CREATE FUNCTION sidecar.has_exact_equality(c sidecar.seen_column) RETURNS boolean
-RETURN c.labels IS NOT NULL OR c.type_name IN ('bool', 'int2', 'int4', 'int8', 'text', 'varchar', 'bpchar', 'uuid', 'bytea', 'inet',
+RETURN c.labels IS NOT NULL OR c.type_name IN ('bool', 'int2', 'int4', 'int8', 'text', 'varchar', 'uuid', 'bytea', 'inet',
                                                'date', 'time', 'timestamp', 'timestamptz');
 
 -- The type of a kept column, if it means the same here as on the primary, and otherwise sidecar.opaque.

@@ -37,7 +37,7 @@ RETURN sidecar.explain(regexp_replace(message, '^entry 1( \(''.*''\))?[:,] ', ''
     WHEN code = '42883' THEN
         'The sidecar has only built-in functions. It cannot compare a column that the file does not name (sidecar.unkept), '
         'or whose type or collation it lacks (sidecar.opaque), as it lacks some more in a table without a primary key. '
-        'Name the columns, or leave the condition out.'
+        'Name the columns, or leave that expression out.'
     ELSE hint END);
 
 -- Notes whether the entry names a table that the copy lacks.  Its other errors show when it is attached.
