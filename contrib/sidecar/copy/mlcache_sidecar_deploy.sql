@@ -102,6 +102,9 @@ DECLARE
 BEGIN
     PERFORM mlcache.wait_applied(mlcache.fill_version(), '2 s') WHERE EXISTS (SELECT FROM sidecar.rule);
     CALL sidecar.purge(rules);
+
+    -- A purge of all rules makes up for the time that it has kept us from looking.  Otherwise each slow one would owe the next.
+    UPDATE sidecar.round SET looked_at = clock_timestamp() WHERE (SELECT bool_and(is_purge_owed) FROM sidecar.entry);
     UPDATE sidecar.entry SET is_purge_owed = false;
 END $$;
 

@@ -163,6 +163,7 @@ BEGIN
     -- And it is a commit's wait for a standby that has outlasted its deletions, if the subscription has run meanwhile.
     IF (has_standbys OR last.had_standbys) AND absence > '2 s' AND subscribed_at < clock_timestamp() - interval '2 s' THEN
         UPDATE sidecar.entry SET is_purge_owed = true;
+        RAISE INFO 'all rules are purged, since a commit may have waited for a standby while the sidecar was not looking';
     END IF;
     UPDATE sidecar.round SET looked_at = clock_timestamp(), had_standbys = has_standbys;
 END $$;
