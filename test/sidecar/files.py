@@ -240,8 +240,16 @@ class Sample(Case):
             fill(*self.LOGINS)
         self.sidecar.healthy()
 
-    def test_a_key_column_that_becomes_text_is_sampled_again(self):
+    def test_a_sample_holds_across_copies_until_a_type_changes(self):
         self.follow([rule("book", "user/{id}")])
+        publish = "ALTER PUBLICATION mlcache SET (publish = '%s')"
+        fill("user/1")
+        self.sql(publish % "insert")
+        until(lambda: not cache.exists("user/1"), "the purge at the end of the copy")
+        fill(*self.LOGINS)
+        self.sql(publish % "insert, update, delete, truncate")
+        self.sidecar.healthy()
+
         logins = [f"user/session/{number}" for number in range(5)]
         fill(*logins)
         self.sql("ALTER TABLE book ALTER id TYPE text")

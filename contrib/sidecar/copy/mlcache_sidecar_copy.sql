@@ -5,6 +5,11 @@
 
 -- ---- The old copy ----
 
+-- The types of a key's columns decide which keys a template matches.
+CREATE FUNCTION sidecar.kept_types() RETURNS text STABLE
+RETURN (SELECT md5(string_agg(concat_ws(' ', name, attname, atttypid::regtype), ' ' ORDER BY name, attname))
+        FROM sidecar.copied_table JOIN pg_attribute ON attrelid = to_regclass(name) AND attnum > 0 AND atttypid <> 'sidecar.unkept'::regtype);
+
 -- Detaching the rules purges them.
 CREATE PROCEDURE sidecar.discard()
 LANGUAGE plpgsql AS $$
@@ -15,6 +20,8 @@ BEGIN
     ALTER SUBSCRIPTION mlcache_sidecar DISABLE;
     ALTER SUBSCRIPTION mlcache_sidecar SET (slot_name = NONE);
     DROP SUBSCRIPTION mlcache_sidecar;
+    UPDATE sidecar.entry SET passed_with = CASE WHEN NOT sidecar.is_held(sidecar.rule_of(item)) THEN sidecar.kept_types() END
+    WHERE status = 'attached';
     PERFORM mlcache.apply_rules('[]', prune => true);
     FOR each IN SELECT name FROM sidecar.copied_table LOOP
         EXECUTE format('DROP TABLE %s CASCADE', each.name);

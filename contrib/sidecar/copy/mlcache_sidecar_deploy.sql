@@ -150,11 +150,13 @@ BEGIN
     END IF;
 END $$;
 
--- The purge of a new rule is not repeated for slow readers, so another is owed.
+-- A sample that has passed holds while the types are the same.  Another would count the keys of rows that were deleted
+-- during the copy.  The purge of a new rule is not repeated for slow readers, so another is owed.
 CREATE PROCEDURE sidecar.attach(each sidecar.entry)
 LANGUAGE plpgsql AS $$
 DECLARE
-    outcome text := (SELECT change FROM mlcache.apply_rules(jsonb_build_array(sidecar.as_deployed(each.item))) WHERE change <> 'extra');
+    item jsonb := each.item || CASE WHEN each.passed_with = sidecar.kept_types() THEN '{"confirmed": true}'::jsonb ELSE '{}' END;
+    outcome text := (SELECT change FROM mlcache.apply_rules(jsonb_build_array(sidecar.as_deployed(item))) WHERE change <> 'extra');
 BEGIN
     IF each.item ->> 'query' IS NOT NULL THEN
         CALL sidecar.check_query(each.item ->> 'key');
