@@ -237,6 +237,7 @@ class Sample(Case):
         with self.away([CATEGORIES, rule("book", "user/{id}")]):
             self.sql("INSERT INTO category SELECT generate_series(10, 200000)")
             self.sql("INSERT INTO book SELECT generate_series(900, 905)")
+            self.sql("INSERT INTO category VALUES (9)")
             fill(*self.LOGINS)
         self.sidecar.healthy()
 

@@ -209,7 +209,7 @@ class Following(Case):
         self.deletes("UPDATE book SET cost = 2 WHERE id = 1", BOOK, CATEGORY)
 
     def test_a_slow_reader_is_covered_when_a_rule_is_attached(self):
-        self.follow(RULES[:1], options=["--mlcache.delete_delays=5s"])
+        self.follow(RULES[:1], options=["--mlcache.delete_delays=15s"])
         fill(BOOK)
         until(lambda: not cache.exists(BOOK), "a second purge")
 
