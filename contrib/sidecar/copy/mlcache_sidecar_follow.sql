@@ -28,12 +28,12 @@ BEGIN
     END IF;
     COMMIT;
     error := sidecar.error_of(step, call);
-    UPDATE sidecar.round SET failures = ARRAY[error] WHERE error IS NOT NULL;
+    UPDATE sidecar.round SET failure = error WHERE error IS NOT NULL;
     COMMIT;
 END $$;
 
 CREATE FUNCTION sidecar.has_failed() RETURNS boolean
-RETURN (SELECT failures <> '{}' FROM sidecar.round);
+RETURN (SELECT failure IS NOT NULL FROM sidecar.round);
 
 -- Makes the round's outcome known to health checks, and logs it if it is another.
 CREATE PROCEDURE sidecar.publish()
@@ -172,7 +172,7 @@ BEGIN
     IF EXISTS (SELECT FROM sidecar.outcome WHERE problems <> '{}' OR request < sidecar.last_request()) THEN
         CALL sidecar.disconnect('look');
     END IF;
-    UPDATE sidecar.round SET request = sidecar.last_request(), failures = '{}';
+    UPDATE sidecar.round SET request = sidecar.last_request(), failure = NULL;
 END $$;
 
 -- Returns only if the primary has another locale than this database.  The start script then makes the database anew.

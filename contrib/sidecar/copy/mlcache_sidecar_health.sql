@@ -22,7 +22,7 @@ END;
 -- What a round has left undone.  After a failure the state may be old, so only the failure is told.
 CREATE FUNCTION sidecar.problems() RETURNS text[]
 RETURN (SELECT CASE
-    WHEN failures <> '{}' THEN failures
+    WHEN failure IS NOT NULL THEN ARRAY[failure]
     WHEN outdated_by IS NOT NULL THEN format('keys may be stale until the tables are copied: %s.', outdated_by) || ARRAY(SELECT sidecar.copy_problems())
     ELSE ARRAY(
         SELECT sidecar.refusals()

@@ -65,7 +65,7 @@ CREATE TABLE sidecar.entry (
 -- It has one row, which each start of sidecar.follow() makes anew.
 CREATE UNLOGGED TABLE sidecar.round (
     request bigint NOT NULL DEFAULT 0,  -- the last health check that had asked when the round began
-    failures text[] NOT NULL DEFAULT '{}',      -- of this round's steps
+    failure text,                       -- the error of the step that has ended this round
     looked_at timestamptz,              -- the last look that succeeded
     had_standbys boolean,               -- synchronous ones, at that look
     tables jsonb,                       -- what the last look gave for the tables, without their columns
