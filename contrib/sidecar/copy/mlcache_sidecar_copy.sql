@@ -14,14 +14,14 @@ RETURN (SELECT md5(string_agg(concat_ws(' ', name, attname, atttypid::regtype), 
 CREATE PROCEDURE sidecar.discard()
 LANGUAGE plpgsql AS $$
 DECLARE
+    types text := sidecar.kept_types();
     each record;
 BEGIN
     RAISE INFO 'all rules are purged and the copy is dropped, since %', (SELECT outdated_by FROM sidecar.state);
     ALTER SUBSCRIPTION mlcache_sidecar DISABLE;
     ALTER SUBSCRIPTION mlcache_sidecar SET (slot_name = NONE);
     DROP SUBSCRIPTION mlcache_sidecar;
-    UPDATE sidecar.entry SET passed_with = CASE WHEN NOT sidecar.is_held(sidecar.rule_of(item)) THEN sidecar.kept_types() END
-    WHERE status = 'attached';
+    UPDATE sidecar.entry SET passed_with = CASE WHEN NOT sidecar.is_held(sidecar.rule_of(item)) THEN types END WHERE status = 'attached';
     PERFORM mlcache.apply_rules('[]', prune => true);
     FOR each IN SELECT name FROM sidecar.copied_table LOOP
         EXECUTE format('DROP TABLE %s CASCADE', each.name);
