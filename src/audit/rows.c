@@ -20,9 +20,12 @@
 #include "audit/rows_state.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
+#include "ddl/rebind.h"
 #include "ddl/unique.h"
 #include "delivery/remote/tables.h"
+#include "document/view.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "parser/parse_coerce.h"
 #include "rule/access.h"
 #include "rule/equal.h"
@@ -88,6 +91,8 @@ open_rows(MlcRule *rule, bool probes, bool as_caller)
 	(void) mlc_access_lock(rule, true);
 	rows->relation = table_open(rule->relid, NoLock);
 	look_at_columns(rows);
+	if (rule->document && rule->template->verbatim && !mlc_rebind_is_empty(rule->relid))
+		rows->is_prefix = (!probes || mlc_keytype_has_text(rule->template)) && !mlc_view_selects_by_key(rule->relid);
 	rows->is_sample = probes;
 	rows->probes = probes || (rule->template->verbatim && !rows->comparable);
 	mlc_rows_switch_role(&disguise, rows);

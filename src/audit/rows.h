@@ -22,7 +22,7 @@ typedef struct MlcRows MlcRows;
  */
 extern MlcRows *mlc_rows_open(MlcRule *rule);
 
-/* The same where it only matters whether a key has rows.  It then may get MLC_ROW_MANY. */
+/* The same where it only matters whether a key has rows, even under a prefix of numbers.  It may get MLC_ROW_MANY. */
 extern MlcRows *mlc_rows_open_probe(MlcRule *rule);
 
 /*

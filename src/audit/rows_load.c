@@ -96,7 +96,7 @@ take_apart(KeyBatch *keys, MlcCopy *copy)
 		if (mlc_key_match(template, copy->key, copy->keylen, reading->texts))
 			keys->readings = lappend(keys->readings, reading);
 	}
-	else if (rows->ncolumns == 0 && rows->rule->loader == NULL)
+	else if (rows->is_prefix || (rows->ncolumns == 0 && rows->rule->loader == NULL))
 		copy->row.state = MLC_ROW_MANY;
 	else if (rows->hidden || (rows->plan == NULL && mlc_key_is_ambiguous(template, copy->key, copy->keylen)) ||
 			 mlc_key_any_reading(template, copy->key, copy->keylen, add_reading, keys))

@@ -43,6 +43,7 @@ struct MlcRows
 	bool		exact;			/* equal keys have equal texts */
 	bool		unique;			/* an index gives a key one row at most */
 	bool		comparable;
+	bool		is_prefix;		/* its query need not run for a key */
 	bool		has_failed;		/* the loader, and that has been said */
 	bool		probes;			/* it only asks whether there are rows */
 	bool		is_sample;		/* no audit: its keys may be anybody's */

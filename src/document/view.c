@@ -22,8 +22,10 @@
 #include "model/keytype.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
+#include "optimizer/clauses.h"
 #include "optimizer/optimizer.h"
 #include "parser/analyze.h"
+#include "parser/parse_param.h"
 #include "parser/parsetree.h"
 #include "parser/scanner.h"
 #include "rewrite/rewriteHandler.h"
@@ -299,6 +301,24 @@ mlc_view_query(Oid view)
 				 errmsg("view \"%s\" no longer has the definition that mlcache.attach_query() gave it", get_rel_name(view)),
 				 errhint("Detach the query and attach it again. To change a query, use mlcache.alter_query().")));
 	return (Query *) restore_parameters((Node *) inner, from->quals);
+}
+
+bool
+mlc_view_selects_by_key(Oid view)
+{
+	Query	   *query = linitial_node(RangeTblEntry, mlc_view_query(view)->rtable)->subquery;
+	List	   *parts = list_concat(query->targetList, make_ands_implicit((Expr *) query->jointree->quals));
+
+	/* Keep only the outputs and conditions that can choose among rows. */
+	query->targetList = NIL;
+	query->jointree->quals = NULL;
+	foreach_ptr(Node, part, parts)
+	{
+		if (contain_subplans(part) || contain_agg_clause(part) || contain_mutable_functions(part) ||
+			(IsA(part, TargetEntry) ? expression_returns_set(part) : contain_var_clause(part)))
+			query->targetList = lappend(query->targetList, part);
+	}
+	return query_contains_extern_params(query);
 }
 
 typedef struct CollationSearch

@@ -39,6 +39,9 @@ extern Oid	mlc_view_create(const MlcDraft *draft, const char *shape);
 /* The query that makes the document, with $n for the parameters. */
 extern Query *mlc_view_query(Oid view);
 
+/* Can its parameters decide which rows it reads?  Those of a prefix cannot. */
+extern bool mlc_view_selects_by_key(Oid view);
+
 /*
  * The nondeterministic collation under which the query compares $parameter, or InvalidOid.
  * It keeps no lock.

@@ -96,6 +96,80 @@ is($t->sql("SELECT count(*) FROM mlcache.health() WHERE severity = 'critical'"),
 $t->apply("SELECT mlcache.audit('users', repair => true)");
 is($t->present(map { "u:$_" } 1 .. 8, 77), 'u:1,u:3,u:4,u:5,u:6,u:8', 'a repair takes only orphans and values that differ');
 
+# ---------- queries whose keys select no rows ----------
+
+$t->sql(<<'SQL');
+CREATE TABLE book (id int PRIMARY KEY, name text);
+CREATE TABLE author (LIKE book);
+CREATE FUNCTION title(int) RETURNS text STABLE RETURN (SELECT name FROM book WHERE id = $1);
+INSERT INTO book VALUES (1, 'Emma');
+ALTER TABLE book OWNER TO app; ALTER TABLE author OWNER TO app;
+SQL
+
+# Runs the statements in one transaction, and adds a line with the number of their scans of the two tables.
+sub with_scans
+{
+	my ($sql) = @_;
+
+	return $t->sql("BEGIN; $sql; SELECT sum(seq_scan + coalesce(idx_scan, 0)) FROM pg_stat_xact_user_tables WHERE relname IN ('book', 'author'); COMMIT");
+}
+
+# Attaches a query, fills its keys, and returns the orphans that a repair finds, the scans, and the keys that it leaves.
+sub repair_query
+{
+	my ($template, $query, $shape, @keys) = @_;
+
+	$t->apply("SELECT mlcache.attach_query('$template', \$q\$$query\$q\$, 'delete', shape => '$shape')");
+	$t->quiesce;
+	$t->put(@keys);
+	my @result = split /\n/, with_scans("SELECT coalesce(string_agg(key, ','), 'none') FROM mlcache.audit('book', repair => true)");
+
+	$t->quiesce;
+	push @result, $t->present(@keys);
+	$t->apply("SELECT mlcache.detach_query('$template')");
+	return \@result;
+}
+
+for my $query (
+	'SELECT {rest}::text FROM book, author',
+	'SELECT count(*), CAST($1 AS int) FROM book, author',
+	'SELECT b.name || {rest}, now() FROM book b JOIN author a USING (id) WHERE a.id > 0 ORDER BY 1',
+	'SELECT 1 FROM book, author WHERE book.id > 0 AND {rest}::text IS NOT NULL')
+{
+	is_deeply(repair_query('s:{rest}', $query, 'rows', 's:1', 's:2'), [ 'none', 0, 's:1,s:2' ], "no scan and no orphan: $query");
+}
+is_deeply(repair_query('s:{1|2}', 'SELECT 1 FROM book, author', 'rows', 's:1'), [ 'none', 0, 's:1' ], '...nor for a constant key');
+
+for my $case (
+	[ 's:{q}', 'SELECT * FROM book WHERE name LIKE {q}', 'rows', 's:E%', 's:X%' ],
+	[ 's:{q}', 'WITH p AS (SELECT {q}::text AS q) SELECT id FROM book, p WHERE name LIKE q', 'rows', 's:E%', 's:X%' ],
+	[ 's:{q}', 'SELECT name FROM book INTERSECT SELECT {q}::text', 'rows', 's:Emma', 's:X' ],
+	[ 's:{id}:{rest}', 'SELECT *, {rest}::text FROM book WHERE id = {id}', 'rows', 's:1:a', 's:2:a' ],
+	[ 's:{page}', 'SELECT * FROM book LIMIT 1 OFFSET {page}', 'rows', 's:0', 's:1' ],
+	[ 's:{n}', 'SELECT generate_series(id, {n}) FROM book', 'rows', 's:1', 's:0' ],
+	[ 's:{id}', 'SELECT (SELECT name FROM book WHERE id = {id})', 'value', 's:1', 's:2' ],
+	[ 's:{id}', 'SELECT max(name) FILTER (WHERE id = {id}) FROM book', 'value', 's:1', 's:2' ],
+	[ 's:{id}', 'SELECT title({id})', 'value', 's:1', 's:2' ])
+{
+	my ($orphans, undef, $kept) = @{ repair_query(@$case) };
+
+	is("$kept $orphans", "$case->[3] $case->[4]", "a key that selects rows can be an orphan: $case->[1]");
+}
+
+$t->apply("SELECT mlcache.attach_query('s:{rest}', 'SELECT {rest}::text, a.name FROM book, author a', 'delete'); ALTER TABLE author DROP name");
+$t->quiesce;
+$t->put('s:1');
+like($t->messages("SELECT mlcache.audit('book')"), qr/WARNING: .*does not fit the schema.*1 not comparable/s, 'a broken query does not fail the audit');
+$t->apply("SELECT mlcache.detach_query('s:{rest}')");
+
+my @logins = map { "login:90$_" } 1 .. 4;
+
+$t->put(@logins);
+$t->apply("SELECT mlcache.attach_query('login:{n}', 'SELECT {n}::int FROM book, author', 'delete')");
+$t->quiesce;
+is($t->present(@logins), join(',', @logins), 'a prefix of numbers over an empty table is unconfirmed');
+$t->apply("SELECT mlcache.detach_query('login:{n}')");
+
 like($t->messages('ALTER TABLE users ALTER id TYPE text'), qr/WARNING: .*now matches keys with any text/, 'a wider type warns');
 
 $t->sql('CREATE DOMAIN slow AS int CHECK (pg_sleep(20) IS NOT NULL); CREATE TABLE tardy (id slow)');
