@@ -810,20 +810,25 @@ owned_tables(const MlcDeclaration *declaration, const MlcDraft *draft)
 static void
 warn_of_scans(const MlcRule *rule, List *sources)
 {
+	StringInfo	tables = makeStringInfo();
+	MlcSource  *example = NULL;
+
 	foreach_ptr(MlcSource, source, sources)
 	{
-		bool		is_part = strcmp(source->reach, "part") == 0;
-
-		if (is_part || strcmp(source->reach, "all") == 0)
-			ereport(WARNING,
-					(errmsg("each change of \"%s\" takes a scan of Redis for the keys of '%s'",
-							get_rel_name(source->relid), rule->key),
-					 is_part ? errdetail("A changed row determines only a part of the key%s.",
-										 source->obstacle ? psprintf(": %s", source->obstacle) : "") :
-					 errdetail("The table has the reach \"all\": %s.", source->detail),
-					 source->obstacle ? errhint("Compute the key's parameter from one table's columns, with casts and functions that are immutable and strict.") :
-					 errhint("If a parameter has few values, list them in its place, as in {en|de}.")));
+		if (strcmp(source->reach, "part") != 0 && strcmp(source->reach, "all") != 0)
+			continue;
+		if (!strstr(tables->data, psprintf("\"%s\"", get_rel_name(source->relid))))
+			appendStringInfo(tables, "%s\"%s\"", example ? ", " : "", get_rel_name(source->relid));
+		example = example && example->obstacle ? example : source;
 	}
+	if (example)
+		ereport(WARNING,
+				(errmsg("each change of %s takes a scan of Redis for the keys of '%s'", tables->data, rule->key),
+				 strcmp(example->reach, "part") == 0 ?
+				 errdetail("A changed row determines only a part of the key%s.", example->obstacle ? psprintf(": %s", example->obstacle) : "") :
+				 errdetail("Table \"%s\" has the reach \"all\": %s.", get_rel_name(example->relid), example->detail),
+				 example->obstacle ? errhint("Compute the key's parameter from one table's columns, with casts and functions that are immutable and strict.") :
+				 errhint("If a parameter has few values, list them in its place, as in {en|de}.")));
 }
 
 /* Gives a stored document its owner and its sources, and returns these. */

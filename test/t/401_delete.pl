@@ -51,6 +51,10 @@ SELECT mlcache.attach_query('upper:{name}', 'SELECT n FROM page WHERE upper(name
 SQL
 like($t->messages("SELECT mlcache.attach_query('paged:{p}', 'SELECT * FROM page LIMIT 2 OFFSET {p}', 'delete')"),
 	qr/WARNING: .*takes a scan of Redis/, 'a document warns of scans');
+like($t->messages(<<'SQL'), qr/each change of "page" takes(?!.*WARNING).*is not strict/s, '...once, with the obstacle that the user can remove');
+BEGIN;
+SELECT mlcache.attach_query('twice:{k}', 'SELECT 1 FROM page a, page b WHERE concat(a.name) = {k}', 'delete')
+SQL
 like($t->messages("SELECT mlcache.attach_query('x', 'TABLE page', 'del')"), qr/HINT: .*'delete'/,
 	'the error for a wrong action names this one');
 $t->apply('UPDATE page SET n = 2');

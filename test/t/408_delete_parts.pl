@@ -24,7 +24,7 @@ CREATE TABLE image (product_id int);
 CREATE TABLE locale (code text PRIMARY KEY);
 INSERT INTO product VALUES (1, 'a*', 0), (2, 'ab', 0), (3, 'a:b', 0), (4, NULL, 0)
 SQL
-like($t->messages(<<'SQL'), qr/takes a scan of Redis.*list them/s, 'the warning recommends a list');
+like($t->messages(<<'SQL'), qr/\A[^\n]*each change of "product", "locale", "image" takes a scan of Redis(?!.*WARNING).*list them/s, 'one warning names all tables, and recommends a list');
 SELECT mlcache.attach_query('p:{s}:{l}', 'SELECT p.*, (SELECT count(*) FROM image WHERE product_id = p.id)
 	FROM product p, locale WHERE slug = {s} AND code = {l}', 'delete')
 SQL
