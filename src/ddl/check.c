@@ -326,13 +326,16 @@ check_template(const MlcAttach *attach, Relation relation)
 		HeapTuple	tuple = SearchSysCacheAttName(RelationGetRelid(relation),
 												  template->columns[i]);
 
+		if (!HeapTupleIsValid(tuple) && attach->is_preview && strcmp(template->columns[i], "rest") == 0)
+			continue;
 		if (!HeapTupleIsValid(tuple))
 			ereport(ERROR,
 					(errcode(ERRCODE_UNDEFINED_COLUMN),
 					 errmsg("column \"%s\" of the key template does not exist in \"%s\"",
 							template->columns[i],
 							RelationGetRelationName(relation)),
-					 errdetail("The template is '%s'.", attach->key)));
+					 errdetail("The template is '%s'.", attach->key),
+					 attach->is_preview ? errhint("For a query that is not attached yet, write {rest} for any text.") : 0));
 		if (((Form_pg_attribute) GETSTRUCT(tuple))->attnum <= 0)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_COLUMN_REFERENCE),

@@ -34,6 +34,7 @@ typedef struct MlcAttach
 	char	  **servers;
 	Jsonb	   *merge;
 	const MlcRule *former;		/* the rule that is altered, or NULL */
+	bool		is_preview;		/* {rest} need not be a column */
 } MlcAttach;
 
 /*

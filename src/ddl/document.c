@@ -618,13 +618,15 @@ mlc_document_lock_definitions(LOCKMODE mode)
 }
 
 MlcRule *
-mlc_document_rule(const char *key)
+mlc_document_rule(const char *key, bool missing_ok)
 {
 	foreach_ptr(MlcRule, rule, mlc_rule_near(key))
 	{
 		if (rule->document && strcmp(rule->key, key) == 0)
 			return rule;
 	}
+	if (missing_ok)
+		return NULL;
 	ereport(ERROR,
 			(errcode(ERRCODE_UNDEFINED_OBJECT),
 			 errmsg("no query is attached as '%s'", key),
@@ -900,7 +902,7 @@ mlc_document_draft_rule(const MlcDeclaration *declaration)
 		mlc_dry_run(draft_rule, &call);
 	else
 	{
-		call.rule = mlc_document_rule(former->key);
+		call.rule = mlc_document_rule(former->key, false);
 		call.rule->template->verbatim = mlc_template_is_verbatim(declaration->rule.action);
 		mlc_template_set_types(call.rule->template, former->relid);
 	}
@@ -1001,10 +1003,10 @@ mlc_document_describe(const char *key, bool locks)
 
 	mlc_segment_require();
 	PreventCommandIfReadOnly("alter_query()");
-	check_owner(mlc_document_rule(key)->relid, GetUserId());
+	check_owner(mlc_document_rule(key, false)->relid, GetUserId());
 	if (locks)
 		mlc_document_lock_definitions(ShareRowExclusiveLock);
-	rule = mlc_document_rule(key);
+	rule = mlc_document_rule(key, false);
 	check_owner(rule->relid, GetUserId());
 	if (locks)
 		mlc_locks_need_one(rule->relid, AccessExclusiveLock);
@@ -1068,7 +1070,7 @@ mlc_document_alter(const MlcDeclaration *declaration, int how)
 				 errdetail("The stored text may not match the schema."),
 				 errhint("Add query => '...' to the call.")));
 	anew = store_changes(declaration);
-	rule = mlc_document_rule(declaration->rule.key);
+	rule = mlc_document_rule(declaration->rule.key, false);
 	if (rule->template->verbatim != declaration->rule.former->template->verbatim)
 	{
 		if (declaration->rule.former->template->nlists > 0)
@@ -1108,7 +1110,7 @@ mlc_document_forget(const MlcRule *rule)
 static MlcRule *
 detachable(const char *key)
 {
-	MlcRule    *rule = mlc_document_rule(key);
+	MlcRule    *rule = mlc_document_rule(key, false);
 
 	if (!mlc_access_may_detach(rule, GetUserId()))
 		check_owner(rule->relid, GetUserId());

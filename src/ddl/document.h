@@ -104,7 +104,7 @@ extern void mlc_document_empty(const MlcRule *rule);
  */
 extern void mlc_document_lock_definitions(LOCKMODE mode);
 
-/* The rule of the document with this key.  Raises 42704 if there is none. */
-extern MlcRule *mlc_document_rule(const char *key);
+/* The rule of the document with this key.  If there is none, it returns NULL with missing_ok, and else raises 42704. */
+extern MlcRule *mlc_document_rule(const char *key, bool missing_ok);
 
 #endif							/* MLC_DDL_DOCUMENT_H */

@@ -93,7 +93,7 @@ tell_missing_indexes(const char *key)
 {
 	ListCell   *lc;
 
-	foreach(lc, mlc_spi_run(psprintf(MISSING_INDEXES, mlc_document_rule(key)->id)))
+	foreach(lc, mlc_spi_run(psprintf(MISSING_INDEXES, mlc_document_rule(key, false)->id)))
 	{
 		char	  **row = lfirst(lc);
 

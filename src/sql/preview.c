@@ -3,8 +3,8 @@
  * sql/preview.c
  *	  SQL: preview, confirm, and the sidecar's repeated sample.
  *
- * A key without a row may be the token of a login.  So those are shown only to the
- * owner of the server and to mlcache_admin, and not where a policy could be hiding the row.
+ * A key without a row may be the token of a login, and so may any key of a query.  Those are shown
+ * only to the owner of the server and to mlcache_admin, and not where a policy could be hiding the row.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,11 +16,13 @@
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
+#include "ddl/document.h"
 #include "foreign/foreign.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "rule/access.h"
 #include "rule/rule.h"
+#include "rule/template.h"
 #include "shm/segment.h"
 #include "sql/attach.h"
 #include "utils/array.h"
@@ -76,7 +78,7 @@ put_server(ReturnSetInfo *rsinfo, MlcPreview preview, const ForeignServer *serve
 		mlc_keyspace_tell_of_bias(server->serverid);
 	if (sees_all && preview.matches == NIL)
 		mlc_preview_look_around(&preview, server->serverid);
-	if (!sees_all && (preview.matches == NIL || preview.without_row != NIL))
+	if (!sees_all && (preview.matches == NIL || preview.without_row != NIL || preview.rule->document))
 		ereport(NOTICE,
 				(errmsg("keys without a row are not shown, since they may be secrets"),
 				 errhint("To see them, call preview() as the owner of server \"%s\" or as a member of mlcache_admin. Row security must not hide rows from that role.",
@@ -86,7 +88,7 @@ put_server(ReturnSetInfo *rsinfo, MlcPreview preview, const ForeignServer *serve
 	nulls[n] = preview.matches != NIL && preview.with_row == NIL && preview.without_row == NIL;
 	values[n++] = Int64GetDatum(list_length(preview.without_row));
 	values[n++] = BoolGetDatum(preview.complete);
-	values[n++] = examples(preview.with_row);
+	values[n++] = examples(sees_all || !preview.rule->document ? preview.with_row : NIL);
 	memset(&nulls[n], !sees_all, sizeof(bool) * (PREVIEW_COLUMNS - n));
 	values[n++] = examples(preview.without_row);
 	values[n++] = examples(preview.nearest);
@@ -98,9 +100,10 @@ put_server(ReturnSetInfo *rsinfo, MlcPreview preview, const ForeignServer *serve
 Datum
 mlc_sql_preview(PG_FUNCTION_ARGS)
 {
-	MlcAttach	attach = {.relid = mlc_arg_relation(fcinfo)};
+	MlcAttach	attach = {.relid = mlc_arg_relation(fcinfo),.is_preview = true};
 	MlcPreview	preview = {.most = PREVIEW_KEYS};
 	int64		timeout = mlc_arg_ttl(fcinfo, 4, "timeout");
+	MlcTemplate *template;
 	List	   *servers;
 
 	mlc_segment_require();
@@ -108,7 +111,14 @@ mlc_sql_preview(PG_FUNCTION_ARGS)
 	attach.key = mlc_arg_required(fcinfo, 1, "key");
 	attach.action = mlc_arg_required(fcinfo, 2, "action");
 	attach.nservers = mlc_arg_names(fcinfo, 3, "servers", &attach.servers);
-	preview.rule = mlc_check_draft(&attach);
+
+	/* A name that the table lacks may be a parameter of the caller's query. */
+	template = mlc_template_parse(attach.key, mlc_template_is_verbatim(attach.action));
+	mlc_template_set_types(template, attach.relid);
+	if (template->untyped)
+		preview.rule = mlc_document_rule(attach.key, true);
+	if (preview.rule == NULL || !mlc_is_table_owner(preview.rule->relid, GetUserId()))
+		preview.rule = mlc_check_draft(&attach);
 	servers = mlc_preview_require_servers(&attach);
 	Assert(servers != NIL);
 

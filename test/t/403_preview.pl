@@ -170,6 +170,32 @@ $t->quiesce;
 is($t->present(@logins), join(',', @logins), 'a prefix of numbers over an empty table is unconfirmed');
 $t->apply("SELECT mlcache.detach_query('login:{n}')");
 
+my $prefix = "SELECT mlcache.attach_query('search/{rest}', 'SELECT {rest}::text FROM book, author', 'delete')";
+
+my $preview_prefix = "SELECT * FROM mlcache.preview('book', 'search/{rest}', $patiently)";
+
+$t->put('search/a', 'search/b', 'search/c');
+is($t->sql($preview_prefix), 'redis|3|3|t|{}|{search/a,search/b,search/c}|{}|{}', 'a prefix is previewed before it is attached');
+is($t->sql("SET ROLE app; $preview_prefix"), 'redis|3|3|t|{}|||', '...without names for the owner of the table');
+like($t->messages("SET ROLE stranger; $preview_prefix"), qr/must be owner/, '...and not for others');
+like($t->messages("SELECT mlcache.preview('book', 'search/{nmae}')"), qr/ERROR:  column "nmae".*HINT: .*\{rest\}/s, 'a mistyped column is an error');
+like($t->messages("SELECT mlcache.attach('book', 'search/{rest}', action => 'delete')"), qr/ERROR:  column "rest"/, '...as {rest} is for attach()');
+like($t->messages($prefix), qr/WARNING:  most keys .* cannot be traced to a row/, 'an empty table does not refuse a prefix');
+is(with_scans("SELECT sum(keys) FROM mlcache.coverage($patiently) WHERE template ~ '^search'"), "3\n0", 'coverage() reads no table for it');
+is(with_scans($preview_prefix), "redis|3|3|t|{}|{search/a,search/b,search/c}|{}|{}\n0", '...nor does preview()');
+
+$t->apply("SELECT mlcache.attach_query('seen:{b}:{token}', 'SELECT {token}::text FROM book WHERE id = {b}', 'delete');"
+	  . " SELECT mlcache.attach_query('page:{id}', 'SELECT * FROM book WHERE id = {id}', 'delete')");
+$t->quiesce;
+$t->put('seen:1:secret', 'seen:2:secret', 'seen:lock:secret', 'page:1');
+
+my $preview_query = "SELECT * FROM mlcache.preview('book', 'seen:{b}:{token}', $patiently)";
+
+is($t->sql($preview_query), 'redis|2|1|t|{seen:1:secret}|{seen:2:secret}|{}|{}', 'an attached query gives its types and its rows');
+is($t->sql("SET ROLE app; $preview_query"), 'redis|2|1|t|{}|||', '...but no names to its owner, since a row gives only a part of them');
+like($t->messages("SET ROLE stranger; $preview_query"), qr/must be owner/, '...and nothing to others');
+is($t->sql("SELECT without_row FROM mlcache.preview('author', 'page:{id}', $patiently)"), 1, 'a table that has all columns is previewed itself');
+
 like($t->messages('ALTER TABLE users ALTER id TYPE text'), qr/WARNING: .*now matches keys with any text/, 'a wider type warns');
 
 $t->sql('CREATE DOMAIN slow AS int CHECK (pg_sleep(20) IS NOT NULL); CREATE TABLE tardy (id slow)');

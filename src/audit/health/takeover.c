@@ -508,7 +508,7 @@ stored_rule(const MlcAttach *attach)
 		if (rule->tag == NULL && !mlc_rule_is_source(rule) && strcmp(rule->key, attach->key) == 0)
 			return rule;
 	}
-	return mlc_document_rule(attach->key);
+	return mlc_document_rule(attach->key, false);
 }
 
 static bool

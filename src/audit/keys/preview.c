@@ -318,7 +318,7 @@ look_for_rows(void *arg)
 	}
 }
 
-/* Only a stored document can be loaded, so the caller rolls this back. */
+/* Only a stored document can be loaded, so the caller rolls this back.  No row gives the {rest} of a draft. */
 static void
 look_in_time(void *arg)
 {
@@ -329,7 +329,9 @@ look_in_time(void *arg)
 	if (mlc_access_hides_rows(preview->rule, mlc_catalog_owner(preview->rule->relid)))
 		return;
 	preview->lookup_timeout = mlc_deadline_timeout("sample-lookup", preview->lookup_timeout);
-	if (!mlc_timelimit_run(look_for_rows, preview, preview->lookup_timeout))
+	if (preview->rule->id == 0 && preview->rule->template->untyped)
+		preview->without_row = preview->matches;
+	else if (!mlc_timelimit_run(look_for_rows, preview, preview->lookup_timeout))
 		preview->complete = false;
 }
 
