@@ -59,7 +59,9 @@ static const char of_verify[] =
 static const char of_coverage[] =
 ", (SELECT json_agg(g) FROM (SELECT c.server, status, relation, template, sum(keys) AS keys, bool_and(complete) AS complete"
 "  FROM (SELECT server FROM mlcache.stat_servers WHERE state = 'armed' OFFSET 0) s, mlcache.coverage(ARRAY[s.server], '1 s') c"
-"  GROUP BY 1, 2, 3, 4 ORDER BY 1, 2, 5 DESC) g) AS coverage";
+"  GROUP BY 1, 2, 3, 4 ORDER BY 1, 2, 5 DESC) g) AS coverage,"
+" (SELECT json_agg(q) FROM (SELECT view, string_agg(DISTINCT relation::text, ', ') AS tables, bool_and(reach = 'all') AS deletes_all"
+"  FROM mlcache.documents JOIN mlcache.document_sources USING (key) GROUP BY view) q) AS queries";
 
 /* The names of such findings, as a list for SQL. */
 static char *

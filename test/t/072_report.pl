@@ -189,6 +189,20 @@ SKIP:
 	$dom =~ s/<script.*?<\/script>//gs;
 	like($dom, qr/Keys that rules cover.*own:\{id\}/s, 'with only the action "delete" it shows coverage and rules');
 	unlike($dom, qr/hit ratio|read in SQL|shared memory/i, '...and nothing about hits');
+
+	$t->apply("CREATE TABLE person (name text PRIMARY KEY); SELECT mlcache.attach('person', 'user:{name}', action => 'delete');"
+		  . " SELECT mlcache.attach_query('search/{rest}', 'SELECT {rest}::text FROM p, early', 'delete')");
+	$t->quiesce;
+	$t->redis->command('MSET', map { $_ => '' } 'search/a', 'search/b', 'search/c', 'user:token');
+	$t->wait_for('a whole survey', sub { ($page = $t->sql('SELECT mlcache.report()')) =~ /"keys":3,"complete":true/ });
+
+	$file = "$dir/prefix.html";
+	append_to_file($file, $page);
+	($dom) = chromium('--dump-dom');
+	$dom =~ s/<script.*?<\/script>//gs;
+	like($dom, qr/Keys that rules cover<\/span><b class="">75 %/, 'the keys of a prefix are covered, and a login that only matches is not');
+	is(scalar(() = $dom =~ /public\.early, public\.p</g), 2, 'a query is shown with its tables');
+	unlike($dom, qr/_document/, '...and not with its view');
 }
 
 $t->stop;
