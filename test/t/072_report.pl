@@ -7,6 +7,7 @@ use FindBin;
 use lib "$FindBin::RealBin/lib";
 use IPC::Run;
 use JSON::PP;
+use MlcJob;
 use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -14,6 +15,20 @@ use Test::More;
 my $t = MlcTest->new('report', no_tables => 1, conf => <<'CONF');
 mlcache.fault_points = 'monitor-second=skip'
 CONF
+
+# The monitor runs while the first rule is still to be committed, and the server has its state from an earlier rule.
+$t->sql("CREATE TABLE early (id int PRIMARY KEY); SELECT mlcache.attach('early', 'early:{id}')");
+$t->wait_armed;
+$t->sql("SELECT mlcache.detach('early')");
+$t->wait_for('the monitor to end', sub { $t->sql("SELECT count(*) FROM pg_stat_activity WHERE backend_type IN ('mlcache monitor', 'mlcache relay')") == 0 });
+
+my $since = $t->sql('SELECT now()');
+my $deploy = MlcJob->new($t);
+
+$deploy->run("BEGIN; SELECT mlcache.attach('early', 'early:{id}')");
+$t->wait_for('a sample', sub { $t->sql("SELECT count(*) FROM mlcache.stat_history WHERE at > '$since'") > 0 });
+is($t->sql("SELECT max(down) FROM mlcache.stat_history WHERE at > '$since'"), 0, 'no server is down before the first rule');
+$deploy->run('ROLLBACK');
 
 # A name that would end the script and begin another.
 my $evil = '</script><script>document.title = 1</script>';
@@ -196,6 +211,8 @@ SKIP:
 	$t->redis->command('MSET', map { $_ => '' } 'search/a', 'search/b', 'search/c', 'user:token');
 	$t->wait_for('a whole survey', sub { ($page = $t->sql('SELECT mlcache.report()')) =~ /"keys":3,"complete":true/ });
 
+	# This history ends with a server that is down, after a gap of 100 seconds.
+	$page =~ s/"history":\[.*?\]\]/'"history":' . encode_json([ map { [ $_, 1, (0) x 11, $_ > 0 ? 1 : 0 ] } 0, 100 ])/se;
 	$file = "$dir/prefix.html";
 	append_to_file($file, $page);
 	($dom) = chromium('--dump-dom');
@@ -203,6 +220,7 @@ SKIP:
 	like($dom, qr/Keys that rules cover<\/span><b class="">75 %/, 'the keys of a prefix are covered, and a login that only matches is not');
 	is(scalar(() = $dom =~ /public\.early, public\.p</g), 2, 'a query is shown with its tables');
 	unlike($dom, qr/_document/, '...and not with its view');
+	cmp_ok(($dom =~ /<rect [^>]*width="([\d.]+)"/)[0], '<', 20, 'a gap in the history is not shaded');
 }
 
 $t->stop;

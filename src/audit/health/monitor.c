@@ -44,6 +44,7 @@
 
 static MlcRelayShared *relay;
 static MlcHistory *history;
+static bool has_started = false;	/* a server has been armed, or has failed */
 
 /*
  * The WAL of an open transaction may stay unflushed for long, and no relay can read it.  Nor can
@@ -71,7 +72,8 @@ sample_servers(MlcSample *sample)
 
 		if (stat->state == MLC_TARGET_UNUSED)
 			continue;
-		sample->down += stat->state != MLC_TARGET_ARMED;
+		has_started |= stat->state == MLC_TARGET_ARMED || stat->state == MLC_TARGET_PAUSED || stat->error[0] != '\0';
+		sample->down += has_started && stat->state != MLC_TARGET_ARMED;
 		if (stat->applied_lsn == InvalidXLogRecPtr)
 			continue;			/* it has never been reached */
 		sample->lag_ms = Max(sample->lag_ms,
