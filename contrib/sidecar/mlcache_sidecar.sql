@@ -31,6 +31,10 @@ BEGIN
     RAISE INFO '@%', coalesce(number::text, '');
 END $$;
 
+-- These are no-break spaces, and characters without width.  They come with text that is pasted from a web page.
+CREATE FUNCTION sidecar.has_invisible_character(template text) RETURNS boolean
+RETURN template ~ '[\u00A0\u200B-\u200F\u202F\uFEFF]';
+
 CREATE FUNCTION sidecar.sample(rule int, server text, timeout interval) RETURNS boolean STRICT
 LANGUAGE C AS 'mlcache', 'mlc_sql_sample_again';
 

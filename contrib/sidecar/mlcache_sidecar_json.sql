@@ -46,6 +46,7 @@ CREATE PROCEDURE sidecar.read_json(path text)
 LANGUAGE plpgsql AS $$
 DECLARE
     file json := sidecar.parse_json(path);
+    each sidecar.file_entry;
 BEGIN
     IF json_typeof(file) <> 'array' THEN
         RAISE 'the file of rules is not a JSON array' USING HINT = 'Put its entries between [ and ].';
@@ -53,4 +54,9 @@ BEGIN
     DELETE FROM sidecar.file_entry;
     INSERT INTO sidecar.file_entry
     SELECT number, item::jsonb, sidecar.malformation(item) FROM json_array_elements(file) WITH ORDINALITY entry(item, number);
+    FOR each IN SELECT * FROM sidecar.file_entry WHERE sidecar.has_invisible_character(item ->> 'key') ORDER BY number LOOP
+        CALL sidecar.speak_of(each.number);
+        RAISE WARNING '''%'' has an invisible character, which counts as part of the key', each.item ->> 'key'
+        USING HINT = 'If that is a mistake, type the template again.';
+    END LOOP;
 END $$;

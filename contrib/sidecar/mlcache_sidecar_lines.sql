@@ -27,7 +27,7 @@ BEGIN
     ELSIF quote IS NULL AND template ~ '[;,]$' THEN
         RAISE WARNING 'the % at the end of ''%'' counts as part of the key', right(template, 1), template
         USING HINT = 'Remove it, or put the template into quotes.';
-    ELSIF quote IS NULL AND template ~ '[\u00A0\u200B-\u200F\u202F\uFEFF]' THEN
+    ELSIF quote IS NULL AND sidecar.has_invisible_character(template) THEN
         RAISE WARNING '''%'' has an invisible character, which counts as part of the key', template
         USING HINT = 'Type the line again, or put the template into quotes.';
     END IF;

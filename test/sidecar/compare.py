@@ -54,8 +54,8 @@ def store(template, query):
         cache.set(template.format(**row), json.dumps(row))
 
 
-def compare(rules, *decoder, server=None, url=None):
-    """Returns the exit status and the report."""
+def compare(rules, *decoder, server=None, url=None, stream="stdout"):
+    """Returns the exit status, and the report or else the messages."""
     server, file = server or primary, WORK / f"rules{next(numbers)}"
     url = url or f"postgres://reader@/shop?host={server.dir}&port={server.port}"
     file.write_text(rules)
@@ -73,7 +73,7 @@ def compare(rules, *decoder, server=None, url=None):
         timeout=3 * PATIENCE,
     )
     assert not re.search("secret|hush", done.stdout + done.stderr, re.I), done
-    return done.returncode, done.stdout or done.stderr
+    return done.returncode, getattr(done, stream) or done.stderr
 
 
 def whole_scans():
@@ -123,6 +123,11 @@ class Compare(unittest.TestCase):
             status, report = compare(file)
             self.assertEqual(status, 2)
             self.assertIn(words, report)
+
+    def test_invisible_character(self):
+        entry = {"relation": "product", "key": "shop:product/{id}\u00a0"}
+        for file, place in (json.dumps([entry]), "entry"), ("product " + entry["key"], "line"):
+            self.assertRegex(compare(file, stream="stderr")[1], f"{place} 1: WARNING: .*invisible")
 
     @unittest.skipUnless(shutil.which("pgbouncer"), "there is no pgbouncer")
     def test_true_cache_through_a_pooler(self):

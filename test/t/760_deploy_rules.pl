@@ -98,6 +98,15 @@ like($app->error_of(call($_->[0], 'prune')), qr/$_->[1]/, "refused: $_->[1]")
   [ '[1, {"relation": "a", "key": "a:{id}", "relation": "b", "key": "b:{id}"}]', 'entry 2 has the field "key" twice' ],
   [ '[{"relation": "a", "key": "a:{id}", "merge": {"n": "sum", "n": "last"}}]', 'field "n" twice' ];
 
+for ([ "\x{a0}", 'delete' ], [ "\x{202f}", 'invalidate' ], [ "\x{200b}", 'delete' ])
+{
+	my ($space, $action) = @$_;
+
+	like($t->messages(deploy([ { relation => 'a', key => "x:{id}$space", action => $action } ], 'prune')),
+		qr/WARNING: .*no-break or zero-width space.*attached key/s, sprintf('U+%04X in a template gets a warning', ord $space));
+}
+unlike($t->messages(deploy([ { relation => 'a', key => "voil\x{e0} {id}" } ], 'prune')), qr/WARNING/, '...and a plain blank gets none');
+
 for my $encoding (qw(LATIN1 SQL_ASCII UTF8))
 {
 	$t->sql("CREATE DATABASE other ENCODING '$encoding' LOCALE 'C' TEMPLATE template0");

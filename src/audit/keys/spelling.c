@@ -21,7 +21,7 @@
 #define UUID_DIGITS 32
 #define SHORTEST_TYPO 4			/* letters of a word that may have one */
 
-/* Over the text of a template, in which a literal brace is written twice. */
+/* Over the text of a template, in which a literal brace is written twice.  The spaces are in UTF-8. */
 static const struct
 {
 	const char *regex;
@@ -33,6 +33,7 @@ static const struct
 	{"\\(?(?:\\\\[dw]|\\[[^]]+-[^]]+\\])[+*]\\)?|\\(?\\.[*+]\\)?|\\*+", "{_}", "a pattern", false},
 	{"(?:\\?+|%)$", "{_}", "a pattern", true},
 	{"%(?:\\(\\w+\\))?[sdv]\\M|\\$\\w+|<\\w+>|[#$]?\\{\\{ *\\w+ *\\}\\}$|\\[\\w*id\\]|(?<=[/:]):\\w*id\\M", "{_}", "another language's interpolation", true},
+	{"\xc2\xa0|\xe2\x80\x87|\xe2\x80\x8b|\xe2\x80\xaf|\xef\xbb\xbf", "", "a stray no-break or zero-width space", false},
 };
 
 /* Behind such a word, a row's name is the key of something else than its cached value. */

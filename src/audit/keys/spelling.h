@@ -12,7 +12,7 @@
 
 #include "model/rule.h"
 
-/* Text in a template that stands for a value elsewhere, and is literal here. */
+/* Text in a template that stands for a value elsewhere, or is invisible, and is literal here. */
 typedef struct MlcPlaceholder
 {
 	const char *text;			/* the first of them, such as "*" or "#{" */

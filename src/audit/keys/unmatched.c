@@ -37,7 +37,7 @@
 #define LEAST_TIMEOUT 10		/* ms */
 #define PATIENCE 1000			/* ms for an answer of Redis */
 
-#define PLACEHOLDER_ADVICE "Write a column's name in bare braces, as in 'product:{id}'. Attach that template, and detach this one."
+#define PLACEHOLDER_ADVICE "Retype the template, with each column's name in bare braces, as in 'product:{id}'. Attach that template, and detach this one."
 #define DATABASE_ADVICE "If that is your application's cache, end the url with its number. If it uses both databases, create a second server instead."
 #define CLUSTER_ADVICE "mlcache can use only database 0 of a cluster. If those keys are your application's cache, have it keep them in database 0."
 
