@@ -51,7 +51,7 @@ refuse_encoding(const char *utf8, int offset)
 	ereport(ERROR,
 			(errcode(ERRCODE_CHARACTER_NOT_IN_REPERTOIRE),
 			 errmsg("the encoding of the file of rules is neither UTF-8 nor UTF-16, in line %d", line),
-			 errhint("Save the file as UTF-8.")));
+			 errhint("Save the file as UTF-8, without NUL characters.")));
 }
 
 /* Returns the text in the database's encoding. */

@@ -119,6 +119,9 @@ class Compare(unittest.TestCase):
             (json.dumps([table, {**table, "relation": "gone"}]), "has no table public.gone"),
             (json.dumps([table, {"relation": "product"}]), 'not compared: it has no "key"'),
             (json.dumps([table])[:-1], "not valid JSON"),
+            ('[\n{"key": "a\\u0000"}]', "line 2"),
+            ('[\n{"key": "a\0"}]', "line 2 of the file of rules has a NUL"),
+            ("# rules\r\n\r\nproduct a\0:{id}", "line 3 of the file of rules has a NUL"),
         ]:
             status, report = compare(file)
             self.assertEqual(status, 2)

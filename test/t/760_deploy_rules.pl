@@ -98,6 +98,8 @@ like($app->error_of(call($_->[0], 'prune')), qr/$_->[1]/, "refused: $_->[1]")
   [ '[1, {"relation": "a", "key": "a:{id}", "relation": "b", "key": "b:{id}"}]', 'entry 2 has the field "key" twice' ],
   [ '[{"relation": "a", "key": "a:{id}", "merge": {"n": "sum", "n": "last"}}]', 'field "n" twice' ];
 
+like($t->messages(call(encode_base64(qq([\n{"key": "a$_"}])))), qr/ERROR: .*line 2/s, 'the refusal of a NUL names its line') for "\0", '\u0000';
+
 for ([ "\x{a0}", 'delete' ], [ "\x{202f}", 'invalidate' ], [ "\x{200b}", 'delete' ])
 {
 	my ($space, $action) = @$_;
