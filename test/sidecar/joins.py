@@ -4,7 +4,7 @@ import shutil
 import signal
 
 from copies import GUIDES_RULES, SHOP, Case, query, rule, start_primary
-from mlctest import main, until
+from mlctest import PATIENCE, main, until
 from world import PASSWORD, Primary, cache, execute, fill
 
 RULES = [*GUIDES_RULES, rule("category", "shop:category/{id}")]
@@ -54,6 +54,20 @@ class Following(Case):
             os.kill(self.sidecar.sql("SELECT pid FROM pg_stat_activity"
                                      " WHERE backend_type = 'checkpointer'"), signal.SIGSTOP)
             self.assertEqual(self.sidecar.stop(), 0)
+
+    def test_rules_for_tags_give_the_events_that_a_worker_needs(self):
+        def events_of(statement):
+            [(before, _)] = cache.xrevrange("mlc:events", count=1)
+            self.sql(statement)
+            self.sidecar.healthy()
+            return [event for _, event in cache.xrange("mlc:events", f"({before}")]
+
+        self.follow([rule("book", "tag:category-{category_id}")], MLCACHE_REDIS_URL=(
+            f"{os.environ['MLC_REDIS_URL']}?stream=1000&timeout={PATIENCE}000"))
+        moved = events_of("UPDATE book SET category_id = 9 WHERE id = 1")
+        self.assertEqual({event.get("key") for event in moved},
+                         {"tag:category-7", "tag:category-9"})
+        self.assertIn("truncate", [event["op"] for event in events_of("TRUNCATE book")])
 
     def test_a_change_of_other_columns_purges_only_their_table(self):
         self.follow(RULES, schema=SHOP + """
