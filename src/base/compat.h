@@ -27,6 +27,7 @@
 #include "catalog/pg_proc.h"
 #include "common/jsonapi.h"
 #include "mb/pg_wchar.h"
+#include "nodes/nodeFuncs.h"
 #include "storage/latch.h"
 #include "storage/lock.h"
 #include "storage/proc.h"
@@ -36,6 +37,20 @@
 /* PostgreSQL 16 took this out of postgres.h. */
 #if PG_VERSION_NUM >= 160000
 #include "varatt.h"
+#endif
+
+/* PostgreSQL 15 declares these callbacks with "()", which in C23 means that they take no arguments. */
+#if PG_VERSION_NUM < 160000
+#define MLC_WALKER(walker) ((bool (*) ()) (pg_funcptr_t) (walker))
+#define MLC_MUTATOR(mutator) ((Node *(*) ()) (pg_funcptr_t) (mutator))
+#define expression_tree_walker(node, walker, ...) expression_tree_walker(node, MLC_WALKER(walker), __VA_ARGS__)
+#define raw_expression_tree_walker(node, walker, ...) raw_expression_tree_walker(node, MLC_WALKER(walker), __VA_ARGS__)
+#define query_tree_walker(query, walker, ...) query_tree_walker(query, MLC_WALKER(walker), __VA_ARGS__)
+#define range_table_entry_walker(rte, walker, ...) range_table_entry_walker(rte, MLC_WALKER(walker), __VA_ARGS__)
+#define planstate_tree_walker(state, walker, ...) planstate_tree_walker(state, MLC_WALKER(walker), __VA_ARGS__)
+#define expression_tree_mutator(node, mutator, ...) expression_tree_mutator(node, MLC_MUTATOR(mutator), __VA_ARGS__)
+#define query_tree_mutator(query, mutator, ...) query_tree_mutator(query, MLC_MUTATOR(mutator), __VA_ARGS__)
+#define range_table_mutator(rtable, mutator, ...) range_table_mutator(rtable, MLC_MUTATOR(mutator), __VA_ARGS__)
 #endif
 
 /* PostgreSQL 16 has one function for the owners of all kinds of objects. */

@@ -11,6 +11,7 @@
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "base/strict.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/clauses.h"

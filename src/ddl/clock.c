@@ -11,6 +11,7 @@
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"

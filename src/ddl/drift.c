@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "access/transam.h"
+#include "base/compat.h"
 #include "base/dry_run.h"
 #include "base/list.h"
 #include "base/subxact.h"

@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "catalog/pg_type.h"
 #include "ddl/formats.h"
 #include "nodes/nodeFuncs.h"

@@ -9,6 +9,7 @@
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "base/strict.h"
 #include "document/demand.h"
 #include "nodes/makefuncs.h"

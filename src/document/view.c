@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "access/relation.h"
+#include "base/compat.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_type.h"

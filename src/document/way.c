@@ -15,6 +15,7 @@
 #include "postgres.h"
 
 #include "access/transam.h"
+#include "base/compat.h"
 #include "catalog/pg_operator.h"
 #include "catalog/pg_type.h"
 #include "document/view.h"

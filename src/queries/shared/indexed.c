@@ -13,6 +13,7 @@
 #include "access/htup_details.h"
 #include "access/transam.h"
 #include "base/catalog.h"
+#include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_index.h"

@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "queries/recording/analysis/clock_search.h"
 #include "queries/recording/analysis/stable_exprs.h"
 

@@ -17,6 +17,7 @@
 
 #include "access/htup_details.h"
 #include "base/catalog.h"
+#include "base/compat.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "executor/functions.h"

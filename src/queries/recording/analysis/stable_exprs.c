@@ -25,6 +25,7 @@
 
 #include "access/detoast.h"
 #include "access/transam.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_collation.h"

@@ -22,6 +22,7 @@
 #include "access/relation.h"
 #include "access/transam.h"
 #include "base/catalog.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_proc.h"

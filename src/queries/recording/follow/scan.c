@@ -21,6 +21,7 @@
 #include "postgres.h"
 
 #include "access/transam.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_operator.h"

@@ -19,6 +19,7 @@
 
 #include "access/skey.h"
 #include "access/stratnum.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_proc.h"

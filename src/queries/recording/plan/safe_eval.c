@@ -14,6 +14,7 @@
 #include "postgres.h"
 
 #include "access/transam.h"
+#include "base/compat.h"
 #include "nodes/nodeFuncs.h"
 #include "queries/recording/depend/budget.h"
 #include "queries/recording/plan/execstate.h"

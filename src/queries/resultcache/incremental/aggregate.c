@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_aggregate.h"

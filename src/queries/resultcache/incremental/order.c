@@ -15,6 +15,7 @@
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "base/list.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"

@@ -10,6 +10,7 @@
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "base/list.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"

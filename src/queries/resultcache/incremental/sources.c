@@ -14,6 +14,7 @@
 #include "postgres.h"
 
 #include "access/table.h"
+#include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_attribute.h"
 #include "miscadmin.h"

@@ -17,6 +17,7 @@
 
 #include "access/transam.h"
 #include "access/xact.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "commands/prepare.h"
 #include "nodes/nodeFuncs.h"

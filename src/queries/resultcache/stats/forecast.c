@@ -14,6 +14,7 @@
 #include "postgres.h"
 
 #include "access/relation.h"
+#include "base/compat.h"
 #include "base/list.h"
 #include "nodes/nodeFuncs.h"
 #include "queries/recording/analysis/call_kind.h"

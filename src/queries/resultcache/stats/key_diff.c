@@ -19,6 +19,7 @@
 #include "postgres.h"
 
 #include "base/area.h"
+#include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
