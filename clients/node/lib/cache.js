@@ -368,7 +368,7 @@ class Cache {
       this.#gateway.answered(reply);
       return reply === 'ok';
     } catch (error) {
-      if (messageOf(error).startsWith('MLCARG')) throw new RangeError(messageOf(error));
+      if (messageOf(error).startsWith('MLCARG')) throw new RangeError(messageOf(error), { cause: error });
       await this.#offerFailed(server, key, error);
       if (error instanceof MergeUnknown) throw error;
       return false;

@@ -49,4 +49,10 @@ function spoil(reason) {
   for (const load of openLoads()) load.refuse(reason);
 }
 
-module.exports = { OwnStorage, bind, context, openLoads, outside, spoil, within };
+exports.OwnStorage = OwnStorage;
+exports.bind = bind;
+exports.context = context;
+exports.openLoads = openLoads;
+exports.outside = outside;
+exports.spoil = spoil;
+exports.within = within;

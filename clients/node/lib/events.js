@@ -361,4 +361,4 @@ class Follower {
   }
 }
 
-module.exports = { Follower };
+exports.Follower = Follower;

@@ -240,4 +240,4 @@ class Gateway {
   }
 }
 
-module.exports = { Gateway };
+exports.Gateway = Gateway;

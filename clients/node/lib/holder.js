@@ -210,4 +210,5 @@ class Holder {
   }
 }
 
-module.exports = { Hold, Holder };
+exports.Hold = Hold;
+exports.Holder = Holder;

@@ -87,4 +87,6 @@ class Lines {
 
 const ANY_TAG = ''; // stands for tags whose names the reader does not know
 
-module.exports = { ANY_TAG, Lines, evict };
+exports.ANY_TAG = ANY_TAG;
+exports.Lines = Lines;
+exports.evict = evict;

@@ -139,4 +139,5 @@ class Load {
   }
 }
 
-module.exports = { Load, digest };
+exports.Load = Load;
+exports.digest = digest;

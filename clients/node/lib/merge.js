@@ -120,4 +120,7 @@ class Merger {
   }
 }
 
-module.exports = { Merger, json, sqlOf, wordsOf };
+exports.Merger = Merger;
+exports.json = json;
+exports.sqlOf = sqlOf;
+exports.wordsOf = wordsOf;

@@ -55,4 +55,5 @@ class Monitor {
   #hookFailed = (/** @type {unknown} */ error) => this.warn('onRead has failed', error);
 }
 
-module.exports = { Mismatch, Monitor };
+exports.Mismatch = Mismatch;
+exports.Monitor = Monitor;

@@ -162,4 +162,4 @@ class Near {
   }
 }
 
-module.exports = { Near };
+exports.Near = Near;

@@ -98,4 +98,4 @@ class Pipeline {
   }
 }
 
-module.exports = { Pipeline };
+exports.Pipeline = Pipeline;

@@ -34,4 +34,4 @@ class Positions {
   }
 }
 
-module.exports = { Positions };
+exports.Positions = Positions;

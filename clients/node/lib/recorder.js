@@ -256,7 +256,7 @@ class Recorder {
    */
   async #fill(server, load, token, epoch, stringify) {
     if (load.reason) return;
-    let [text, payload] = ['', ''];
+    let text, payload;
     try {
       if (!load.hi && load.used.size === 0) throw new Error('it has read no table on the wrapped pool, so nothing would remove it');
       text = stringify();
@@ -284,4 +284,4 @@ class Recorder {
   }
 }
 
-module.exports = { Recorder };
+exports.Recorder = Recorder;

@@ -236,4 +236,10 @@ class Redis {
   }
 }
 
-module.exports = { IDLE_AFTER, PROBE, Redis, Silence, isDriverTimeout, isReply, messageOf };
+exports.IDLE_AFTER = IDLE_AFTER;
+exports.PROBE = PROBE;
+exports.Redis = Redis;
+exports.Silence = Silence;
+exports.isDriverTimeout = isDriverTimeout;
+exports.isReply = isReply;
+exports.messageOf = messageOf;

@@ -159,4 +159,6 @@ class Session {
 /** @param {any} client */
 const sessionOf = (client) => all.get(client?.connection);
 
-module.exports = { Session, UNWRAPPED, sessionOf };
+exports.Session = Session;
+exports.UNWRAPPED = UNWRAPPED;
+exports.sessionOf = sessionOf;

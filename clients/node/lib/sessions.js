@@ -150,4 +150,4 @@ class Sessions {
   }
 }
 
-module.exports = { Sessions };
+exports.Sessions = Sessions;

@@ -158,4 +158,4 @@ class SharedRedis extends Redis {
   }
 }
 
-module.exports = { SharedRedis };
+exports.SharedRedis = SharedRedis;
