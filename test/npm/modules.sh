@@ -12,7 +12,7 @@ export npm_config_audit=false npm_config_fund=false npm_config_update_notifier=f
 npm_install()					# DIRECTORY
 {
 	mkdir "$1" && cp "$MLC_TOP"/test/npm/package{,-lock}.json "$1" || exit
-	(cd "$1" && npm ci --include=dev --prefer-offline --ignore-scripts --fetch-retries=5 --loglevel=error) || exit
+	(cd "$1" && npm ci --engine-strict --include=dev --prefer-offline --ignore-scripts --fetch-retries=5 --loglevel=error) || exit
 }
 
 npm_modules()

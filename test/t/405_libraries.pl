@@ -38,7 +38,7 @@ INSERT INTO page SELECT unnest('{@{[ join ',', @names ]}}'::text[]), 'replica';
 SQL
 
 for my $library ([ 'shop:', 'ruby', 'rails.rb' ], [ $laravel, 'php', 'laravel.php' ],
-	[ ':1:', $ENV{MLC_PYTHON} // '/usr/bin/python3', 'with_django.py' ], [ 'keyv::keyv:', 'node', 'with_keyv.js' ])
+	[ ':1:', $ENV{MLC_PYTHON} // '/usr/bin/python3', 'with_django.py' ], [ '', 'node', 'with_keyv.js' ])
 {
 	my ($prefix, @program) = @$library;
 	my $fetch = sub { (run(@program, shift, qw(user_session_9f user_1 user_2), map { "page/$_" } @names))[0] };

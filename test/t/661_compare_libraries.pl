@@ -15,7 +15,7 @@ my %programs = (
 	':1:' => [ $ENV{MLC_PYTHON} // '/usr/bin/python3', 'compare_django.py' ],
 	'shop:' => [ 'ruby', 'compare_rails.rb' ],
 	'laravel_database_laravel_cache:' => [ 'php', 'compare_laravel.php' ],
-	'keyv::keyv:' => [ 'node', 'compare_keyv.js' ]);
+	'keyv::' => [ 'node', 'compare_keyv.js' ]);
 
 local @ENV{qw(PGHOST PGPORT PGDATABASE PGUSER REDIS_URL LC_ALL)} =
   ($t->node->host, $t->node->port, 'postgres', $t->sql('SELECT user'), $url, 'C.UTF-8');

@@ -6,7 +6,7 @@ const KeyvRedis = require('@keyv/redis').default;
 const { Pool } = require('pg');
 
 async function main() {
-  const cache = new Keyv({ store: new KeyvRedis(process.env.REDIS_URL) });
+  const cache = new Keyv({ store: new KeyvRedis(process.env.REDIS_URL), namespace: 'keyv' });
   const pool = new Pool({ user: process.env.PGUSER });
   for (const each of (await pool.query('TABLE bookings')).rows) {
     await cache.set(`booking:${each.id}`, { booking: each });
