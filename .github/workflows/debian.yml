@@ -47,6 +47,10 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           generate-run-shell: false
+      # Debian's Node is too old for the tests' packages from npm.
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - uses: actions/checkout@v4
         with:
           # The jobs "release" build the released commits.

@@ -159,7 +159,7 @@ async function main() {
   await Promise.all([session.end(), admin.end(), redis.quit()]);
 }
 
-/** The name of a test begins with its file, which Node 18 does not report. */
+/** The name of a test begins with its file, since one process runs several files. */
 function test(name, body) {
   const file = /test\/clients\/node\/(?!rig)\w+\.js/.exec(new Error().stack);
   tests.push([`${file}: ${name}`, body]);
