@@ -2,6 +2,7 @@
 import os
 import shutil
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 from copies import GUIDES_RULES, SHOP, Case, query, rule, start_primary
 from mlctest import PATIENCE, main, until
@@ -9,6 +10,7 @@ from world import PASSWORD, Primary, cache, execute, fill
 
 RULES = [*GUIDES_RULES, rule("category", "shop:category/{id}")]
 BOOK, PAGE, CATEGORY = "shop:book/1", "shop:book_page/1", "shop:category/8"
+ADVANCE_SLOT = "pg_replication_slot_advance(slot_name, pg_current_wal_lsn())"
 SALES = """
     CREATE TABLE sale (id int, day int, shop int, PRIMARY KEY (id, day)) PARTITION BY RANGE (day);
     CREATE TABLE early PARTITION OF sale FOR VALUES FROM (0) TO (10);
@@ -111,22 +113,21 @@ class Following(Case):
                 rows = "SELECT array_agg(ARRAY[id, category_id] ORDER BY id) FROM book"
                 self.assertEqual(self.sidecar.sql(rows), self.sql(rows))
 
+    def miss_a_change(self, call_on_slot):
+        until(lambda: not self.admin("SELECT bool_or(active) FROM pg_replication_slots"))
+        self.sql("UPDATE book SET category_id = category_id + 1 WHERE id = 1")
+        self.admin(f"SELECT {call_on_slot} FROM pg_replication_slots")
+
     def test_a_subscription_that_has_missed_something_leads_to_a_new_copy(self):
         self.follow(RULES)
-
-        def on_slot(call):
-            until(lambda: not self.admin("SELECT bool_or(active) FROM pg_replication_slots"))
-            self.sql("UPDATE book SET category_id = category_id + 1 WHERE id = 1")
-            self.admin(f"SELECT {call} FROM pg_replication_slots")
 
         def pass_a_column():
             self.sql("ALTER TABLE book ADD passing int; UPDATE book SET passing = 1 WHERE id = 2")
             self.sql("ALTER TABLE book DROP passing")
 
         for reason, miss in [
-            ("the slot is lost", lambda: on_slot("pg_drop_replication_slot(slot_name)")),
-            ("may have missed changes",
-             lambda: on_slot("pg_replication_slot_advance(slot_name, pg_current_wal_lsn())")),
+            ("the slot is lost", lambda: self.miss_a_change("pg_drop_replication_slot(slot_name)")),
+            ("may have missed changes", lambda: self.miss_a_change(ADVANCE_SLOT)),
             ("a change does not fit", pass_a_column),
         ]:
             self.forget_pause()
@@ -142,6 +143,27 @@ class Following(Case):
         with self.subTest("the volume is lost"), self.deleting(f"{BOOK} {CATEGORY}"), self.away():
             shutil.rmtree(self.sidecar.dir)
         self.assertEqual(len(self.primary.slots()), 1)
+
+    def test_a_health_check_fails_if_the_copy_is_dropped_while_it_waits(self):
+        def is_waiting():
+            return self.sidecar.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event ="
+                                    " 'Extension' AND query = 'SELECT sidecar.health()'")
+
+        # A gap in the stream counts only once the copy is some seconds old.
+        def shift_copy(interval):
+            self.sidecar.sql("UPDATE sidecar.state SET copied_at = now() + %s::interval", interval)
+
+        self.follow(RULES)
+        shift_copy("1 h")
+        with self.away():
+            self.miss_a_change(ADVANCE_SLOT)
+        self.complains("Redis has not had all deletions")
+        with ThreadPoolExecutor() as pool:
+            check = pool.submit(self.sidecar.complaint)
+            until(is_waiting, "the check's wait for the missed change")
+            shift_copy("-1 h")
+            self.assertNotEqual(check.result(), "")
+        self.deletes("UPDATE book SET cost = 2 WHERE id = 1", BOOK, CATEGORY)
 
     def test_the_health_check_sees_a_failover_while_the_old_primary_goes_on(self):
         self.sql(SHOP)

@@ -62,6 +62,7 @@ END $$;
 CREATE FUNCTION sidecar.health() RETURNS SETOF text
 LANGUAGE plpgsql AS $$
 DECLARE
+    first_slot name := (SELECT slot FROM sidecar.state);
     outcome sidecar.outcome := sidecar.fresh_outcome();
 BEGIN
     IF outcome.problems <> '{}' THEN
@@ -72,4 +73,8 @@ BEGIN
         RETURN NEXT 'Redis has not had all deletions yet.';
     END IF;
     RETURN QUERY SELECT sidecar.findings();
+
+    -- A new copy also ends those waits and findings, and does so before its rules are attached.
+    RETURN QUERY SELECT 'the copy was found outdated during this check.' FROM sidecar.state
+    WHERE outdated_by IS NOT NULL OR slot IS DISTINCT FROM first_slot;
 END $$;
