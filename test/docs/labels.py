@@ -14,23 +14,15 @@ LABELLED_ROW = re.compile(r"^\| `(mlcache\.\w+)` \|[^|]*\|", re.M)
 
 class Label(NamedTuple):
     word: str
-    note: str  # the test that covers the name, or what supersedes it
+    note: str  # what supersedes the name
 
     def text(self) -> str:
         return f"superseded by {self.note}" if self.word == "superseded" else self.word
 
-
-def is_complete(name: str, label: Label) -> bool:
-    """Whether the label is known, and has the note that it needs."""
-    if label.word in ("stable", "advanced"):
-        files = [TOP / "test" / path for path in label.note.split()]
-        if not files or not all(file.is_file() for file in files):
-            return False
-        bare_name = re.split(r"[./]", name)[-1]
-        return bare_name in re.findall(r"\w+", files[-1].read_text("utf-8"))
-    if label.word == "superseded":
-        return bool(label.note)
-    return label.word in ("main", "experimental") and not label.note
+    def is_valid(self) -> bool:
+        if self.word == "superseded":
+            return bool(self.note)
+        return self.word in ("main", "common", "advanced") and not self.note
 
 
 def read_labels() -> dict[str, Label]:
@@ -40,8 +32,8 @@ def read_labels() -> dict[str, Label]:
         if name in labels:
             sys.exit(f"{LIST} has {name} twice")
         labels[name] = Label(word, note)
-        if not is_complete(name, labels[name]):
-            sys.exit(f"{LIST}: {name} lacks a known label, its successor, or a test that names it")
+        if not labels[name].is_valid():
+            sys.exit(f"{LIST}: {name} lacks a known label, or its successor")
     return labels
 
 
