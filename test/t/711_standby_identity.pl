@@ -141,18 +141,22 @@ $primary->backup('copy');
 $standby->stop;
 $primary->stop;
 $primary->backup_fs_cold('snapshot');
-for my $case ([ 'copy', 0, 'a restored backup' ], [ 'copy', 1, 'a promoted standby' ], [ 'snapshot', 1, 'a promoted copy of the disk' ])
+
+# The copy of the disk has the relay's slot.  A hot standby would drop it, and PostgreSQL 18 starts no
+# other standby with a logical slot.  So that copy gets its new timeline by an archive recovery.
+for my $case (
+	[ 'restored', 'copy', 'a restored backup' ],
+	[ 'promoted', 'copy', 'a promoted standby', has_streaming => 1 ],
+	[ 'recovered', 'snapshot', 'a recovered copy of the disk', has_restoring => 1, standby => 0 ])
 {
-	my ($backup, $is_standby, $name) = @$case;
-	my $node = MlcNode->new("$backup$is_standby");
+	my ($node_name, $backup, $name, %recovery) = @$case;
+	my $node = MlcNode->new($node_name);
 
-	$node->init_from_backup($primary, $backup, has_streaming => $is_standby);
-
-	# A hot standby would drop the slot that came along.
+	$node->init_from_backup($primary, $backup, %recovery);
 	$node->append_conf('postgresql.conf', "listen_addresses = ''\nhot_standby = off");
 	$t->{node} = $node;
 	$node->start;
-	$node->promote if $is_standby;
+	$node->promote if $recovery{has_streaming};
 	$t->wait_armed;
 	$t->apply($update);
 	nothing_waits("$name waits for no standby of the old primary");
