@@ -105,6 +105,24 @@ for my $skip ($t->with_and_without('listing-hurry'))
 	  $t->ok_soon($is_cheap, 'tags that lack listings have them made');
 }
 
+# The relay then stands before its last step, in which it closes the old listings.  A survey that
+# differs from the one before, as after a master has stalled, cannot spoil a scan that is over.
+{
+	my $master = $cluster->owner(0);
+	my $opens = sub { grep { /^FCALL\S* mlc_listing_open/ } map { "@{ $_->[3] }" } reverse @{ $master->command(qw(SLOWLOG GET -1)) } };
+
+	$t->restart_relay($t->skipping('cluster-step'));
+	$t->wait_listed;
+	$master->command(qw(CLUSTER SETSLOT 0 STABLE));
+	$t->wait_recorded;
+	$master->command(qw(CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 100000));
+	$master->command(qw(SLOWLOG RESET));
+	$t->set_fault;
+	$t->wait_for('the next step', sub { scalar $opens->() });
+	like(($opens->())[0], qr/ \z/, 'a disturbance after the scan opens no new listing');
+	$master->command(qw(CONFIG SET slowlog-log-slower-than -1));
+}
+
 for my $skip ($t->with_and_without('cluster-counted'))
 {
 	my $key = tagged();

@@ -156,7 +156,7 @@ mlc_listing_step(MlcGroup *group)
 		return false;
 	if (listing->step == LISTING_OPEN)
 		listing->disturbances = last->disturbances;
-	if (listing->step > 0 && is_renewing(group) &&
+	if (listing->step > 0 && listing->step <= LISTING_SWITCH &&
 		(!last->is_whole || !last->is_counted || last->restless || last->disturbances != listing->disturbances))
 	{
 		log_wait(group);
