@@ -20,10 +20,21 @@ NEW_PROCESSES = ("Redis is unreachable", "Redis loses its last writes")
 RESTART_AFTER_DDL = "A restart of Redis, PostgreSQL or the relay"
 MIGRATIONS = ("TRUNCATE", "Renaming a table", "Swapping a table", "Changing a rule",
               "Detaching a rule", HOSTED_DDL, HOSTED_REWRITE, HOSTED_LOSS)
+# A worker then checks whether Redis must stop serving hits, and reports a Redis that it cannot ask.
+WITHOUT_RELAY = "Redis fails while no relay runs"
 
 
 def rows_of(day: Day, index: int) -> list[str]:
     return [STEPS[name].row(day.kind) for name, _ in map(split, day.rounds[index].steps)]
+
+
+def fails_without_relay(day: Day, index: int) -> bool:
+    rows = rows_of(day, index)
+    findings = [promise_of(row).findings for row in rows]
+    was_promoted = any("A standby is promoted" in rows_of(day, each) for each in range(index + 1))
+    return ((was_promoted or "The slot is lost" in rows)
+            and any("relay down" in each for each in findings)
+            and any("server down" in each and "relay down" not in each for each in findings))
 
 
 def patterns_of(day: Day, index: int) -> list[str]:
@@ -45,6 +56,8 @@ def patterns_of(day: Day, index: int) -> list[str]:
     if any(row in RESTARTS for row in rows) and any(
             row in MIGRATIONS for each in range(index + 1) for row in rows_of(day, each)):
         patterns += promise_of(RESTART_AFTER_DDL).allows("")
+    if fails_without_relay(day, index):
+        patterns += promise_of(WITHOUT_RELAY).allows("")
     if "hosted" in day.kind:
         # On a busy machine the sidecar can be away for seconds, without any step.
         patterns += PURGES["Partitioned"]
