@@ -55,18 +55,33 @@ mlc_tier_features()
 MLC_LATE_TAP=(tap:{213,092,162,212,260,323,473})
 MLC_ONLY_LONG_TAP=(tap:{214,036,091,265,093,094,035,082,345,362,395,398,399,170,230,423,410})
 
+# These need a newer PostgreSQL or Redis than Debian 12 has, so the job pg18 runs them.
+MLC_ONLY_PG18_TAP=(tap:{105,800,810,811})
+
 # The other variants and faults.  A TAP file is here unless it is listed above.
 # Those from 500 to 599 run on the plain build, and five of them only in the third tier.
 mlc_tier_second()
 {
-	echo model-deltas model-replay lint:clang-tidy build-clang results:18
+	echo model-deltas model-replay lint:clang-tidy build-clang pg18
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; /:54[12]/d; s/^/plain:/'
 	echo days:{single,topologies,upgrade,plants} tenancy:{python,node}
 	echo sidecar:{scenes,start,compare,measure} tap:080 history shop plain:installcheck tap:{044,276,010}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,deciding,templates,spans,events,mirrors,idle}
 	echo django:{commands,sharing,tasks,many_to_many,gateways}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
-	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first && mlc_tier_features)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
+	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first && mlc_tier_features)" \
+		"${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" "${MLC_ONLY_PG18_TAP[@]}" | mlc_lines)
+}
+
+# What the second tier's job pg18 runs with PostgreSQL 18 and Redis 8: the sidecar's JSON file, the
+# main job, the files that have cases for those versions, and the result cache.
+mlc_pg18_jobs()
+{
+	echo sidecar:{joins,files,history} days:hosted
+	mlc_tier_first
+	echo tap:{602,761,601,104,711,801} "${MLC_ONLY_PG18_TAP[@]/tap:810/valkey9:810}"
+	# The longer histories meet this version in the third tier.
+	mlc_result_cache_jobs | mlc_lines | grep -vxE 'tap:(322|362|398|399)'
 }
 
 # The third tier comes in parts, each with a budget of an hour on two CPUs.  The part NAME is
@@ -228,7 +243,7 @@ mlc_jobs_named()				# WORD...
 mlc_stage_of()					# JOB
 {
 	case ${1#long:} in
-		matrix:* | conda:* | days18:* | results:* | arm64 | fresh:check) echo 3 ;;
+		matrix:* | conda:* | days18:* | pg18 | arm64 | fresh:check) echo 3 ;;
 		build* | fetch:* | lint:* | layering | format | tree | queue | systems | unit | model* | fuzz* | fresh:* | package:*) echo 1 ;;
 		*) echo 2 ;;
 	esac
