@@ -286,7 +286,8 @@ mlc_jobs_staged()				# JOB...
 	for job; do
 		# The longest jobs compute for over twenty minutes, and get two fifths of a CPU.
 		stage=$(mlc_stage_of "$job") limit=$((120 * MLC_PATIENCE))
-		[[ $short != *" $job "* || $stage = 3 ]] || limit=$((10 * MLC_PATIENCE))
+		# Compilers and linters wait for nothing, so their time depends only on the machine's load.
+		[[ $short != *" $job "* || $stage != 2 ]] || limit=$((10 * MLC_PATIENCE))
 		echo "$job $stage $limit"
 		for ((run = 2; stage == 2 && run <= ${MLC_REPEAT:-1}; run++)); do
 			echo "$job@$run $stage $limit"
