@@ -4,12 +4,15 @@
 \set begin :abs_srcdir '/sql/include/begin.psql'
 \i :begin
 
--- without what differs from run to run
+-- without what differs from run to run; the time of a commit must be told just if the server tracks it
 CREATE FUNCTION found(relation regclass, repair boolean DEFAULT false)
 RETURNS TABLE (key text, class text, cached boolean, "row" boolean, detail text)
 LANGUAGE sql VOLATILE AS $$
 	SELECT key, class, cached_version IS NOT NULL, row_version IS NOT NULL,
-		   regexp_replace(regexp_replace(detail, '[0-9a-f]{24}', 'V'), 'on [0-9]+ wrote', 'on N wrote')
+		   regexp_replace(regexp_replace(detail, '[0-9a-f]{24}', 'V'),
+				'on \d+ wrote the row' || CASE WHEN current_setting('track_commit_timestamp')::boolean
+					THEN ' and committed at \d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d+)?[-+][\d:]+' ELSE '' END,
+				'on N wrote the row')
 	FROM mlcache.audit(relation, repair => repair) ORDER BY 1, 2
 $$;
 SET client_min_messages = warning;
