@@ -9,6 +9,7 @@ CREATE TABLE product (id int PRIMARY KEY, views bigint NOT NULL DEFAULT 0,
 INSERT INTO product VALUES (1, 0, 5, 'one'), (2, 0, 5, 'two');
 SELECT key FROM mlcache.attach('product', key => 'product:{id}',
 	merge => '{"views": "sum", "stock": "sum", "title": "last"}');
+SELECT mlcache.flush('product');
 SELECT column_name, merge FROM mlcache.merge_rules ORDER BY 1;
 
 -- Only what commits counts, beside plain updates.  A missing row is inserted.

@@ -10,6 +10,7 @@ CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (10);
 CREATE TABLE high PARTITION OF t DEFAULT;
 INSERT INTO t VALUES (1);
 SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"a": "sum", "b": "sum", "s": "last"}');
+SELECT mlcache.flush('t');
 
 -- Changes and stamps follow new names and types.
 SELECT mlcache.merge('t:1', '{"a": 5000000000, "s": "loser"}');

@@ -10,6 +10,7 @@ CREATE TABLE comment (post int REFERENCES post ON DELETE CASCADE);
 CREATE TABLE loose (post int);
 CREATE TABLE late (post int REFERENCES post ON DELETE CASCADE);
 SELECT key FROM mlcache.attach('post', 'post:{id}', merge => '{"comments": "sum"}');
+SELECT mlcache.flush('post');
 CREATE FUNCTION tally() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
 	PERFORM mlcache.merge('post:' || coalesce(NEW.post, OLD.post),

@@ -31,6 +31,7 @@ ALTER ROLE CURRENT_USER SET shop.tenant = 'flusher';
 CREATE TEMP TABLE seen (what text);
 SET shop.tenant = 'caller';
 SET DateStyle = 'SQL, DMY';
+SELECT mlcache.flush('t');
 :write;
 SELECT mlcache.flush('t');
 :seen;

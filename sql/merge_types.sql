@@ -65,6 +65,7 @@ CREATE TABLE "Hit s" (day date, "Page" text, n int NOT NULL DEFAULT 100, s text 
 CREATE TABLE hits (s text, n int NOT NULL, "Page" text NOT NULL, day date NOT NULL);
 ALTER TABLE "Hit s" ATTACH PARTITION hits FOR VALUES FROM ('2026-01-01') TO ('2027-01-01');
 SELECT key FROM mlcache.attach('"Hit s"', 'hit:{day}:{Page}', merge => '{"n": "sum", "s": "last"}', columns => '{s,n}');
+SELECT mlcache.flush('hits');
 SELECT mlcache.merge('hit:2026-03-02:a%3A%27b', '{"n": 1}'), mlcache.merge('hit:2030-01-01:a', '{"n": 1}');
 SELECT mlcache.get('hit:2026-03-02:a%3A%27b');
 SELECT mlcache.flush('hits');
