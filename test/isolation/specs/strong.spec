@@ -31,10 +31,8 @@ setup
 		RETURN false;
 	END $$;
 }
-# The relay, which is yet to come, begins with this.  For its first seconds it
-# looks for marks whose owners are over, and would find those of who stands
-# between its commit and its release.
-setup { ALTER SYSTEM SET mlcache.fault_points = 'relay-before-applying=wait, relay-sweep=skip'; }
+# the relay, which is yet to come, begins with this
+setup { ALTER SYSTEM SET mlcache.fault_points = 'relay-before-applying=wait, relay-turn=wait'; }
 setup { SELECT pg_reload_conf(); }
 # braces would end the block
 setup
@@ -86,6 +84,10 @@ step canceled	{ DO $$ BEGIN END $$; }
 step holdrelay	{ SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('relay-before-applying'); }
 step caughtrelay	{ SELECT caught('relay-before-applying'); }
 step freerelay	{ SELECT pg_advisory_unlock(classid, objid) FROM mlcache.fault_lock('relay-before-applying'); }
+# For its first seconds the relay looks for marks whose owners are over, and would find those
+# of who stands between its commit and its release.  These steps stop it meanwhile.
+step stoprelay	{ SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('relay-turn'); SELECT caught('relay-turn'); }
+step startrelay	{ SELECT pg_advisory_unlock(classid, objid) FROM mlcache.fault_lock('relay-turn'); }
 teardown		{ ALTER SYSTEM RESET mlcache.fault_points; }
 
 session r
@@ -100,7 +102,7 @@ session o
 step otwo		{ UPDATE k SET v = v + 10 WHERE id = 2; }
 
 # the old row before the commit, the new one from then on; never from a cache
-permutation warm hmarked hvisible wone one group marked one group visible(wone) wafter
+permutation warm stoprelay hmarked hvisible wone one group marked one group visible(wone) wafter startrelay
 # an abort leaves nothing behind
 permutation warm hmarked wone one cancel(wone) canceled wafter one marked
 # a transaction reads its own writes
@@ -108,4 +110,4 @@ permutation warm hmarked wbegin wown one wcommit one marked(wcommit) wafter
 # the mark of one does not end with that of the other
 permutation warm hmarked wone otwo group marked(wone) wgroup
 # the relay comes after a reader has filled: what it has filled stays
-permutation holdrelay wone caughtrelay one freerelay settle one again
+permutation stoprelay holdrelay wone startrelay caughtrelay one freerelay settle one again
