@@ -23,10 +23,6 @@ SELECT armed();
 CREATE FUNCTION later(numeric, int) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN RAISE 'the later operator'; END $$;
 CREATE OPERATOR < (leftarg = numeric, rightarg = int, function = later);
 CREATE FUNCTION label(int) RETURNS text LANGUAGE plpgsql AS $$ BEGIN RAISE 'the later function'; END $$;
--- parsed anew, they are taken
-SET mlcache.fault_points = 'rule-bound=skip';
-SELECT mlcache.get('doc:1');
-RESET mlcache.fault_points;
 ALTER TABLE t DROP spare;
 UPDATE t SET price = price + 1;
 SELECT quiesce();

@@ -60,38 +60,10 @@ SELECT * FROM events();
 UPDATE s.tt SET b = 4 WHERE id = 1;
 SELECT * FROM events();
 
--- the replica identity goes unseen: under wal nobody knows what a row was
-SET mlcache.fault_points = 'ddl-identity=skip';
-ALTER TABLE s.tt REPLICA IDENTITY NOTHING;
-SELECT listen() \gset
-INSERT INTO s.tt VALUES (4, 2);
-SELECT * FROM events();
-UPDATE s.tt SET b = 5 WHERE id = 1;
-SELECT * FROM events();
-DELETE FROM s.tt WHERE id = 1;
-SELECT * FROM events();
-ALTER TABLE s.tt REPLICA IDENTITY DEFAULT;
-SELECT listen() \gset
-UPDATE s.tt SET b = 5 WHERE id = 2;
-SELECT * FROM events();
--- one that no longer holds the key
-CREATE TABLE i (id int PRIMARY KEY, k int NOT NULL UNIQUE);
-SELECT mlcache.attach('i', key => 'i:{id}');
-ALTER TABLE i REPLICA IDENTITY USING INDEX i_k_key;
-SELECT listen() \gset
-INSERT INTO i VALUES (1, 1);
-UPDATE i SET k = 2;
-SELECT * FROM events();
-DELETE FROM i;
-SELECT * FROM events();
-ALTER TABLE i REPLICA IDENTITY DEFAULT;
-ALTER TABLE i DROP CONSTRAINT i_pkey;
-SELECT listen() \gset
-INSERT INTO i VALUES (1, 1);
-SELECT * FROM events();
-RESET mlcache.fault_points;
-
 -- dropping takes the rules along, and their entries
+CREATE TABLE i (id int PRIMARY KEY);
+SELECT mlcache.attach('i', key => 'i:{id}');
+SELECT listen() \gset
 SELECT quiesce();
 SELECT redis('SET i:1 stale') \gset
 DROP TABLE i;

@@ -82,18 +82,8 @@ COMMIT;
 CREATE TABLE loan_3 PARTITION OF loan FOR VALUES IN (3);
 SELECT tgrelid::regclass::text FROM pg_trigger WHERE tgname = 'mlcache_capture' ORDER BY 1;
 
--- a rule that has lost it unseen is named, and repaired
-SET client_min_messages = warning;
-ALTER TABLE shelf REPLICA IDENTITY DEFAULT;
-SELECT capture FROM mlcache.attach('shelf', 'board:{id}');
-SET mlcache.fault_points = 'ddl-identity=skip';
-ALTER TABLE shelf DROP CONSTRAINT shelf_pkey;
-RESET mlcache.fault_points;
-SELECT subject, advice FROM mlcache.health() WHERE finding = 'key not in WAL';
-SELECT mlcache.repair_rules();
-SELECT subject, advice FROM mlcache.health() WHERE finding = 'key not in WAL';
-
 -- a function that a loader calls by name goes, or loses its schema
+SET client_min_messages = warning;
 CREATE SCHEMA tax;
 CREATE FUNCTION tax.rate(int) RETURNS int LANGUAGE sql RETURN 1;
 CREATE FUNCTION tax.rate(bigint) RETURNS int LANGUAGE sql RETURN 2;

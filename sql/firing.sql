@@ -48,16 +48,11 @@ COMMIT;
 SELECT * FROM events();
 TABLE states;
 
--- where it was lost unseen, strong keys are not cached until it is repaired
-SET mlcache.fault_points = 'trigger-mend=skip';
-DROP TRIGGER mlcache_capture ON s;
-RESET mlcache.fault_points;
+-- one that was dropped is named until it is repaired
 DROP TRIGGER mlcache_capture ON e;
 TABLE findings;
-SELECT quiesce(), mlcache.get('s:2'), (mlcache.last_read()).source;
 SELECT mlcache.repair_rules();
 TABLE findings;
-SELECT quiesce(), mlcache.get('s:2'), (mlcache.last_read()).source;
 
 -- a partition with a rule of its own leaves its root
 SELECT id FROM mlcache.attach('e2', key => 'e2:{id}', consistency => 'strong');

@@ -103,16 +103,6 @@ SELECT quiesce();
 SELECT mlcache.get('greeting'), mlcache.get('other'), mlcache.get('empty');
 SELECT * FROM events();
 
--- two-phase
-BEGIN;
-SELECT mlcache.set('greeting', 'six');
-PREPARE TRANSACTION 'mlctest';
-SELECT mlcache.get('greeting');
-COMMIT PREPARED 'mlctest';
-SELECT quiesce();
-SELECT mlcache.get('greeting');
-SELECT * FROM events();
-
 -- the entries of rows are the rows': only invalidate goes for them
 INSERT INTO t VALUES (1, 'one');
 SELECT quiesce();

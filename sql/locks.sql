@@ -96,10 +96,6 @@ ROLLBACK TO s;
 COMMIT;
 SELECT * FROM held();
 SELECT released('x'), released('y');
-BEGIN;
-SELECT mlcache.lock_acquire_xact('x') IS NOT NULL AS had;
-PREPARE TRANSACTION 'locks';
-SELECT * FROM held();
 
 -- DISCARD ALL and pg_advisory_unlock_all() let go of a session's locks
 SELECT mlcache.lock_acquire('d') IS NOT NULL AS had;

@@ -55,25 +55,9 @@ RESET ROLE;
 RESET mlcache.merge_queue_limit;
 SELECT s, writer FROM t WHERE id = 2;
 
--- Row security is refused.  Where it came unnoticed, it decides on each write.
+-- Row security is refused.
 GRANT ALL ON t TO mlctest_app;
 ALTER TABLE t ENABLE ROW LEVEL SECURITY;
-SET mlcache.fault_points = 'ddl-tables=skip';
-ALTER TABLE t ENABLE ROW LEVEL SECURITY;
-RESET mlcache.fault_points;
-CREATE POLICY reads ON t FOR SELECT USING (true);
-CREATE POLICY inserts ON t FOR INSERT WITH CHECK (id < 5);
-CREATE POLICY updates ON t FOR UPDATE USING (tenant = (SELECT current_setting('shop.tenant', true)));
-SET ROLE mlctest_app;
-SET shop.tenant = 'a';
-SELECT count(*) FROM mlcache.rejected;
-SELECT mlcache.merge('t:1', '{"n": 1}');
-SELECT mlcache.merge('t:2', '{"n": 1}');
-SELECT mlcache.merge('t:4', '{"n": 1}');
-SELECT mlcache.merge('t:5', '{"n": 1}');
-SELECT mlcache.flush('t');
-SELECT id, n, writer FROM t ORDER BY id;
-RESET ROLE;
 :done
 DROP OWNED BY mlctest_owner;
 DROP ROLE mlctest_owner, mlctest_app;

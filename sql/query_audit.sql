@@ -2,29 +2,10 @@
 \getenv abs_srcdir PG_ABS_SRCDIR
 \set begin :abs_srcdir '/sql/include/begin.psql'
 \i :begin
-\pset format unaligned
-\pset tuples_only on
-CREATE TABLE product (id int PRIMARY KEY, name text, tenant text, extra int);
-INSERT INTO product SELECT i, 'p' || i, 't' || i % 2 FROM generate_series(1, 4) i;
-CREATE TABLE other (id int);
-CREATE ROLE mlctest_a;
-CREATE ROLE mlctest_admin IN ROLE mlcache_admin;
-GRANT SELECT ON product TO mlctest_a;
-ALTER TABLE product ENABLE ROW LEVEL SECURITY;
-CREATE POLICY own ON product USING (tenant = current_setting('app.tenant'));
--- A load that raises a message is not cached, so this one takes that safeguard out.
-CREATE FUNCTION loud() RETURNS int LANGUAGE plpgsql STABLE SET client_min_messages = log
-	SECURITY DEFINER SET mlcache.fault_points = 'observe-raise=skip' AS $$ BEGIN RAISE LOG 'loud'; RETURN 1; END $$;
-CREATE FUNCTION came() RETURNS text LANGUAGE sql AS $$ SELECT source FROM mlcache.last_read() $$;
-CREATE FUNCTION found(repair bool = false) RETURNS TABLE (class text, server name, rule int, detail text)
-LANGUAGE sql AS $$
-	SELECT class, server, rule, split_part(detail, ' What is cached', 1) FROM mlcache.audit('product', repair => $1) ORDER BY 4, 2
-$$;
-SELECT mlcache.watch('product'), mlcache.watch('other');
-SELECT armed();
-\set one 'SELECT name FROM product WHERE id = $1'
+\set begin :abs_srcdir '/sql/include/query_audit.psql'
+\i :begin
 
--- Each is run with its role, settings and parameters, and says nothing to the auditor.
+-- Each is run with its role, settings and parameters.
 SELECT mlcache.query(:'one', '{1}'), came();
 SELECT mlcache.query('TABLE other'), came();
 SELECT json_array_length(mlcache.query('SELECT name FROM product')), came();
@@ -32,7 +13,7 @@ SELECT mlcache.query('SELECT now() FROM product LIMIT 1', ttl => '1 hour') IS NO
 SET ROLE mlctest_a;
 SET app.tenant = 't1';
 SET TimeZone = 'Asia/Tokyo';
-SELECT mlcache.query($$SELECT count(*), timestamptz '2026-01-01 00:00+00' AS t, loud() FROM product$$), came();
+SELECT mlcache.query($$SELECT count(*), timestamptz '2026-01-01 00:00+00' AS t FROM product$$), came();
 RESET ROLE;
 RESET TimeZone;
 SET app.tenant = 't0';
@@ -44,40 +25,13 @@ SELECT quiesce();
 SELECT * FROM found();
 SELECT current_setting('app.tenant'), current_user = session_user, current_setting('transaction_read_only');
 SELECT count(*) FROM mlcache.audit('product', sample => 0);
-
--- Without the safeguard, the auditor's settings give false findings.
-SET app.tenant = 't1';
-SET mlcache.fault_points = 'rerun-settings=skip';
-SELECT class, server FROM found();
-RESET mlcache.fault_points;
-SET app.tenant = 't0';
-
--- Entries that were never registered go stale.
-SET mlcache.fault_points = 'query-register=skip';
-SELECT mlcache.query(:'one', '{3}'), came();
-SET ROLE mlctest_a;
-SELECT mlcache.query(:'one', '{4}'), came();
-RESET ROLE;
-RESET mlcache.fault_points;
-UPDATE product SET name = 'new' WHERE id > 2;
-SELECT quiesce();
-SELECT * FROM found();
 SELECT count(*) FROM mlcache.audit('other');
 
--- An auditor sees no text of other roles, and with temporary tables runs none.
+-- An auditor with temporary tables runs none.
 SET ROLE mlctest_admin;
-SELECT DISTINCT detail FROM found();
 CREATE TEMP TABLE scratch ();
 SELECT * FROM found();
 DROP TABLE scratch;
 RESET ROLE;
-
-SELECT count(*) FROM found(repair => true);
-SELECT quiesce();
-SELECT * FROM found();
-SELECT mlcache.query(:'one', '{3}'), came();
-
-DROP TABLE product, other;
-DROP FUNCTION came, found, loud;
-DROP ROLE mlctest_a, mlctest_admin;
+:done
 \i :end

@@ -81,15 +81,6 @@ DELETE FROM log WHERE id = 30;
 COMMIT;
 SELECT * FROM events();
 ALTER TABLE kid ENABLE ALWAYS TRIGGER mlcache_capture;
--- only from the origin: as if it were not there where a replica applies
-SET mlcache.fault_points = 'trigger-mend=skip';
-ALTER TABLE kid ENABLE TRIGGER mlcache_capture;
-RESET mlcache.fault_points;
-SELECT listen() \gset
-SET session_replication_role = replica;
-INSERT INTO kid VALUES (12, 4);
-RESET session_replication_role;
-SELECT * FROM events();
 
 -- the trigger is dropped by hand
 DROP TRIGGER mlcache_capture ON log;

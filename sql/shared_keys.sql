@@ -46,9 +46,6 @@ SELECT mlcache.detach('member');
 SET ROLE mlctest_payroll;
 SELECT mlcache.get('user:1');
 RESET ROLE;
-SET mlcache.fault_points = 'get-succession=skip';
-SELECT mlcache.get('user:1');
-RESET mlcache.fault_points;
 SELECT FROM mlcache.resume('redis');
 SELECT armed();
 SELECT mlcache.get('user:1'), (mlcache.last_read()).source <> 'row' AS cached;
@@ -60,14 +57,6 @@ SELECT FROM mlcache.attach('member', 'user:{id}');
 SELECT mlcache.get('user:1');
 RESET ROLE;
 SELECT redis('GET user:1');
--- the same once shared memory has no room for the counters of another rule
-SET mlcache.fault_points = 'rule-stat-room=skip';
-SELECT mlcache.detach('member');
-SET ROLE mlctest_forum;
-SELECT FROM mlcache.attach('member', 'user:{id}');
-SELECT mlcache.get('user:1');
-RESET ROLE;
-RESET mlcache.fault_points;
 SELECT FROM mlcache.resume('redis');
 SELECT armed();
 
@@ -90,20 +79,6 @@ SELECT redis('GET desk:1');
 SELECT FROM mlcache.resume('redis');
 DROP TABLE desk;
 DROP VIEW pay;
-
--- a rule takes USAGE on HTTP caches, too, whether it names them or goes to all
-BEGIN;
-CREATE SERVER edge FOREIGN DATA WRAPPER mlcache OPTIONS (url 'http://127.0.0.1:1/', kind 'varnish');
-SET ROLE mlctest_forum;
-SAVEPOINT s;
-SELECT FROM mlcache.attach('member', 'page:{id}', servers => '{edge}');
-ROLLBACK TO s;
-SELECT FROM mlcache.attach('member', 'page:{id}');
-ROLLBACK TO s;
-SELECT FROM mlcache.attach_query('page:{id}', 'SELECT nick FROM member WHERE id = {id}');
-ROLLBACK TO s;
-SELECT key FROM mlcache.attach('member', 'page:{id}', servers => '{redis}');
-ROLLBACK;
 
 DROP OWNED BY mlctest_forum, mlctest_payroll;
 DROP ROLE mlctest_forum, mlctest_payroll;

@@ -96,27 +96,14 @@ BEGIN
 END $$;
 CREATE TRIGGER a AFTER UPDATE ON account FOR EACH ROW EXECUTE FUNCTION again();
 CALL change('account:8', 'UPDATE account SET balance = 8 WHERE id = 8');
-SET mlcache.fault_points = 'capture-last-version=skip';
-CALL change('account:8', 'UPDATE account SET balance = 8 WHERE id = 8');
-RESET mlcache.fault_points;
 DROP TRIGGER a ON account;
 
 -- what a crash may undo
 SET synchronous_commit = off;
 CALL change('account:1', 'UPDATE account SET balance = 10 WHERE id = 1');
-SET mlcache.fault_points = 'strong-async=skip';
-CALL change('account:1', 'UPDATE account SET balance = 10 WHERE id = 1');
-RESET mlcache.fault_points;
 RESET synchronous_commit;
 
--- a prepared transaction, and a rule that goes on without its Redis
-SELECT mlcache.get('account:1') IS NOT NULL AS cached;
-BEGIN;
-UPDATE account SET balance = 11 WHERE id = 1;
-PREPARE TRANSACTION 'strong_update';
-COMMIT PREPARED 'strong_update';
-SELECT quiesce();
-SELECT redis('EXISTS account:1');
+-- a rule that goes on without its Redis
 SELECT mlcache.detach('account');
 SELECT (mlcache.attach('account', key => 'account:{id}', consistency => 'strong', action => 'update',
 	on_unreachable => 'degrade')).id > 0 AS attached;

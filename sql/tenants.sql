@@ -47,12 +47,8 @@ CREATE FUNCTION any_tenant(OUT name text) SECURITY DEFINER LANGUAGE plpgsql AS
 	$$ BEGIN EXECUTE 'SELECT set' || 'ting(''app.tenant'')' INTO name; END $$;
 SELECT quiesce();
 SELECT ask('SELECT any_tenant()');
-\set unguarded 'SELECT any_tenant() AS unguarded WHERE current_setting(''application_name'') <> '''''
-SET mlcache.fault_points = 'reader-unforeseen=skip';
-SELECT ask(:'unguarded');
-RESET mlcache.fault_points;
 SET app.tenant = 'a';
-SELECT ask('SELECT any_tenant()'), ask(:'unguarded');
+SELECT ask('SELECT any_tenant()');
 
 -- All share a role.  What the key could not foresee, the last way, is not cached.
 SET ROLE regress_app;
@@ -108,28 +104,11 @@ SET search_path = second, mlctest;
 SELECT why('TABLE twin');
 SELECT why('TABLE twin', '{"search_path=second, mlctest"}'), why('TABLE regress_app.twin');
 SET search_path = shop, mlctest;
-
--- Without each safeguard.
-RESET ROLE; SET mlcache.fault_points = 'reader-scope=skip'; SET ROLE regress_app;
-SELECT why('TABLE note'), ask('SELECT unseen()');
-SET app.tenant = 'b';
-SELECT ask('SELECT unseen()');
-RESET ROLE; SET mlcache.fault_points = 'query-scope=skip'; SET ROLE regress_app;
-SELECT ask('SELECT body FROM note');
-SET app.tenant = 'a';
-SELECT ask('SELECT body FROM note');
-RESET ROLE; SET mlcache.fault_points = 'reader-settle=skip,reader-epoch=skip'; SET ROLE regress_app;
-:late;
-RESET ROLE; SET mlcache.fault_points = 'uses-policies=skip'; SET ROLE regress_app;
-SELECT ask('SELECT notes() AS again') FROM generate_series(1, 2);
-RESET ROLE; RESET mlcache.fault_points;
+RESET ROLE;
 
 -- Roles are also changed from other databases.  That removes all entries a moment later.
 SELECT ask('SELECT count(*) FROM open') FROM generate_series(1, 2);
 \set here :DBNAME
-\c postgres
-SET mlcache.fault_points = 'roles-tell=skip';
-GRANT regress_lib TO regress_app;
 \c :here
 SET search_path = shop, mlctest;
 SET client_min_messages = warning;

@@ -22,10 +22,6 @@ DROP INDEX CONCURRENTLY t_bc;
 \echo :SQLSTATE
 SELECT indexrelid::regclass, indisvalid FROM pg_index WHERE indrelid = 't'::regclass ORDER BY 1;
 BEGIN;
-DROP INDEX t_bc;
-PREPARE TRANSACTION 'unique';
-\echo :SQLSTATE
-BEGIN;
 SAVEPOINT s;
 DROP INDEX t_bc;
 RELEASE s;

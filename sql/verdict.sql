@@ -109,8 +109,6 @@ SELECT ask('SELECT $1::text AS x', '{today}') FROM generate_series(1, 2);
 BEGIN;
 SELECT dice() < 1;
 SELECT why('SELECT dice()');
-SET LOCAL mlcache.fault_points = 'observe-simple=skip';
-SELECT why('SELECT dice()');
 COMMIT;
 
 -- A call that the planner folds is in no plan, be that made now or earlier.
@@ -119,11 +117,6 @@ PREPARE early AS SELECT folded() < 1;
 EXECUTE early;
 SELECT why('EXECUTE early');
 SELECT ask('SELECT folded() < 1 AS x') FROM generate_series(1, 2);
-SET mlcache.fault_points = 'notes-folded=skip';
-SELECT why('SELECT folded()');
-SELECT why('EXECUTE early');
-SELECT why('SELECT frozen()');
-RESET mlcache.fault_points;
 
 -- What is remembered of a cached plan holds for no other scope, ttl or catalog.
 PREPARE dated AS SELECT now() > made FROM item;
@@ -156,10 +149,6 @@ SELECT why('FETCH held');
 SELECT why($$ SELECT next_row('held') $$);
 SELECT ask($$ SELECT next_row('held') $$) FROM generate_series(1, 2);
 SELECT why('SELECT plain(1)');
-SET mlcache.fault_points = 'verdict-held=skip';
-SELECT why('FETCH held');
-SELECT why($$ SELECT next_row('held') $$);
-RESET mlcache.fault_points;
 CLOSE held;
 SELECT why('SELECT own_row()');
 

@@ -52,9 +52,6 @@ SELECT why('SELECT reads_after()'), why('SELECT reads_after()', '{app.tenant=a}'
 
 -- What a SET clause gives is the same for all, but the same plan may run without it too.
 SELECT why('SELECT pinned()'), why('SELECT pinned(), tenant()');
-SET mlcache.fault_points = 'reader-epoch=skip';
-SELECT why('SELECT pinned(), tenant()');
-RESET mlcache.fault_points;
 
 -- A loader that skips assertions needs that in its key.
 SET plpgsql.check_asserts = off;

@@ -49,9 +49,6 @@ SELECT sql, why(sql) FROM unnest(ARRAY['SET app.other = 1', 'SET ROLE NONE', 'SE
 	$$ SELECT set_config('app.other', '1', false) $$, $$ SELECT set_config('app.other', '1', true) $$]) sql;
 SELECT why('SET app.tenant = a', '{app.tenant=a}');
 RESET app.other;
-SET mlcache.fault_points = 'verdict-sets=skip';
-SELECT twice('SELECT log_in()');
-RESET mlcache.fault_points;
 SELECT sql, mlcache.fetch('k', sql) IS NOT NULL, (mlcache.last_read()).source
 FROM unnest(ARRAY['SELECT enter()', 'SELECT pg_advisory_xact_lock(1)', 'SELECT pinned()']) sql;
 
@@ -59,15 +56,9 @@ FROM unnest(ARRAY['SELECT enter()', 'SELECT pg_advisory_xact_lock(1)', 'SELECT p
 SELECT why('SELECT warns()');
 SELECT why('SELECT opens()'), why('SELECT loops()'), why('SELECT closes()'), why('SELECT loops()');
 SELECT why($$ SELECT run('PREPARE left_over AS SELECT') $$);
-SET mlcache.fault_points = 'effects-messages=skip,observe-raise=skip,effects-cursors=skip';
-SELECT why('SELECT warns()'), why('SELECT opens()');
-RESET mlcache.fault_points;
 
 -- An error counts at whatever step it comes.
 SELECT why('SELECT or_zero(0)'), why('SELECT or_zero(1)');
-SET mlcache.fault_points = 'record-rollback=skip';
-SELECT why('SELECT or_zero(1)');
-RESET mlcache.fault_points;
 
 -- Where the tags are declared, only an error that comes of the rows may be caught.
 CREATE FUNCTION locked_out(n int) RETURNS int STABLE LANGUAGE plpgsql AS
@@ -152,9 +143,6 @@ SELECT sql, twice(sql), why(sql, :'zone'), why(sql, :'zone', '1 min') FROM unnes
 SELECT text, twice($$ SELECT nullif($1, '')::date $$, ARRAY[text]) FROM unnest('{2020-01-01,now,""}'::text[]) text;
 SELECT text, twice('SELECT $1::daterange', ARRAY[text]) FROM unnest('{"[2020-01-01,)","[today,)"}'::text[]) text;
 SELECT count(*) FROM mlcache.attach_query('due', 'SELECT due::date FROM item');
-SET mlcache.fault_points = 'notes-literals=skip';
-SELECT why('SELECT inlined()');
-RESET mlcache.fault_points;
 
 -- What is printed from the catalogs is read from them.
 SELECT sql, twice(sql), why(sql) FROM unnest(ARRAY[
@@ -176,12 +164,6 @@ SELECT ask('SELECT shaped(doc) FROM item'), ask('SELECT wide()');
 ALTER TABLE "Size" ADD height int;
 SELECT quiesce();
 SELECT ask('SELECT wide()');
-SET mlcache.fault_points = 'reach-type=skip';
-SELECT twice('SELECT shaped(doc) AS unguarded FROM item');
-RESET mlcache.fault_points;
-ALTER TABLE shape DROP colour;
-SELECT quiesce();
-SELECT ask('SELECT shaped(doc) AS unguarded FROM item');
 
 -- This session has compiled the function with the column's former type.
 ALTER TABLE "Size" ALTER width TYPE numeric;

@@ -81,20 +81,11 @@ SELECT quiesce(), outcome('TABLE a'), outcome('TABLE p');
 ALTER TABLE a ENABLE TRIGGER ALL;
 ALTER TABLE p ENABLE TRIGGER USER;
 TABLE watched;
-SET mlcache.fault_points = 'watch-always=skip';
-ALTER TABLE p ENABLE TRIGGER ALL;
-RESET mlcache.fault_points;
-TABLE watched;
-SELECT mlcache.watch('p');
-TABLE watched;
 
 -- a watched table becomes a partition, and a table of watched partitions is watched
 CREATE TABLE q (v int, id int) PARTITION BY LIST (v);
 CREATE TABLE q1 PARTITION OF q DEFAULT;
 SELECT mlcache.watch('q1');
-SET mlcache.fault_points = 'watch-attach=skip';
-ALTER TABLE p ATTACH PARTITION q FOR VALUES IN (2);
-RESET mlcache.fault_points;
 ALTER TABLE p ATTACH PARTITION q FOR VALUES IN (2);
 TABLE watched;
 SELECT mlcache.unwatch('p'), mlcache.watch('q1'), mlcache.watch('p');

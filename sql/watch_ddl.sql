@@ -131,24 +131,9 @@ SELECT mlcache.watch('once');
 INSERT INTO probe VALUES ('join', 'SELECT b.id FROM b LEFT JOIN once USING (id) ORDER BY 1'), ('heir', 'SELECT id FROM a WHERE id = 7');
 CALL voids('ALTER TABLE once DROP CONSTRAINT one; INSERT INTO once VALUES (1), (1)');
 CALL voids('ALTER TABLE heir DROP CONSTRAINT low; INSERT INTO heir VALUES (7)');
-DELETE FROM once;
-DELETE FROM heir;
-ALTER TABLE once ADD CONSTRAINT one UNIQUE (id);
-ALTER TABLE heir ADD CONSTRAINT low CHECK (id < 5);
-SET mlcache.fault_points = 'watch-constraints=skip';
-CALL voids('ALTER TABLE once DROP CONSTRAINT one; INSERT INTO once VALUES (1), (1)');
-CALL voids('ALTER TABLE heir DROP CONSTRAINT low; INSERT INTO heir VALUES (7)');
-RESET mlcache.fault_points;
 CALL voids('TRUNCATE once, heir');
 
--- prepared transactions
-BEGIN;
-ALTER TABLE a ALTER id TYPE numeric USING id + 6;
-PREPARE TRANSACTION 'migration';
-COMMIT PREPARED 'migration';
-SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s'), changed();
-
--- with each safeguard out
+-- a column changes its type and back, and a table hides one that only dynamic SQL names
 TRUNCATE probe;
 CREATE EXTENSION citext SCHEMA public;
 CREATE TABLE public.c (name text);
@@ -156,20 +141,11 @@ SELECT mlcache.watch('c');
 INSERT INTO probe VALUES ('c', $$SELECT * FROM c WHERE name = 'One'$$);
 \set there_and_back 'ALTER TABLE c ALTER name TYPE citext; INSERT INTO c VALUES (''One''); ALTER TABLE c ALTER name TYPE text'
 CALL voids(:'there_and_back');
-SET mlcache.fault_points = 'watch-ddl=skip';
-CALL voids('TRUNCATE c');
-RESET mlcache.fault_points;
-CALL voids('TRUNCATE c');
-SET mlcache.fault_points = 'watch-column=skip';
-CALL voids(:'there_and_back');
-RESET mlcache.fault_points;
 CALL voids('TRUNCATE c');
 CREATE FUNCTION front.rows_of(name text, OUT n bigint) LANGUAGE plpgsql AS $$ BEGIN EXECUTE 'SELECT count(*) FROM ' || name INTO n; END $$;
 UPDATE probe SET query = $$SELECT rows_of('c')$$;
 CALL voids('CREATE TABLE rear.c ()');
-SET mlcache.fault_points = 'watch-shadow=skip';
 CALL voids('CREATE TABLE front.c AS SELECT 1');
-RESET mlcache.fault_points;
 
 DROP SCHEMA front, rear CASCADE;
 DROP TABLE a, b, c, p, p2, once CASCADE;

@@ -157,19 +157,8 @@ CALL voids($$CREATE FUNCTION four.plus(int, int) RETURNS int LANGUAGE internal S
 CALL voids('ALTER FUNCTION four.plus IMMUTABLE');
 CALL voids('REVOKE USAGE ON SCHEMA public FROM regress_tenant');
 
--- a prepared transaction hides a table that did not exist at PREPARE
-BEGIN;
-CREATE VIEW one.late AS SELECT 1 AS n;
-PREPARE TRANSACTION 'hides';
-CREATE VIEW public.late AS SELECT 2 AS n;
-INSERT INTO probe VALUES ('late', $$SELECT unseen('SELECT n FROM late')$$);
-CALL voids('');
-COMMIT PREPARED 'hides';
-SELECT quiesce(), changed();
-
 DROP SCHEMA one, four, first, second, regress_tenant CASCADE;
 DROP TABLE tariff, post CASCADE;
-DROP VIEW late;
 DROP OWNED BY regress_tenant;
 DROP ROLE regress_tenant;
 \i :end

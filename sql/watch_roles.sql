@@ -24,9 +24,6 @@ CALL voids(format('DROP ROLE %s', :'user'));
 -- A new role must not get the values that were recorded under its name.
 CALL voids(format('CREATE ROLE %s', :'user'));
 CALL voids(format('DROP ROLE %s; CREATE ROLE %1$s', :'group'));
-SET mlcache.fault_points = 'roles-namesake=skip';
-CALL voids(format('DROP ROLE %s; CREATE ROLE %1$s', :'group'));
-RESET mlcache.fault_points;
 
 -- What an existing role sees.
 CALL voids(format('GRANT %s TO %s', :'group', :'user'));

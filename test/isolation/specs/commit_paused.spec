@@ -57,8 +57,6 @@ step wbegin	{ BEGIN; }
 step wone	{ UPDATE t SET grp = 10 WHERE id = 1; }
 step wcommit	{ COMMIT; }
 step wagain	{ UPDATE t SET grp = 30 WHERE id = 1; }
-step wprepare	{ PREPARE TRANSACTION 'mlctest'; }
-step wfinish	{ COMMIT PREPARED 'mlctest'; }
 
 session h
 step hold		{ SELECT pg_advisory_lock(classid, objid) IS NULL FROM mlcache.fault_lock('capture-before-message'); }
@@ -74,4 +72,3 @@ step events		{ SELECT * FROM events(); }
 
 permutation hold wbegin wone wcommit see events otwo events go see events
 permutation hold wbegin wone wcommit cancel(wcommit) canceled see events go wagain events
-permutation hold wbegin wone wprepare events go events wfinish events

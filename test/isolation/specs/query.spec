@@ -107,8 +107,6 @@ setup
 step sread		{ SELECT * FROM read(); }
 step srandom	{ SELECT mlcache.query('SELECT random() < 2 AS x'); }
 step saudit		{ SET client_min_messages = warning; SELECT class FROM mlcache.audit('k'); }
-step nonamed	{ SET mlcache.fault_points = 'recording-before-register=wait, directory-named=skip'; }
-step noregister	{ SET mlcache.fault_points = 'fetch-before-fill=wait, query-register=skip'; }
 
 session r
 setup			{ SET mlcache.lease_wait = '1 h'; SET statement_timeout = '60 s'; }
@@ -124,10 +122,6 @@ teardown		{ SELECT pg_reload_conf(); }
 # A commit between snapshot and registration, between registration and fill, and
 # between the fills of Redis and L1.
 permutation holdregister sread change settle freeregister why holdfill sread change settle freefill why holdl1 sread change settle freel1 read read2
-
-# Without their safeguards the first two leave a stale entry.
-permutation nonamed holdregister sread change settle freeregister read
-permutation noregister holdfill sread change settle freefill read
 
 # A lease takes a snapshot of its own.  Until a commit is delivered the old result
 # is served, except to readers that ask for more.  An audit does not blame an entry

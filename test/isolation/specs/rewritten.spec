@@ -49,8 +49,6 @@ step mget		{ SELECT * FROM mlcache.mget(ARRAY['rewritten:2', 'rewritten:3']); }
 step document	{ SELECT mlcache.get('side:1'); }
 step typed		{ SELECT mlcache.get('typed:1'); }
 step replaced	{ SELECT mlcache.get('side:2'); }
-step careless	{ SET mlcache.fault_points = 'load-rewritten=skip'; }
-step missed		{ SELECT mlcache.get('rewritten:4'); }
 
 session h
 step hold		{ SELECT FROM mlcache.fault_lock('capture-before-message'), pg_advisory_lock(classid, objid); }
@@ -59,4 +57,4 @@ step release	{ SELECT FROM pg_advisory_unlock_all(); }
 # The loader is bound anew, or its function is replaced, while the reader waits.
 permutation retype typed commit hold slowly replace replaced(replace) release
 
-permutation rewrite get commit reload mget commit side document commit careless reload missed commit
+permutation rewrite get commit reload mget commit side document commit

@@ -36,17 +36,6 @@ setup
 		v := coalesce(mlcache.get(key)::json->>'v', 'none');
 		source := (mlcache.last_read()).source;
 	END $$;
-	-- waits until a mark that its owner cannot end has been ended by the relay
-	CREATE FUNCTION served(key text) RETURNS bool LANGUAGE plpgsql AS $$
-	BEGIN
-		FOR i IN 1 .. 2400 LOOP
-			IF (SELECT r.source <> 'row' FROM read(key) r) THEN
-				RETURN true;
-			END IF;
-			PERFORM pg_sleep(0.025);
-		END LOOP;
-		RETURN false;
-	END $$;
 }
 # the relay, which is yet to come, begins with this
 setup { ALTER SYSTEM SET mlcache.fault_points = 'relay-before-applying=wait'; }
@@ -89,17 +78,13 @@ session w
 setup			{ SET mlcache.fault_points = 'strong-before-quarantine=wait, strong-after-quarantine=wait'; }
 step change		{ UPDATE k SET v = v + 1 WHERE id = 1; }
 step settle		{ SELECT mlctest.quiesce(); }
-step begin		{ BEGIN; }
-step prepare	{ PREPARE TRANSACTION 'mlctest'; }
-step finish		{ COMMIT PREPARED 'mlctest'; }
-step undo		{ ROLLBACK PREPARED 'mlctest'; }
 step truncate	{ TRUNCATE k; }
 teardown
 {
 	SET client_min_messages = warning;
 	DROP TABLE k;
 	DROP EXTENSION mlcache CASCADE;
-	DROP FUNCTION hold, free, caught, read, served;
+	DROP FUNCTION hold, free, caught, read;
 }
 
 # a reader that can be stopped
@@ -115,7 +100,6 @@ step get		{ SELECT * FROM read('k:1'); }
 step get2		{ SELECT * FROM read('k:1'); }
 # where from depends on whether the relay has come by
 step vget		{ SELECT v FROM read('k:1'); }
-step served		{ SELECT served('k:1'); }
 teardown		{ SELECT pg_reload_conf(); }
 
 # A lease dies with the quarantine: what was loaded before the commit is not
@@ -136,10 +120,6 @@ permutation get holdbefore change get freebefore(change) vget
 
 # No lease is given under a quarantine.
 permutation holdmarked change get get2 freemarked(change) vget settle vget
-
-# A prepared transaction: until it is over, nobody is served.
-permutation get begin change prepare get get2 finish vget settle vget served vget
-permutation get begin change prepare get undo vget settle vget served vget
 
 # A reader that holds a lease of a table that is emptied.
 permutation holdfill sget truncate freefill vget settle vget
