@@ -89,7 +89,7 @@ UPDATE account SET balance = 23 WHERE id = 2;
 \set VERBOSITY default
 SELECT value FROM read('account:2');
 SELECT mlcache.detach('account');
-DO $$ BEGIN EXECUTE format('ALTER SERVER redis OPTIONS (SET url %L)', current_setting('mlctest.redis_url')); END $$;
+ALTER SERVER redis OPTIONS (SET url :'redis_url');
 SELECT (mlcache.attach('account', key => 'account:{id}', consistency => 'strong',
 	on_unreachable => 'degrade')).id > 0 AS attached;
 ALTER SERVER redis OPTIONS (SET url 'unix:///nowhere/redis.sock');
