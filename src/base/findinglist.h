@@ -106,10 +106,10 @@ MLC_FINDING(DOCUMENT, "document not cached", DOCUMENTS, WARNING, NO_ALERT, 0,
 			"or a migration has [left it to the monitor](migrations.md#what-is-left-to-the-monitor). Each "
 			"read runs the query.")
 MLC_FINDING(DRIFT, "document drifted", DOCUMENTS, WARNING, NO_ALERT, 0,
-			"An object in a [document's query](migrations.md#documents-after-a-migration) was renamed. Reads "
+			"An object in an [attached query](migrations.md#documents-after-a-migration) was renamed. Reads "
 			"use the renamed object, and stay up to date.")
 MLC_FINDING(BROKEN, "document broken", DOCUMENTS, WARNING, NO_ALERT, 0,
-			"An object in a document's query was dropped, or a column's new type does not fit the query. Reads fail with "
+			"An object in an attached query was dropped, or a column's new type does not fit the query. Reads fail with "
 			"SQLSTATE `55000`.")
 MLC_FINDING(DROPPED, "query dropped", RULES, WARNING, NO_ALERT, 0,
 			"[A migration](migrations.md#what-ddl-does) has dropped the view of an attached query with the action "
@@ -196,11 +196,11 @@ MLC_FINDING(STREAM_SHORT, "stream shorter than asked", REDIS, INFO, NO_ALERT, 5,
 			"The stream of events has reached [its share of `maxmemory`](events.md#memory), and keeps fewer "
 			"events than the option `stream` says.")
 MLC_FINDING(SLOW_WAY_BACK, "slow way back", DOCUMENTS, WARNING, ALERT, 300,
-			"The [query that finds a changed row's documents](documents.md#ways-back) timed out or failed, so "
-			"all documents of that template were invalidated.")
+			"The [lookup of a changed row's keys](documents.md#ways-back) timed out or failed, so "
+			"all the attached query's keys were invalidated.")
 MLC_FINDING(WAY_BACK_FAILED, "way back failed", DOCUMENTS, WARNING, CONFIDENTIAL, 300,
-			"The [query that finds a changed row's documents](documents.md#ways-back) timed out or failed, so "
-			"all documents of that template were invalidated.")
+			"The [lookup of a changed row's keys](documents.md#ways-back) timed out or failed, so "
+			"all the attached query's keys were invalidated.")
 MLC_FINDING(TABLE_NOT_FOLLOWED, "table not followed", MANAGED, CRITICAL, ALERT, 0,
 			"Changes behind a foreign table [may not delete their keys](sidecar.md#when-something-changes).")
 MLC_FINDING(TOO_MANY_PRIMARIES, "too many primaries", MANAGED, CRITICAL, ALERT, 0,

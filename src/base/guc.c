@@ -387,14 +387,14 @@ mlc_guc_define(void)
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.document_timeout",
-							"How long the relay may search for the documents of changed rows.",
-							"All ways back of a batch share this time. Past it, all documents of the slow queries are removed.",
+							"How long the relay may look up which keys of attached queries the changed rows affect.",
+							"All pending lookups share this time. Past it, all keys of the slow queries are invalidated.",
 							&mlc_document_timeout, 500, 1, 600000,
 							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.refresh_timeout",
 							"How long a loader may take when a key is refreshed.",
-							"The relay delivers nothing meanwhile; a document that takes longer is left to its readers.",
+							"The relay delivers nothing meanwhile; a value that takes longer is loaded by its next reader.",
 							&mlc_refresh_timeout, 1000, 1, 4000,
 							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 

@@ -150,7 +150,7 @@ mlc_capacity_check_update(void)
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("updating mlcache takes about %d locks, and the server has room for %d",
 						needed, max_locks_per_xact * backends),
-				 errdetail("The update locks the tables of rules and documents."),
+				 errdetail("The update locks the tables of all cache rules and attached queries."),
 				 errhint("%s", mlc_patroni_setting_fix("max_locks_per_transaction",
 													   psprintf("%d", max_locks_per_xact + needed / backends + 1)))));
 }

@@ -79,7 +79,7 @@ check_word(const char *name, const char *word, const char *one, const char *othe
 	if (word && strcmp(word, one) != 0 && strcmp(word, other) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("%s of a document must be %s or %s, not \"%s\"", name, one, other, word)));
+				 errmsg("%s of an attached query must be %s or %s, not \"%s\"", name, one, other, word)));
 }
 
 static void
@@ -90,7 +90,7 @@ check_options(const MlcAttach *rule)
 	else if (strcmp(rule->action, "invalidate") != 0 && strcmp(rule->action, "refresh") != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("action of a document must be invalidate or refresh, not \"%s\"",
+				 errmsg("action of an attached query must be invalidate, refresh or delete, not \"%s\"",
 						rule->action),
 				 errhint("For keys that the application fills, use action => 'delete'.")));
 	check_word("consistency", rule->consistency, "eventual", "strong");
@@ -99,7 +99,7 @@ check_options(const MlcAttach *rule)
 	if (rule->stale > 0 && strcmp(rule->consistency, "strong") == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a strong document cannot have the option \"stale\"")));
+				 errmsg("a strong attached query cannot have the option \"stale\"")));
 }
 
 void
@@ -113,7 +113,7 @@ mlc_document_check_beside(const char *key, const MlcTemplate *template, const Ml
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
 				 errmsg("key template '%s' may give the same keys as '%s'", key, other->key),
-				 errhint("Detach that one first, or use another prefix.")));
+				 errhint("Detach the other rule first, or use another key prefix.")));
 }
 
 static void
@@ -157,7 +157,7 @@ checked_sources(MlcTree *tree, const MlcTemplate *template, bool recorded)
 	if (list_length(sources) > SOURCES_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_STATEMENT_TOO_COMPLEX),
-				 errmsg("the query of a document has more than %d sources", SOURCES_MAX)));
+				 errmsg("an attached query cannot have more than %d references to tables", SOURCES_MAX)));
 	foreach(lc, sources)
 	{
 		Relation	relation = relation_open(((MlcSource *) lfirst(lc))->relid, NoLock);
@@ -166,7 +166,7 @@ checked_sources(MlcTree *tree, const MlcTemplate *template, bool recorded)
 			RelationGetNamespace(relation) == get_rel_namespace(mlc_rule_relid()))
 			ereport(ERROR,
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-					 errmsg("the query of a document cannot read catalog \"%s\"",
+					 errmsg("an attached query cannot read catalog \"%s\"",
 							RelationGetRelationName(relation))));
 		mlc_foreign_refuse(RelationGetRelid(relation));
 		mlc_check_table(RelationGetRelid(relation), !template->verbatim);
@@ -255,8 +255,8 @@ check_reach(const MlcRule *rule, const MlcSource *source)
 	if (rule->consistency == MLC_STRONG && strcmp(source->reach, "column") != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("document '%s' cannot be strong", rule->key),
-				 errdetail("A strong commit must know its keys from the changed rows alone, which takes the reach \"column\". Table \"%s\" has the reach \"%s\".",
+				 errmsg("attached query '%s' cannot be strong", rule->key),
+				 errdetail("A strong rule must compute its keys from the changed row alone, so each table needs the reach \"column\". Table \"%s\" has the reach \"%s\".",
 						   get_rel_name(source->relid), source->reach)));
 }
 
@@ -716,7 +716,7 @@ sources_of_draft(const MlcDeclaration *declaration, const MlcDraft *draft)
 	if (sources == NIL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("the query of a document must read a table"),
+				 errmsg("an attached query must read a table"),
 				 errhint("mlcache.fetch() caches the result of any query.")));
 	return sources;
 }
@@ -731,7 +731,7 @@ draft_of(const MlcDeclaration *declaration)
 	if (given != NIL && !mlc_written_is_stored())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("SET in the query of a document needs version 1.2 of the extension"),
+				 errmsg("SET in an attached query needs version 1.2 of the extension"),
 				 errhint("ALTER EXTENSION mlcache UPDATE;")));
 	mlc_settings_check(given);
 	mlc_settings_apply(given);
@@ -851,7 +851,7 @@ complete(const MlcRule *rule, List *tables, int how)
 	if ((obstacle = mlc_access_missing_right(rule)).detail != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("permission denied for document '%s'", rule->key),
+				 errmsg("permission denied for attached query '%s'", rule->key),
 				 errdetail("%s", obstacle.detail), errhint("%s", obstacle.advice)));
 	mlc_server_check_rule(rule);
 	if (!followed)
@@ -1066,7 +1066,7 @@ mlc_document_alter(const MlcDeclaration *declaration, int how)
 	else if (written->last_query || (!follows && strcmp(declaration->shape, written->shape) != 0))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("cannot alter cached query '%s' without its SQL text", declaration->rule.key),
+				 errmsg("cannot alter attached query '%s' without its SQL text", declaration->rule.key),
 				 errdetail("The stored text may not match the schema."),
 				 errhint("Add query => '...' to the call.")));
 	anew = store_changes(declaration);
@@ -1076,7 +1076,7 @@ mlc_document_alter(const MlcDeclaration *declaration, int how)
 		if (declaration->rule.former->template->nlists > 0)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("key template '%s' has a list, which needs the action \"delete\"", rule->key)));
+					 errmsg("key template '%s' has a list of words in braces, which needs the action \"delete\"", rule->key)));
 		(void) mlc_view_parse_key(rule->key, rule->template->verbatim);
 		mlc_template_check(rule->template, rule->key);
 		check_key_is_free(rule->key, rule->template, rule->id);

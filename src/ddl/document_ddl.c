@@ -475,7 +475,7 @@ analyze(void *arg)
 		if (get_attnum(rule->relid, rule->template->columns[i]) != i + 1)
 			ereport(ERROR,
 					(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
-					 errmsg("cannot rename parameter {%s}", rule->template->columns[i])));
+					 errmsg("cannot rename parameter {%s} of an attached query", rule->template->columns[i])));
 	lock_functions(rule);
 	renewal->tree = mlc_document_read(rule);
 	if (is_by_user(renewal))
@@ -559,8 +559,8 @@ follow_view(Renewal *renewal)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
 				 renewal->rule->template->verbatim ?
-				 errmsg("query '%s' notices changes only in the tables that it read before, until it can be analyzed again: %s", renewal->rule->key, error->message) :
-				 errmsg("document '%s' is not cached until it can be analyzed again: %s", renewal->rule->key, error->message),
+				 errmsg("attached query '%s' notices changes only in the tables that it read before, until it can be analyzed again: %s", renewal->rule->key, error->message) :
+				 errmsg("attached query '%s' is not cached until it can be analyzed again: %s", renewal->rule->key, error->message),
 				 errdetail(MLC_ENDED_OWN_LOADS)));
 	renewal->followed = error == NULL;
 }
@@ -656,8 +656,8 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 	if (renewal.put_off && !unfollowed)
 		ereport(NOTICE,
 				(rule->template->verbatim ?
-				 errmsg("query '%s' deletes more keys than necessary until a background worker has analyzed it again", rule->key) :
-				 errmsg("document '%s' is not cached until a background worker has analyzed it again", rule->key),
+				 errmsg("attached query '%s' deletes more keys than necessary until a background worker has analyzed it again", rule->key) :
+				 errmsg("attached query '%s' is not cached until a background worker has analyzed it again", rule->key),
 				 errhint("If its tables always have long transactions, or the monitor is off: SELECT mlcache.repair_rules();")));
 	if (!renewal.followed)
 		mlc_document_unfollow(rule);
@@ -675,7 +675,7 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 static void
 name_document(void *key)
 {
-	errcontext("query of document '%s', which mlcache.detach_query() removes", (char *) key);
+	errcontext("attached query '%s', which mlcache.detach_query() removes", (char *) key);
 }
 
 static void
@@ -896,7 +896,7 @@ mlc_document_after_ddl(Node *stmt)
 	/* This wakes the monitor, also if no rule was purged. */
 	CacheInvalidateRelcacheByRelid(mlc_rule_relid());
 	ereport(WARNING,
-			(errmsg("attached queries cannot follow this command, because mlcache's event triggers do not fire"),
+			(errmsg("attached queries cannot be adapted to this command, because mlcache's event triggers do not fire"),
 			 errdetail("They are purged, and mlcache does not cache them until a background worker has analyzed them again."),
 			 errhint("If their tables always have long transactions, or the monitor is off: SELECT mlcache.repair_rules();")));
 }
@@ -979,7 +979,7 @@ mlc_document_repair(bool one_table)
 	{
 		if (mlc_written_is_put_off(rule->id))
 			ereport(WARNING,
-					(errmsg("document '%s' is not repaired yet", rule->key),
+					(errmsg("attached query '%s' is not repaired yet", rule->key),
 					 errdetail("Writers lock its tables in opposite orders, so one transaction can safely repair only one table."),
 					 errhint("Commit, and call mlcache.repair_rules() again.")));
 	}
@@ -1051,7 +1051,7 @@ check_document(int32 id, List **missed)
 		return check.finished && !mlc_written_is_put_off(id);
 	ereport(WARNING,
 			(errcode(error->sqlerrcode),
-			 errmsg("mlcache: could not check the document of rule %d: %s", id, error->message)));
+			 errmsg("mlcache: could not check the attached query of rule %d: %s", id, error->message)));
 	return true;
 }
 

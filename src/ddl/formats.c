@@ -98,8 +98,8 @@ mlc_formats_warn(const MlcRule *rule, const Query *query)
 			ereport(WARNING,
 					(errcode(ERRCODE_WARNING),
 					 type == TIMESTAMPTZOID ?
-					 errmsg("document '%s' runs in UTC, but the database's time zone is %s", rule->key, value) :
-					 errmsg("document '%s' does not run with the database's %s, which is %s", rule->key, name, value),
+					 errmsg("attached query '%s' runs in UTC, but the database's time zone is %s", rule->key, value) :
+					 errmsg("attached query '%s' does not run with the database's %s, which is %s", rule->key, name, value),
 					 errhint("Begin its query with the value that it should have: SET %s = %s;",
 							 name, quote_literal_cstr(value))));
 	}

@@ -133,7 +133,7 @@ store_column_types(Oid view, Query *query)
 	ObjectAddress column;
 
 	if (list_length(query->targetList) != RelationGetNumberOfAttributes(relation))
-		elog(ERROR, "view \"%s\" has other columns than its document", RelationGetRelationName(relation));
+		elog(ERROR, "view \"%s\" has other columns than its attached query", RelationGetRelationName(relation));
 	deleteDependencyRecordsForClass(RelationRelationId, view, TypeRelationId, DEPENDENCY_NORMAL);
 	deleteDependencyRecordsForClass(RelationRelationId, view, CollationRelationId, DEPENDENCY_NORMAL);
 	foreach_ptr(TargetEntry, target, query->targetList)
@@ -242,7 +242,7 @@ parse(const Rebinding *rebinding)
 	if (query->commandType != CMD_SELECT || mlc_query_uses_temp(query))
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("the query of a document cannot use temporary relations")));
+				 errmsg("an attached query cannot use temporary relations")));
 	return as_stored(rule->relid, query);
 }
 
@@ -379,8 +379,8 @@ mlc_rebind_xact_event(bool committing)
 			ereport(WARNING,
 					(errcode(ERRCODE_WARNING),
 					 written->last_query ?
-					 errmsg("document '%s' cannot be read until its query fits the schema: %s", rule->key, written->drift) :
-					 errmsg("document '%s' keeps its former meaning: %s", rule->key, written->drift),
+					 errmsg("attached query '%s' cannot be read until it fits the schema: %s", rule->key, written->drift) :
+					 errmsg("attached query '%s' keeps working as before, but its definition is out of date: %s", rule->key, written->drift),
 					 written->last_query && rule->template->verbatim ? errdetail(MLC_ENDED_BROKEN) : errdetail(MLC_ENDED_OWN_LOADS),
 					 errhint("Unless a later step of the migration fixes this, correct the query with mlcache.alter_query().")));
 	}

@@ -41,9 +41,9 @@ need_ttl(MlcFunctionCheck *check, const char *what)
 	if (!check->has_ttl)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("a document that uses %s needs a ttl", what),
+				 errmsg("an attached query that uses %s needs a ttl", what),
 				 errdetail("Its result can change although no row does."),
-				 errhint("Say how old the document may get: ttl => '1 min'.")));
+				 errhint("Say how old a cached value may get, as in ttl => '1 min'.")));
 }
 
 static void
@@ -53,8 +53,8 @@ need_reads(MlcFunctionCheck *check, const char *what)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot tell which tables function %s reads", what),
-				 errdetail("Only a function in SQL or PL/pgSQL can be followed, and not one that has dynamic SQL, writes, or depends on the session."),
-				 errhint("Name them with reads => '{table, ...}', or say reads => '{}' if it reads none.")));
+				 errdetail("mlcache can analyze only SQL and PL/pgSQL functions that use no dynamic SQL, do not write, and do not depend on the session."),
+				 errhint("List its tables with reads => '{table, ...}', or pass reads => '{}' if it reads none.")));
 }
 
 static void
@@ -62,8 +62,8 @@ refuse_session(const char *what)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-			 errmsg("the query of a document cannot use %s", what),
-			 errdetail("Its result depends on the session, and a document is shared by all."),
+			 errmsg("an attached query cannot use %s", what),
+			 errdetail("Its result depends on the session, but all sessions share the cached value."),
 			 errhint("Make the value a parameter of the key.")));
 }
 
@@ -84,8 +84,8 @@ mlc_function_check_clock(MlcFunctionCheck *check, Query *query)
 	if (uses && uses->parses_time && check->is_draft)
 		ereport(WARNING,
 				(errcode(ERRCODE_WARNING),
-				 errmsg("the document has no ttl, although its query may convert text to a date or time"),
-				 errdetail("If that text is \"now\" or \"today\", the document keeps the time of its load.")));
+				 errmsg("the attached query has no ttl, although it may convert text to a date or time"),
+				 errdetail("If that text is \"now\" or \"today\", the cached value keeps the time at which it was computed.")));
 }
 
 static void

@@ -247,10 +247,10 @@ why_lost(MlcWay *way, const MlcTemplate *template)
 	int			missing = 0;
 
 	if (way->item->named)
-		return "named in reads, or by a function";
+		return "a function reads it, or the argument \"reads\" lists it";
 	while (way->values[missing])
 		missing++;
-	return psprintf("no condition on its rows leads to {%s}", template->columns[missing]);
+	return psprintf("no condition of the query ties its rows to {%s}", template->columns[missing]);
 }
 
 static void

@@ -58,7 +58,7 @@ mlc_tree_step(MlcTree *tree)
 	if (used > tree->memory_limit)
 		ereport(ERROR,
 				(errcode(ERRCODE_STATEMENT_TOO_COMPLEX),
-				 errmsg("the query of a document takes more than %d MB to analyze", MEMORY_MAX)));
+				 errmsg("the attached query takes more than %d MB to analyze", MEMORY_MAX)));
 }
 
 static bool
@@ -123,7 +123,7 @@ refuse(const char *what)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-			 errmsg("the query of a document cannot use %s", what)));
+			 errmsg("an attached query cannot use %s", what)));
 }
 
 static MlcItem *
@@ -136,7 +136,7 @@ new_item(MlcTree *tree)
 	if (item->number > ITEMS_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_STATEMENT_TOO_COMPLEX),
-				 errmsg("the query of a document has more than %d tables, joins and subqueries",
+				 errmsg("an attached query cannot have more than %d tables, joins and subqueries",
 						ITEMS_MAX)));
 	return item;
 }

@@ -159,7 +159,7 @@ mlc_view_draft(const char *key, const char *text, bool verbatim)
 		!IsA(linitial_node(RawStmt, statements)->stmt, SelectStmt))
 		ereport(ERROR,
 				(errcode(ERRCODE_SYNTAX_ERROR),
-				 errmsg("the query of a document must be one SELECT")));
+				 errmsg("an attached query must be one SELECT")));
 
 	/* The text may be another role's, and a constant of a domain is checked. */
 	mlc_disguise_become(&disguise, GetUserId());
@@ -228,7 +228,7 @@ mlc_view_create(const MlcDraft *draft, const char *shape)
 	if (isAnyTempNamespace(schema))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_SCHEMA_NAME),
-				 errmsg("a document cannot be kept in a temporary schema")));
+				 errmsg("the view of an attached query cannot be in a temporary schema")));
 	SPI_connect();
 	if (SPI_execute(psprintf("CREATE VIEW %s WITH (security_invoker) AS %s",
 							 quote_qualified_identifier(get_namespace_name(schema), name),

@@ -291,7 +291,7 @@ obstacle_in(Node *value)
 		return "combines columns of several tables";
 	value = with_true_volatility(value, NULL);
 	if (contain_nonstrict_functions(value))
-		return "is not strict: it has a result for NULL, as concat() and coalesce() do and || does not";
+		return "is not strict: like concat() or coalesce(), and unlike ||, it can turn NULL into a value";
 	if (contain_mutable_functions(value))
 		return "has a function or a cast that is not immutable, as that of a date or an enum to text";
 	return NULL;

@@ -247,7 +247,7 @@ read_table(Listing *listing, const MlcRule *rule, Oid relid)
 	ListCell   *lc;
 
 	if (rule->document != 0)
-		give_up(listing, "The keys of documents cannot be listed.");
+		give_up(listing, "The keys of attached queries cannot be listed.");
 	if (listing->flaw)
 		return;
 	foreach(lc, find_all_inheritors(relid, AccessShareLock, NULL))

@@ -210,10 +210,10 @@ mlc_access_check(const MlcRule *rule)
 				   "Run the query itself.");
 	}
 	if ((access->uses->sees & MLC_SEES_ANY_TABLE) && !has_privs_of_role(reader, access->runner))
-		refuse(rule, "Its query reads tables that are known only when it runs, so the rights on them cannot be checked.",
+		refuse(rule, "Its query reads tables that are known only when it runs, so the privileges on them cannot be checked.",
 			   "If all readers may see the result, have a SECURITY DEFINER function compute it.");
 	if ((access->uses->sees & (MLC_SEES_ROLE | MLC_SEES_RIGHTS)) && !has_privs_of_role(reader, access->runner))
-		refuse(rule, psprintf("Its query looks at the current role, and runs as \"%s\".",
+		refuse(rule, psprintf("Its query depends on the current role, but always runs as \"%s\".",
 							  GetUserNameFromId(access->runner, false)),
 			   "Run the query itself, or make the role a parameter of the key.");
 }
@@ -399,7 +399,7 @@ mlc_access_require_query(const MlcRule *rule)
 	if (rule->document && look_up_all(rule)->broken)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the query of document '%s' does not fit the schema", rule->key),
+				 errmsg("attached query '%s' does not fit the schema", rule->key),
 				 errhint("SELECT * FROM mlcache.health();")));
 }
 
@@ -504,7 +504,7 @@ mlc_access_obstacle(const MlcRule *rule)
 	{
 		obstacle.detail = psprintf("After a change of the schema its query could not be analyzed, so %s.",
 								   rule->template->verbatim ? "it notices changes only in the tables that it read before" : "reads in SQL do not cache it");
-		obstacle.advice = psprintf("Mend what the query uses and SELECT mlcache.repair_rules(); or %s",
+		obstacle.advice = psprintf("Fix the objects that the query uses, and run SELECT mlcache.repair_rules(); or %s",
 								   mlc_hint_detach_if_unused(rule));
 	}
 	return obstacle;

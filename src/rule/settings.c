@@ -45,7 +45,7 @@ read_set(const char *sql)
 		pg_strcasecmp(set->name, "role") == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("the query of a document cannot begin with \"%s\"", sql),
+				 errmsg("an attached query cannot begin with \"%s\"", sql),
 				 errhint("Before the query you can only set a setting that its result depends on, as in: SET TimeZone = 'Asia/Tokyo';")));
 	return psprintf("%s=%s", set->name, ExtractSetVariableArgs(set));
 }
@@ -122,7 +122,7 @@ mlc_settings_check(List *settings)
 		if (known && known->context != PGC_USERSET)
 			ereport(ERROR,
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-					 errmsg("a document cannot have the setting \"%s\", which not every role may change", name)));
+					 errmsg("an attached query cannot have the setting \"%s\", which not every role may change", name)));
 	}
 }
 

@@ -58,7 +58,7 @@ mlc_spi_run(const char *sql)
 	result = SPI_execute_snapshot(SPI_prepare(sql, 0, NULL), NULL, NULL, GetActiveSnapshot(),
 								  InvalidSnapshot, false, true, 0);
 	if (result < 0)
-		elog(ERROR, "could not read or write documents: %s", SPI_result_code_string(result));
+		elog(ERROR, "could not read or write attached queries: %s", SPI_result_code_string(result));
 	MemoryContextSwitchTo(caller);
 	for (uint64 i = 0; SPI_tuptable && i < SPI_processed; i++)
 	{

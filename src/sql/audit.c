@@ -303,7 +303,7 @@ say_counts(Report *report)
 					describe_counts(audit))));
 	if (report->doubtful > 0)
 		ereport(NOTICE,
-				(errmsg(INT64_FORMAT " cached documents differ from what their queries return now, but may be correct", report->doubtful),
+				(errmsg(INT64_FORMAT " cached values differ from what their attached queries return now, but may be correct", report->doubtful),
 				 errdetail("Their queries read the clock or call a volatile function, so they may differ until their ttl ends."),
 				 report->repair ? 0 : errhint("An audit with repair => true removes them.")));
 	if (audit->unsettled > 0)

@@ -99,7 +99,7 @@ tell_missing_indexes(const char *key)
 
 		ereport(NOTICE,
 				(errmsg("looking up the keys of a changed row of %s needs an index", row[0]),
-				 errdetail("Without the index, this lookup (the way back) can delay invalidations."),
+				 errdetail("Without the index, this lookup can delay all invalidations."),
 				 errhint("%s", row[1])));
 	}
 }
@@ -164,7 +164,7 @@ static void
 tell_why_all_tables(void *key)
 {
 	if (geterrcode() == ERRCODE_LOCK_NOT_AVAILABLE)
-		errcontext("query '%s' needs all its tables at once, since the keys that match may not be its own", (char *) key);
+		errcontext("query '%s' must lock all its tables at once, since its template may match unrelated keys", (char *) key);
 }
 
 /* While the monitor has tables left, each write to them would delete all keys that match. */

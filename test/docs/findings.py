@@ -12,7 +12,7 @@ FEATURES = {
     "RELAY": "The relay and other workers",
     "REDIS": "Redis",
     "RULES": "Rules",
-    "DOCUMENTS": "Documents",
+    "DOCUMENTS": "Attached queries",
     "AUDITS": "Audits",
     "MANAGED": "Sidecars and subscribers",
     "OTHER_CACHES": "L1, near caches and HTTP caches",

@@ -128,9 +128,9 @@ class Migrations(Cdn, unittest.TestCase):
         self.assert_empties("SET LOCAL mlcache.purge_roster_size = 0; TRUNCATE shirt",
                             "purge_roster_size")
         self.assert_empties("SELECT mlcache.attach_query('sum:{id}',"
-                            " 'SELECT id, n FROM m.part WHERE id = {id}')", "documents")
-        self.assert_empties("TRUNCATE part", "documents")
-        self.assert_empties("SELECT mlcache.detach_query('sum:{id}')", "documents")
+                            " 'SELECT id, n FROM m.part WHERE id = {id}')", "attached queries")
+        self.assert_empties("TRUNCATE part", "attached queries")
+        self.assert_empties("SELECT mlcache.detach_query('sum:{id}')", "attached queries")
         self.assertIn("prepared", warnings("BEGIN; SELECT mlcache.invalidate_pattern('part:*');"
                                            "PREPARE TRANSACTION 'p'"))
         sql("ROLLBACK PREPARED 'p'")

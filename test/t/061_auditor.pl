@@ -93,7 +93,7 @@ is($t->count_log(qr/"(seen|coin):\d+" on server "\w+" is (stale|orphan)/, $posit
 is($t->sql("SELECT key FROM mlcache.audit('ticket') UNION ALL SELECT key FROM mlcache.audit('coin')"), '', '...and no finding, nor is a random one');
 like(($t->node->psql('postgres', "SET client_min_messages = notice; SET mlcache.audit_timeout = '3 min';"
 	  . " SELECT mlcache.audit('ticket', repair => true)"))[2],
-	qr/NOTICE:  \d cached documents differ from what their queries return now/, '...but it is counted');
+	qr/NOTICE:  \d cached values differ from what their attached queries return now/, '...but it is counted');
 $t->quiesce;
 is($t->redis->command('EXISTS', 'seen:1'), 0, '...and a repair removes it');
 $t->sql("SELECT mlcache.detach_query('seen:{id}'), mlcache.detach_query('coin:{id}')");

@@ -91,7 +91,7 @@ for my $seed ($first .. $last // $first)
 	is($stale, '', "seed $seed: no document is stale");
 	is($mostly_hits, 't', "seed $seed: most reads were hits");
 }
-is($t->count_log(qr/a way back of document/), 0, 'no way back has failed');
+is($t->count_log(qr/looking up the keys of attached query/), 0, 'no way back has failed');
 isnt((run_seed(1, "SET mlcache.fault_points = 'capture-old-key=skip'"))[0],
 	'', 'without the old rows, documents are stale');
 

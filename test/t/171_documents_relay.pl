@@ -214,7 +214,7 @@ $t->wait_held('relay-lookup-read');
 $t->sql('SET client_min_messages = error; ALTER TABLE actor RENAME TO player');
 $stop->quit;
 $t->wait_applied;
-is($t->count_log(qr/way back of document 'page:.*failed/, $offset), 0, 'a way back follows a table that is renamed under it');
+is($t->count_log(qr/looking up the keys of attached query 'page:.*failed/, $offset), 0, 'a way back follows a table that is renamed under it');
 
 $t->stop;
 done_testing();

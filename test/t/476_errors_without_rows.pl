@@ -27,7 +27,7 @@ SQL
 $t->quiesce;
 $t->sql("SELECT mlcache.get('item:1') FROM generate_series(1, 2000)");
 $t->sql("INSERT INTO member VALUES (1, $secret); UPDATE note SET body = $secret");
-$t->wait_log(qr/a way back of document.*\n.*invalid input syntax.*22P02/);
+$t->wait_log(qr/looking up the keys of attached query.*\n.*invalid input syntax.*22P02/);
 $t->set_conf('mlcache.audit_rate = 1000');
 $t->wait_log(qr/could not be audited: invalid input syntax/);
 $t->clear_fault;

@@ -182,7 +182,7 @@ my @carts = map { "cart:$_" } 101 .. 105;
 my $cart = { key => 'cart:{id}', query => $joined->{query}, action => 'delete' };
 
 $t->put(@carts);
-like($t->messages(deploy([$cart])), qr/together with the others.*HINT:  Pause.*may not be its own|held back/s,
+like($t->messages(deploy([$cart])), qr/together with the others.*HINT:  Pause.*may match unrelated keys|held back/s,
 	'a query that would be unconfirmed gets all its tables or none');
 $t->is_soon('SELECT count(*) FROM mlcache.document WHERE unchecked', 0, '...so the monitor has no work');
 $t->apply("SELECT mlcache.invalidate('fence')");

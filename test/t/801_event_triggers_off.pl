@@ -8,7 +8,7 @@ use Test::More;
 
 my $t = MlcKeys->new('triggers_off', conf => "mlcache.delete_delays = ''");
 my $read = "SELECT mlcache.get('price:1')";
-my $warning = qr/WARNING: +attached queries cannot follow this command/;
+my $warning = qr/WARNING: +attached queries cannot be adapted to this command/;
 my $enable = 'ALTER EVENT TRIGGER mlcache_attached_queries ENABLE ALWAYS';
 my $disable = 'ALTER EVENT TRIGGER mlcache_attached_queries DISABLE';
 my @ways = ($disable, 'ALTER EVENT TRIGGER mlcache_attached_queries ENABLE; SET session_replication_role = replica');

@@ -109,7 +109,7 @@ add_parts(MlcRelayRule *document, MlcBatch *batch, MlcVersion version)
 	}
 	if (parts->len == 0)
 		return;
-	document->purge_reason = "A changed row gives only a part of its keys.";
+	document->purge_reason = "A changed row determines only a part of the key.";
 	mlc_batch_purge_parts(batch, document, parts, version);
 }
 
@@ -197,7 +197,7 @@ search(MlcLookup *lookup, MlcBatch *batch, MlcVersion version)
 		PushActiveSnapshot(GetLatestSnapshot());
 		if (SPI_execute_with_args(lookup->sql, lookup->template->ncolumns, types, arrays, NULL,
 								  true, room / KEY_COST) != SPI_OK_SELECT)
-			elog(ERROR, "the way back of cache rule %d is no query", lookup->source);
+			elog(ERROR, "the key lookup of cache rule %d is not a query", lookup->source);
 		PopActiveSnapshot();
 	} while (mlc_rewrite_missed(&watch));
 
@@ -274,16 +274,16 @@ report(void *arg)
 	if (row != NULL && (error != NULL || row[1] != NULL) && !mlc_written_is_put_off(lookup->document->id))
 	{
 		if (is_locked)
-			advice = "Look for long locks on its tables.";
+			advice = "End the transactions that keep the query's tables locked.";
 		else if (is_slow)
 			advice = row[1] ? row[1] : "Raise mlcache.document_timeout.";
-		detail = psprintf("Finding the documents of changed rows of %s %s.%s", row[0],
+		detail = psprintf("Looking up the keys of changed rows of %s %s.%s", row[0],
 						  is_locked ? "met a locked table" :
 						  is_slow ? psprintf("took %ld ms", lookup->took) : psprintf("failed: %s", mlc_redact_message(error)),
-						  error ? " All documents were removed instead." : "");
+						  error ? " All keys of the attached query were invalidated instead." : "");
 		if (mlc_trouble_report(MyDatabaseId, is_slow ? MLC_FINDING_SLOW_WAY_BACK : MLC_FINDING_WAY_BACK_FAILED, lookup->document->key, detail, advice))
 			ereport(LOG,
-					(errmsg("mlcache: a way back of document '%s' %s", lookup->document->key,
+					(errmsg("mlcache: looking up the keys of attached query '%s' %s", lookup->document->key,
 							is_slow ? "is slow" : "failed"),
 					 errdetail("%s", detail), errhint("%s", advice)));
 	}

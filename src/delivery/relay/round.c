@@ -272,7 +272,7 @@ share_time(List *waiting, MlcBatch *batch, TimestampTz deadline, List **emptied)
 			late = lappend(late, lookup);
 		else if (result == MLC_LOOKUP_FAILED)
 		{
-			purge_document(lookup, batch, "The documents of changed rows could not be looked up.");
+			purge_document(lookup, batch, "The keys of changed rows could not be looked up.");
 			*emptied = lappend(*emptied, lookup->document);
 		}
 		else if (result == MLC_LOOKUP_LOCKED)

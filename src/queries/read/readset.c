@@ -89,7 +89,7 @@ add_all_rows(Oid table, const MlcRule *rule)
 			char	   *name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(table)), get_rel_name(table));
 
 			mlc_uncached_report(rule->key, strlen(rule->key),
-								psprintf("The document needs the read set of %s, which is not watched.", name),
+								psprintf("The attached query must record which rows of %s it reads, but that table is not watched.", name),
 								psprintf("SELECT mlcache.watch(%s);", quote_literal_cstr(name)));
 			return false;
 		}
@@ -120,7 +120,7 @@ mlc_readset_end(MlcRecording *recording, List *tables, const MlcRule *rule, cons
 	if (registered)
 		mlc_uncached_clear(rule->key, strlen(rule->key));
 	if (mlc_read_set_size == 0)
-		mlc_uncached_report(rule->key, strlen(rule->key), "The document needs read sets, and mlcache.read_set_size is 0.",
+		mlc_uncached_report(rule->key, strlen(rule->key), "The attached query must record which rows it reads, but mlcache.read_set_size is 0.",
 							"ALTER SYSTEM SET mlcache.read_set_size = '64 MB'; -- then restart the server");
 	return registered;
 }
