@@ -443,7 +443,7 @@ attach_rule(void *arg)
 	if (attach->former && attach->loader && mlc_extras_rule_merges(attach->former->id))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("cannot specify both \"merge\" and a loader")));
+				 errmsg("a rule with the option \"merge\" cannot have a loader")));
 
 	rule = store(attach, capture, call->view, &call->row);
 	CommandCounterIncrement();

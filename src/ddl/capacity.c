@@ -110,7 +110,7 @@ mlc_capacity_warn(void)
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("no %s is free for the relay of this database",
 						slot ? "worker process" : "replication slot"),
-				 errdetail("Nothing is cached or delivered until there is one."),
+				 errdetail("Until one is free, nothing is cached, and no change reaches Redis."),
 				 errhint("%s", slot ? mlc_capacity_more_workers() :
 						 mlc_capacity_more_slots())));
 }

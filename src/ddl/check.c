@@ -80,7 +80,7 @@ parse_consistency(const char *consistency)
 				 errmsg("unknown consistency \"%s\"", consistency),
 				 mlc_rule_action_parse(consistency) >= 0 ?
 				 errhint("That is an action. Name its argument: action => '%s'.", consistency) :
-				 errhint("Levels are strong, eventual and weak.")));
+				 errhint("The levels of consistency are strong, eventual and weak.")));
 	return value;
 }
 
@@ -226,7 +226,7 @@ check_storage(Oid relid)
 			break;
 		case RELKIND_VIEW:
 		case RELKIND_MATVIEW:
-			refuse_table(relid, "It is a view, and only changes of tables can be followed. Attach the tables that the view reads.");
+			refuse_table(relid, "It is a view, and mlcache sees only changes of tables. Attach the tables that the view reads.");
 			break;
 		default:
 			refuse_table(relid, "It is not a table.");
@@ -276,7 +276,7 @@ check_table(Oid relid, bool stores_rows)
 					   get_rel_name(relid));
 	if (IsCatalogRelationOid(relid) ||
 		relid == mlc_rule_relid())
-		refuse_table(relid, "It is a catalog.");
+		refuse_table(relid, "It is a table of PostgreSQL or of mlcache itself.");
 	mlc_check_table(relid, stores_rows);
 }
 
@@ -469,7 +469,7 @@ check_action(const MlcAttach *attach, MlcRule *rule, MlcBinding *binding,
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a strong rule cannot have the option \"stale\""),
-				 errdetail("That option serves outdated values, which a strong rule must never do."),
+				 errdetail("That option serves stale values, which a strong rule must never do."),
 				 errhint("Omit the option \"stale\", or pass consistency => 'eventual'.")));
 	if (rule->action == MLC_OP_REPLICATE && rule->consistency == MLC_STRONG)
 		ereport(ERROR,
@@ -655,7 +655,7 @@ pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 	else if (attach->capture && strcmp(attach->capture, "trigger") == 0)
 	{
 		capture = MLC_CAPTURE_TRIGGER;
-		why = "it was asked for.";
+		why = "you have passed capture => 'trigger'.";
 	}
 
 	if (attach->capture && strcmp(attach->capture, "wal") == 0 &&

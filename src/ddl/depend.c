@@ -329,7 +329,7 @@ mlc_depend_warn_of_shared_names(const MlcRule *rule)
 			continue;
 		ereport(WARNING,
 				(errmsg("the values of '%s' can hold the name of a role or database, in type %s", rule->key, format_type_be(lfirst_oid(lc))),
-				 errdetail("They keep the old name if the role or database is renamed or dropped from another database."),
+				 errdetail("Cached values keep the old name if a session of another database renames or drops that role or database."),
 				 errhint("Leave that column out, or call mlcache.invalidate_pattern() after such a command.")));
 		return;
 	}

@@ -19,7 +19,7 @@
 #include "utils/lsyscache.h"
 
 #define MLC_FOREIGN_HINT \
-	"A table of postgres_fdw takes a key with action => 'delete'; see docs/sidecar.md. For more, use a subscriber; see docs/managed.md."
+	"A postgres_fdw table can have only a rule with a key and action => 'delete'; see docs/sidecar.md. For other rules, use a logical subscriber; see docs/managed.md."
 
 void
 mlc_foreign_refuse(Oid relid)
@@ -59,7 +59,7 @@ require_off(const ForeignTable *table, const char *option)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("foreign table \"%s\" must not be %s", get_rel_name(table->relid), option),
-				 errdetail("A statement here would change the rows of the primary."),
+				 errdetail("A write to this foreign table would change the rows of the remote database."),
 				 errhint("ALTER SERVER %s OPTIONS (ADD %s 'false');", quote_identifier(server->servername), option)));
 }
 

@@ -153,7 +153,7 @@ try_bind(const MlcRule *rule, MlcBoundKind kind, int elevel, bool patient)
 		return true;
 	ereport(elevel,
 			(errcode(error->sqlerrcode),
-			 errmsg("the %s of cache rule '%s' cannot be bound: %s",
+			 errmsg("could not resolve the names in the %s of cache rule '%s': %s",
 					mlc_bound_kind_name(kind), rule->key, error->message),
 			 errhint("Create the missing objects and call mlcache.repair_rules(), or detach the rule.")));
 	return false;

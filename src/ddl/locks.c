@@ -510,7 +510,7 @@ persist(LockedWork *work)
 					 errmsg("could not lock table \"%s\" together with the others", get_rel_name(work->busy->relid)),
 					 errdetail("In %d attempts, the tables were never all free at the same moment.", MAX_CLASHES),
 					 work->divisible ?
-					 errhint("Take one table in each transaction, as mlcache.watch_schema() does outside a transaction block.") :
+					 errhint("Handle one table in each transaction, as mlcache.watch_schema() does outside a transaction block.") :
 					 errhint("Pause the transactions that use several of these tables, or try again when they are less busy.")));
 		FreeErrorData(error);
 	}

@@ -103,11 +103,11 @@ static const char *
 guess_tls_fix(const MlcRedisOptions *options, const char *name, MlcRedisError kind)
 {
 	if (kind == MLC_REDIS_TLS_NOT_SPOKEN)
-		return psprintf("If Redis has no TLS there, ALTER SERVER %s OPTIONS (SET url 'redis://...');", name);
+		return psprintf("If Redis does not use TLS on that port: ALTER SERVER %s OPTIONS (SET url 'redis://...');", name);
 	if (kind != MLC_REDIS_HUNG_UP || options->path)
 		return NULL;
 	if (!options->tls)
-		return psprintf("If Redis has TLS there, ALTER SERVER %s OPTIONS (SET url 'rediss://...');", name);
+		return psprintf("If Redis uses TLS on that port: ALTER SERVER %s OPTIONS (SET url 'rediss://...');", name);
 	if (options->cert_file == NULL)
 		return psprintf("If Redis asks for a certificate, set tls_cert_file and tls_key_file in the user mapping of the server %s.",
 						name);
@@ -165,7 +165,7 @@ check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 	MlcConn    *conn = mlc_ready_connect(server, options);
 	char	   *error = NULL;
 	MlcClaimVerdict claim;
-	const char *effect = "Meanwhile this database caches nothing there, and reads its rows.";
+	const char *effect = "Meanwhile this database caches nothing in that Redis, and reads go to the tables.";
 
 	if (!mlc_script_ensure(conn, &error))
 		ereport(ERROR,
@@ -233,7 +233,7 @@ mlc_ready_nodes(MlcServer *server)
 				 errmsg("could not find the masters of Redis Cluster \"%s\"",
 						server->name),
 				 errdetail("%s", error),
-				 errhint("ALTER SERVER %s OPTIONS (SET url 'redis://host:port,host:port'); or, for a server that is no cluster, OPTIONS (DROP cluster);",
+				 errhint("ALTER SERVER %s OPTIONS (SET url 'redis://host:port,host:port'); or, if this Redis is not a cluster, OPTIONS (DROP cluster);",
 						 quote_identifier(server->name))));
 	for (int i = 0; i < map->nnodes; i++)
 	{

@@ -140,13 +140,13 @@ key_fault(const char *key, size_t len)
 	if (tag.open == NULL)
 	{
 		if (memchr(key, '}', len) != NULL)
-			return "The key has a closing brace but no hash tag, so its guard would be in another slot.";
+			return "The key has a closing brace but no hash tag, so Redis Cluster would put it and mlcache's record of it into different slots.";
 	}
 	else if (tag.open == key && tag.close == key + len - 1)
-		return "The whole key is one hash tag, so it would share its guard with the key without braces.";
+		return "The whole key is one hash tag, so mlcache would confuse it with the same key without braces.";
 	else if (len >= STATE_PREFIX_LEN &&
 			 memcmp(key, STATE_PREFIX, STATE_PREFIX_LEN) == 0)
-		return "Keys with a hash tag that begin with \"state:\" would have mlcache's own keys as guards.";
+		return "Keys with a hash tag that begin with \"state:\" would collide with mlcache's own keys.";
 
 	return NULL;
 }
@@ -331,7 +331,7 @@ parse(const char *text, int min_columns, KeyDemand demand, MlcKeyError *error)
 			if (template->nparts > 0 && demand != DEMAND_SYNTAX &&
 				(part->is_column || (separated && template->unseparated)))
 				return refuse(template, error, (int) pos,
-							  "Between two columns there must be a byte that their values never show.",
+							  "Between two columns there must be a character that cannot occur in their values.",
 							  "Put a separator such as ':' between them, as in 'price:{region}:{sku}'.");
 
 			part = &template->parts[template->nparts++];

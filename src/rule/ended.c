@@ -342,7 +342,7 @@ warn_if_taken(const MlcRule *detached)
 	if (taker && taker->relid != detached->relid)
 		ereport(WARNING,
 				(errmsg("the keys '%s' show the rows of \"%s\" from now on", detached->key, get_rel_name(taker->relid)),
-				 errdetail("The oldest rule of a key loads it, and a rule that is attached again counts as the newest."),
+				 errdetail("If several rules share a key, reads take its value from the oldest rule. A rule that is attached again counts as the newest."),
 				 errhint("If that table should only invalidate the keys, detach its rule too, and attach it last.")));
 }
 

@@ -72,7 +72,7 @@ extern bool mlc_subscription_writes(Oid relid);
 /* For a table that gets a strong rule: warns if a subscription writes it. */
 extern void mlc_subscription_warn_strong(Oid relid);
 
-#define MLC_SUBSCRIPTION_STALLS "With on_unreachable => 'error', the subscription also stops while Redis is away."
+#define MLC_SUBSCRIPTION_STALLS "With on_unreachable => 'error', the subscription also stops while Redis is unreachable."
 
 /* Are all commits that end at or before this position of the publisher visible here? */
 extern MlcArrival mlc_subscription_arrival(const MlcSubscription *subscription, XLogRecPtr position);

@@ -102,10 +102,10 @@ check_verbatim(const MlcTemplate *template, const char *key)
 	for (int i = 0; i < template->nparts; i++)
 		has_literal |= !template->parts[i].is_column;
 	if (!has_literal)
-		refuse(key, "It must have literal text, by which its keys are told from others in Redis.", NULL);
+		refuse(key, "It must have literal text, so that its keys can be told apart from other keys in Redis.", NULL);
 	if (mlc_key_variants(template) > MLC_KEY_MAX_VARIANTS)
-		refuse(key, psprintf("Its lists give more than %d keys for a row.", MLC_KEY_MAX_VARIANTS),
-			   "Split them among several rules.");
+		refuse(key, psprintf("Its lists of words, such as {en|de}, give more than %d keys for one row.", MLC_KEY_MAX_VARIANTS),
+			   "Split the lists among several rules.");
 	for (int i = 0; i < template->nlists; i++)
 	{
 		char	   *words = psprintf("|%s|", template->columns[template->ncolumns + i]);

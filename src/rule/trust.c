@@ -122,7 +122,7 @@ mlc_trust_check_rule(Oid serverid, const MlcRule *rule)
 	if (grant)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("the owner of server \"%s\" may not read what cache rule '%s' would send there",
+				 errmsg("the owner of server \"%s\" may not read what cache rule '%s' would store in it",
 						server->servername, rule->key),
 				 errdetail("The owner of a server can read all that is cached there. Grant the missing privilege, or name other servers with the argument \"servers\"."),
 				 errhint("%s", grant)));

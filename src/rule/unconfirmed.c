@@ -99,7 +99,7 @@ char *
 mlc_unconfirmed_detail(const char *reason)
 {
 	return psprintf("%s The rule still deletes the key of each changed row."
-					" But the purges at attach and detach, and most purges of the whole server, are held back, so the rule's other keys may be stale."
+					" Until you confirm the rule, its purges at attach and detach and most purges of the whole server are held back, so its other keys may be stale."
 					" Any other purge, as after alter_rule, TRUNCATE, a migration or a write to a table with the reach \"all\","
 					" deletes all keys that match.", reason);
 }

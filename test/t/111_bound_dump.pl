@@ -69,7 +69,7 @@ my $update = $t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'rule 
 my $open = $node->background_psql('postgres');
 $open->query_safe("BEGIN; SELECT mlcache.set('banner', 'set before')");
 my (undef, undef, $err) = $node->psql('postgres', $update, on_error_die => 1);
-like($err, qr/WARNING:  the loader of cache rule 'lost:\{id\}' cannot be bound/, 'the update names what it cannot bind');
+like($err, qr/WARNING:  could not resolve the names in the loader of cache rule 'lost:\{id\}'/, 'the update names what it cannot bind');
 $open->query_safe('COMMIT');
 $open->quit;
 $t->wait_applied;

@@ -184,7 +184,7 @@ for my $turn (1, 2)
 		return $nonce ne 'other' && $redis->command('FCALL', 'mlc_adopt', 0, $ns, $nonce, 'other');
 	});
 }
-like(refused($again), qr/Two relays took turns/, 'relays that take turns are told as that');
+like(refused($again), qr/Two databases keep taking the namespace/, 'relays that take turns are told as that');
 is($redis->command('FCALL', 'mlc_state', 0, $ns)->[4], 0, 'and nobody is served');
 
 # ---------- a promotion that the old primary outlives ----------

@@ -159,7 +159,7 @@ make_hint(const MlcAttach *attach)
 	const char *key = quote_literal_cstr(attach->key);
 
 	if (attach->action && strcmp(attach->action, "replicate") == 0)
-		return "Leave room in Redis for the whole table. A ttl would empty the copy, since rows that expire are not loaded again.";
+		return "Leave room in Redis for the whole table. Do not set a ttl, since replicated rows that expire are not loaded again.";
 
 	/* A document has a view, or no relation before it is stored. */
 	if (!OidIsValid(attach->relid) || get_rel_relkind(attach->relid) == RELKIND_VIEW)

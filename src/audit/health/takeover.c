@@ -179,7 +179,7 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 	else if (preview->with_row == NIL && (has_text(sample) || sample->rule->template->verbatim))
 	{
 		sample->message = psprintf("could not look up the rows of the keys that match '%s'", key);
-		sample->reason = psprintf("A policy hides the rows of the keys on server \"%s\", or they take too long to find.",
+		sample->reason = psprintf("Row security hides the rows of the keys on server \"%s\", or they take too long to find.",
 								  server);
 	}
 }
@@ -309,7 +309,7 @@ report(int elevel, const TakeoverSample *sample)
 	const char *advice = "mlcache.preview() shows which keys a template matches.";
 
 	if (elevel == ERROR)
-		advice = psprintf("%s To allow deleting all of them: SET mlcache.confirm_template = %s;",
+		advice = psprintf("%s To allow deleting all matching keys: SET mlcache.confirm_template = %s;",
 						  advice, quote_literal_cstr(sample->attach->key));
 	if (sample->error)
 		ereport(elevel,

@@ -38,7 +38,7 @@
 #define PATIENCE 1000			/* ms for an answer of Redis */
 
 #define PLACEHOLDER_ADVICE "Retype the template, with each column's name in bare braces, as in 'product:{id}'. Attach that template, and detach this one."
-#define DATABASE_ADVICE "If that is your application's cache, end the url with its number. If it uses both databases, create a second server instead."
+#define DATABASE_ADVICE "If those keys are your application's cache, end the server's url with that database's number. If the application uses both databases, create a second server instead."
 #define CLUSTER_ADVICE "mlcache can use only database 0 of a cluster. If those keys are your application's cache, have it keep them in database 0."
 
 /* A rule, and what the samples say of it. */
@@ -253,7 +253,7 @@ explain_spelling(const UnmatchedSearch *search, const UnmatchedRule *each, const
 {
 	const MlcRule *rule = each->rule;
 	bool		of_prefix = each->same_prefix < Min(POLL_EVIDENCE, list_length(each->corrected));
-	char	   *detail = psprintf("Server \"%s\" has keys that would match with another %s.", server, of_prefix ? "prefix" : "spelling");
+	char	   *detail = psprintf("Server \"%s\" has keys that would match if the template had another %s.", server, of_prefix ? "prefix" : "spelling");
 	MlcUnmatched *result;
 
 	result = unmatched(rule, detail, rule->document || search->declaration ? pstrdup("SELECT * FROM mlcache.coverage();") :

@@ -27,7 +27,7 @@ check_kind(const MlcRule *rule)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a rule with a tag or a loader cannot have merge rules"),
-				 errhint("Attach the table once more, with a key for its plain rows.")));
+				 errhint("Put the merge rules into a second rule, with a key and no loader.")));
 }
 
 static void
@@ -57,7 +57,7 @@ check_others(const MlcRule *rule)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 					 errmsg("key template '%s' may give the same keys as rule '%s'", rule->key, other->key),
-					 errdetail("Merge rules need keys that name the rows of one table."),
+					 errdetail("With merge rules, a key must belong to only one table."),
 					 errhint("Use another prefix.")));
 	}
 }
