@@ -201,7 +201,7 @@ refuse(const MlcDeployStep *extra, const MlcDeployStep *step, List *listed)
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 would_load(extra, step, listed) ?
-			 errmsg("entry %d, field \"key\": a rule that is not in the file would load '%s' from \"%s\" in place of this entry",
+			 errmsg("entry %d, field \"key\": reads of '%s' would use a rule on \"%s\" that is not in the file, instead of this entry",
 					entry->number, entry->values[MLC_ENTRY_KEY], table) :
 			 errmsg("entry %d, field \"key\": a rule that is not in the file has conflicting options for '%s' on \"%s\"",
 					entry->number, entry->values[MLC_ENTRY_KEY], table),
@@ -281,7 +281,7 @@ refuse_entries_behind(const MlcRule *heir, List *steps)
 		if (entry->number > 0 && entry->template && types_overlap(step, heir->id))
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("entry %d, field \"key\": another role's rule on \"%s\" would load '%s'",
+					 errmsg("entry %d, field \"key\": another role's rule on \"%s\" would supply the values of '%s'",
 							entry->number, get_rel_name(heir->relid), entry->values[MLC_ENTRY_KEY]),
 					 errdetail("If several rules share a key, reads take its value from the oldest rule. This deploy would detach your older rule, so reads would show the other role's table."),
 					 errhint("Give this entry a key with another prefix, or have that role detach its rule until this deploy is done.")));

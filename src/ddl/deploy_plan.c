@@ -530,7 +530,7 @@ mlc_deploy_warn(List *steps)
 					 errhint("If a program still needs the replaced rule, add it to the file, and give the entry a key with another prefix.")));
 		if (step->heir)
 			ereport(WARNING,
-					(errmsg("another role's rule on \"%s\" loads '%s' from now on", get_rel_name(step->heir->relid), mlc_rule_file_name(entry)),
+					(errmsg("another role's rule on \"%s\" supplies the values of '%s' from now on", get_rel_name(step->heir->relid), mlc_rule_file_name(entry)),
 					 errdetail("If several rules share a key, reads take its value from the oldest rule. Your older rule is gone, so reads now show the other role's table."),
 					 errhint("If that rule is only meant to invalidate the key, have its owner detach it.")));
 		if (step->unfit)

@@ -165,7 +165,7 @@ mlc_file_text_parse(const char *file)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the file of rules is empty, or could not be read"),
-				 errhint("A file without rules has the text [].")));
+				 errhint("To deploy no rules, write [] into the file.")));
 	json = DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(text)));
 	if (JB_ROOT_IS_ARRAY(json) && !JB_ROOT_IS_SCALAR(json))
 		check_fields_are_distinct(text);

@@ -149,7 +149,7 @@ my @sharers = ({ relation => 'a', key => 's:{id}' }, { relation => 'parted', key
 my @loaders = map { +{ %{ $sharers[$_] }, loader => "SELECT \$1 + $_" } } 0, 1;
 
 $app->run(deploy([ $sharers[1] ], 'prune'));
-like($app->error_of(deploy([ $loaders[0] ])), qr/not in the file would load/, 'an extra rule with another column is in the way');
+like($app->error_of(deploy([ $loaders[0] ])), qr/would use a rule on .* that is not in the file/, 'an extra rule with another column is in the way');
 for my $first (0, 1)
 {
 	$app->run(deploy([ $loaders[$first], $sharers[ 1 - $first ] ]));

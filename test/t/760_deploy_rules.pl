@@ -455,8 +455,8 @@ $app->run('DROP TABLE heir');
 my ($seller, $buyer) = map { MlcJob->new($t) } 1, 2;
 my ($item, $item_page, $cost) = map { +{ relation => $_, key => 'item:{id}' } } qw(item item_page cost);
 my $new_item = "CREATE TABLE item (id int PRIMARY KEY, name text); INSERT INTO item VALUES (1, 'chair')";
-my $handed_over = qr/another role's rule on "cost" would load 'item:/;
-my $only_warns = qr/WARNING:  another role's rule on "cost" loads 'item:\{id\}'(?!.*ERROR)/s;
+my $handed_over = qr/another role's rule on "cost" would supply the values of 'item:/;
+my $only_warns = qr/WARNING:  another role's rule on "cost" supplies the values of 'item:\{id\}'(?!.*ERROR)/s;
 
 $app->run($_) for deploy([], 'prune'),
   'CREATE ROLE seller; CREATE ROLE buyer; GRANT CREATE ON SCHEMA public TO seller, buyer; GRANT USAGE ON FOREIGN SERVER redis TO seller, buyer';
