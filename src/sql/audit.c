@@ -66,7 +66,7 @@ check_rights(Oid relid, bool repair)
 	if (repair && !admin)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("permission denied to repair cached copies"),
+				 errmsg("permission denied to repair cached values"),
 				 errdetail("An audit that repairs needs the role mlcache_admin."),
 				 errhint("GRANT mlcache_admin TO %s;",
 						 quote_identifier(GetUserNameFromId(GetUserId(), false)))));
@@ -202,7 +202,7 @@ put_finding(void *arg, const MlcFinding *finding)
 	if (finding->has_cached && finding->verdict != MLC_VERDICT_FRESH)
 	{
 		mlc_version_print(finding->hi, version);
-		appendStringInfo(&detail, " What is cached is no newer than %s.", version);
+		appendStringInfo(&detail, " What is cached is no newer than version %s.", version);
 	}
 	if (TransactionIdIsValid(finding->xmin))
 	{
@@ -309,7 +309,7 @@ say_counts(Report *report)
 	if (audit->unsettled > 0)
 		ereport(WARNING,
 				(errcode(ERRCODE_WARNING),
-				 errmsg(INT64_FORMAT " keys differ and could not be judged",
+				 errmsg(INT64_FORMAT " keys differ from their rows, but the audit could not tell whether they are stale",
 						audit->unsettled),
 				 errdetail("Either the latest changes of their rows did not reach Redis within %d ms, or a loader returns a different value each time.",
 						   audit->timeout),

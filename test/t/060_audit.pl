@@ -65,7 +65,7 @@ sub audit
 		die "audit failed: $err" if $status != 0;
 		$found{$1} = $2 while $out =~ /^(\S+) (\S+)$/mg;
 		note($err);
-		ok(0, "nothing of $table is left unsettled: $err") if $err =~ /could not be judged/;
+		ok(0, "nothing of $table is left unsettled: $err") if $err =~ /could not tell whether they are stale/;
 	}
 	return \%found;
 }
@@ -278,7 +278,7 @@ $t->wait_state('paused');
 $t->sql('UPDATE u SET v = v + 1 WHERE id BETWEEN 1100 AND 1110');
 my (undef, $out, $err) = $t->node->psql('postgres', "SET mlcache.audit_timeout = 100; SELECT key FROM mlcache.audit('u')");
 is($out, '', 'while the server is paused, nothing is a violation');
-like($err, qr/11 keys differ and could not be judged/, 'but a warning tells');
+like($err, qr/11 keys differ from their rows, but the audit could not tell/, 'but a warning tells');
 $t->sql("SELECT mlcache.resume('redis')");
 $t->wait_armed;
 is_deeply(audit(), {}, 'once it has caught up, nothing is found');

@@ -51,8 +51,8 @@ my $position = $t->log_position;
 
 $t->redis->command('SET', 'i:200', '{"id":200,"v":-1}', 'KEEPTTL');
 $t->redis->command('DEL', 'mlc:{i:201}');
-$t->wait_log(qr/cached copy "i:200" on server "redis" is stale/, $position);
-$t->wait_log(qr/cached copy "i:201" on server "redis" is unguarded/, $position);
+$t->wait_log(qr/cached key "i:200" on server "redis" is stale/, $position);
+$t->wait_log(qr/cached key "i:201" on server "redis" is unguarded/, $position);
 $t->wait_for('violations', sub { $consistency->('violations', '1 h') >= 2 });
 is($consistency->('per_million > 0 AND nines < 6', '1 h'), 't', 'and counted');
 $t->sql("SELECT count(*) FROM mlcache.audit('i', repair => true)");

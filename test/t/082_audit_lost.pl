@@ -104,7 +104,7 @@ step($audit);
 lose_redis();
 go_on($audit);
 is($audit->{found}, $seeded, 'lost while rows are walked over: everything is found, and once');
-unlike($audit->{err}, qr/ERROR|could not be judged/, 'no error');
+unlike($audit->{err}, qr/ERROR|could not tell whether they are stale/, 'no error');
 
 $audit = begin_audit('u');
 step_to_scan($audit);
@@ -114,7 +114,7 @@ $t->sql('UPDATE u SET n = n + 1 WHERE id BETWEEN 1100 AND 1200');
 $redis->start;
 go_on($audit);
 is($audit->{found}, $seeded, 'lost while Redis is scanned, and rows change meanwhile: likewise');
-unlike($audit->{err}, qr/ERROR|could not be judged/, 'no error');
+unlike($audit->{err}, qr/ERROR|could not tell whether they are stale/, 'no error');
 is(progress('true', 'failed'), '', 'nothing is called failed');
 
 $audit = begin_audit('u', point => 'audit-before-recheck');
@@ -177,7 +177,7 @@ step($audit);
 $redis->kill9;
 go_on($audit);
 like($audit->{err}, qr/ERROR:  08\w{3}: could not read from Redis server "redis"/, 'a Redis that stays away is an error');
-like($audit->{err}, qr/did not serve again within 3000 ms; [1-9]\d* keys had been compared/, 'that tells how far it came');
+like($audit->{err}, qr/did not recover within 3000 ms; [1-9]\d* keys had been compared/, 'that tells how far it came');
 like($audit->{err}, qr/CONTEXT:  audit of "u", not finished: [1-9]\d* cached keys compared: .*1 stale, 1 corrupt/, 'what it had counted');
 like($audit->{err}, qr/^u:1001 is stale on server redis$/m, 'and found');
 is(progress("object, done >= $rows, done < total, ended > now() - interval '1 hour'", 'failed'),

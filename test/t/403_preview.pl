@@ -79,13 +79,13 @@ $t->apply("CREATE TABLE pass (token text PRIMARY KEY, who int); INSERT INTO pass
 $t->quiesce;
 $redis->command('MSET', 'pass:sesame', '{"who": 2}', 'part:7', '{"id": 1}');
 $t->set_conf('mlcache.audit_rate = 1000');
-$t->wait_log(qr/cached copy "pass:\{token\}" on server "redis" is possibly stale/);
-$t->wait_log(qr/cached copy "part:7" on server "redis" is possibly stale/);
-$t->wait_log(qr/cached copy "u:2" on server "redis" is possibly stale/);
+$t->wait_log(qr/cached key "pass:\{token\}" on server "redis" is possibly stale/);
+$t->wait_log(qr/cached key "part:7" on server "redis" is possibly stale/);
+$t->wait_log(qr/cached key "u:2" on server "redis" is possibly stale/);
 
 # Only a later round can find this, so the first has ended then.
 $redis->command('SET', 'u:1', '{"age": 29}');
-$t->wait_log(qr/cached copy "u:1" on server "redis" is possibly stale/);
+$t->wait_log(qr/cached key "u:1" on server "redis" is possibly stale/);
 $redis->command('SET', 'u:1', '{"name": "Ann Lee", "active": true, "age": 30}');
 $redis->command('HSET', 'u:6', 'age', 30);
 $redis->command('SET', 'u:4', '{"age": "thirty"}');

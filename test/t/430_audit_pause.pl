@@ -27,7 +27,7 @@ for my $kind ('single', 'cluster')
 
 	# This outlasts the other audit's first try to connect.
 	like($hasty->ask("SET mlcache.audit_timeout = '1500ms'; $audit;"),
-		qr/did not serve again within 1500 ms|could not reach the Redis Cluster/,
+		qr/did not recover within 1500 ms|could not reach the Redis Cluster/,
 		"$kind: a longer pause fails the audit");
 	$_->thaw for @nodes;
 	is($patient->ask(q{SELECT :'finding';}), 'item:1 corrupt', "$kind: a shorter one is waited out");

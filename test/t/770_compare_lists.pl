@@ -32,7 +32,7 @@ INSERT INTO product SELECT g, CASE WHEN g > 60 THEN 10 ELSE g % 10 END, 'Product
 CREATE TABLE cached AS SELECT id, shelf, to_jsonb(p) - 'shelf' AS v FROM product p;
 CREATE ROLE app; GRANT SELECT ON cached TO app
 SQL
-like($t->messages(lists('jsonb_agg(v)')), qr/11 keys: 11 fresh\nDETAIL:  Rows that a list lacks were not looked for\.$/, 'true lists are fresh');
+like($t->messages(lists('jsonb_agg(v)')), qr/11 keys: 11 fresh\nDETAIL:  Cached lists were not checked for missing rows\.$/, 'true lists are fresh');
 $t->sql('UPDATE product SET price = 1 WHERE id IN (3, 13); UPDATE product SET shelf = 5 WHERE id = 4; DELETE FROM product WHERE id IN (7, 62)');
 
 my $stale = 'list:10 stale id, list:3 stale price, list:4 differs shelf, list:7 stale id';

@@ -118,7 +118,7 @@ log_finding(void *arg, const MlcFinding *finding)
 	}
 	if (is_to_be_logged(&shown))
 		ereport(LOG,
-				(errmsg("mlcache: cached copy \"%.*s\" on server \"%s\" is %s",
+				(errmsg("mlcache: cached key \"%.*s\" on server \"%s\" is %s",
 						(int) shown.keylen, shown.key, finding->server,
 						finding->verdict == MLC_VERDICT_UNKNOWN ? "possibly stale" : mlc_verdict_name(finding->verdict)),
 				 errdetail("%s", finding->detail),

@@ -163,6 +163,6 @@ mlc_columns_left_out(const MlcRowColumns *columns)
 	if (not_always->len > 0)
 		appendStringInfo(sentences, " Columns that could not be compared in full: %s.", not_always->data);
 	if (columns->had_members)
-		appendStringInfoString(sentences, " Rows that a list lacks were not looked for.");
+		appendStringInfoString(sentences, " Cached lists were not checked for missing rows.");
 	return sentences->len > 0 ? sentences->data + 1 : NULL;
 }

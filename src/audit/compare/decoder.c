@@ -78,7 +78,7 @@ ask(const MlcDecoder *decoder, StringInfo question)
 	int			len;
 
 	if (fcntl(decoder->input, F_SETFL, O_NONBLOCK) < 0 || fcntl(decoder->output, F_SETFL, O_NONBLOCK) < 0)
-		fail("has no pipes");
+		fail("could not be connected by pipes");
 	while ((len = find_answer(received)) == 0)
 	{
 		ssize_t		sent = write(decoder->input, question->data + question->cursor, question->len - question->cursor);
@@ -132,7 +132,7 @@ decode(const MlcDecoder *decoder, List *encoded)
 
 	values = getKeyJsonValueFromContainer(&ask(decoder, question_about(decoder, encoded))->root, "copies", strlen("copies"), NULL);
 	if (values->type != jbvBinary || !JsonContainerIsObject(values->val.binary.data))
-		fail("has given an answer whose \"copies\" is no object");
+		fail("has given an answer whose \"copies\" is not an object");
 	foreach_ptr(MlcCopy, copy, encoded)
 	{
 		copy->decoded = getKeyJsonValueFromContainer(values->val.binary.data, copy->key, (int) copy->keylen, NULL);

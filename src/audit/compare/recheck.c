@@ -230,31 +230,31 @@ describe(MlcSuspects *suspects, const MlcCopy *copy, MlcFinding *finding)
 	{
 		case MLC_VERDICT_STALE:
 			if (copy->entry == NULL)
-				return "It is cached that there is no such row.";
+				return "The cache says that there is no such row, but the row exists.";
 			return suspects->rule->loader ?
-				"The loader gives something else." : "The row is another one.";
+				"The loader returns a different value." : "The cached value differs from the row.";
 		case MLC_VERDICT_MISSING:
 			return "The row is not cached.";
 		case MLC_VERDICT_ORPHAN:
 			return copy->row.state == MLC_ROW_FOREIGN ?
 				"No row can have this key." : "There is no such row.";
 		case MLC_VERDICT_CORRUPT:
-			return copy->type ? psprintf("It is a %s.", copy->type) :
-				"It is no JSON.";
+			return copy->type ? psprintf("The key holds a Redis %s, not a string.", copy->type) :
+				"The cached value is not valid JSON.";
 		case MLC_VERDICT_UNGUARDED:
 			if (copy->entry == NULL)
-				return "Its guard was not written by mlcache.";
+				return "Another program has overwritten the record that mlcache stores beside the key.";
 			switch (copy->kind)
 			{
 				case MLC_GUARD_NONE:
-					return "It has no guard.";
+					return "Redis lacks the record that mlcache stores beside each value.";
 				case MLC_GUARD_GARBAGE:
-					return "Its guard was not written by mlcache.";
+					return "Another program has overwritten the record that mlcache stores beside the key.";
 				default:
-					return "Its guard says that nothing is cached.";
+					return "The record that mlcache stores beside the key says that no value is cached.";
 			}
 		case MLC_VERDICT_UNKNOWN:
-			return "The query gives something else, but its result can change although no row does.";
+			return "The query returns a different value, but its result can change although no row does.";
 		default:
 			return "";
 	}

@@ -48,7 +48,7 @@ fail(MlcRemote *remote, int sqlstate, const char *reason)
 	char	   *waited = "";
 
 	if (remote->outages > 0)
-		waited = psprintf("; it did not serve again within %d ms",
+		waited = psprintf("; it did not recover within %d ms",
 						  remote->patience);
 	ereport(ERROR,
 			(errcode(sqlstate ? sqlstate : ERRCODE_CONNECTION_FAILURE),
@@ -274,7 +274,7 @@ mlc_remote_nodes(MlcLink *server, int patience)
 				 errmsg("could not reach the Redis Cluster \"%s\"",
 						GetForeignServer(server->serverid)->servername),
 				 errdetail("No node has said which masters the cluster has: %s", mlc_link_error(server)),
-				 errhint("Check the address and the password. In a cluster, the Redis user also needs the rights +cluster|slots and +cluster|info.")));
+				 errhint("Check the address and the password. In a cluster, the Redis user also needs the ACL permissions +cluster|slots and +cluster|info.")));
 	return nodes;
 }
 

@@ -51,7 +51,7 @@ report_doubt(const VerbatimAudit *self, const MlcOutcome *outcome)
 
 	finding.key = outcome->copy->key;
 	finding.keylen = outcome->copy->keylen;
-	finding.detail = psprintf("Its field \"%s\" differs from the column, but may only be formatted.", outcome->stale_field->name);
+	finding.detail = psprintf("The cached field \"%s\" differs from the column, but perhaps only in its format.", outcome->stale_field->name);
 	audit->report(audit->arg, &finding);
 }
 
@@ -99,7 +99,7 @@ report(void *arg, const MlcOutcome *outcome)
 	else if (outcome->class == MLC_VALUE_STALE)
 	{
 		finding.verdict = MLC_VERDICT_STALE;
-		finding.detail = psprintf("Its field \"%s\" differs from the column.", outcome->stale_field->name);
+		finding.detail = psprintf("The cached field \"%s\" differs from the column.", outcome->stale_field->name);
 		finding.xmin = outcome->copy->row.xmin;
 	}
 	audit->counts[finding.verdict]++;
@@ -234,8 +234,8 @@ tell_differing(const VerbatimAudit *self)
 			(errmsg(INT64_FORMAT " values of '%s' on server \"%s\" differ from their rows in: %s",
 					self->ndiffering, rule->key, self->server->servername, names->data),
 			 self->walk->audit->repair ?
-			 errdetail("They may be stale or only formatted, and count as not comparable. This repair removes them.") :
-			 errdetail("They may be stale or only formatted, and count as not comparable. A repair would remove them."),
+			 errdetail("They are stale or only formatted differently, and count as not comparable. This repair removes them.") :
+			 errdetail("They are stale or only formatted differently, and count as not comparable. A repair would remove them."),
 			 errhint("SELECT * FROM mlcache.compare(%s, %s); -- lists them", mlc_hint_regclass(rule->relid), quote_literal_cstr(rule->key))));
 }
 
@@ -255,7 +255,7 @@ tell_rest(const VerbatimAudit *self, int64 nincomparable)
 	if (had_values && !self->comparison.by_vote && nincomparable > 0)
 		tell_missing_rights(rule, self->server->serverid);
 	else if (had_values && left_out)
-		ereport(NOTICE, (errmsg("not everything was compared for '%s'", rule->key), errdetail("%s", left_out)));
+		ereport(NOTICE, (errmsg("the cached values of '%s' were compared only in part", rule->key), errdetail("%s", left_out)));
 	error_context_stack = context;
 }
 
@@ -307,7 +307,7 @@ mlc_verbatim_audit(MlcAudit *audit, MlcRule *rule, MlcLink *server, List *older)
 		ereport(WARNING,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("cache rule '%s' is not audited", rule->key),
-				 errdetail("Its keys could show rows that a policy hides from this role.")));
+				 errdetail("Its keys could show rows that row security hides from this role.")));
 	else
 	{
 		VerbatimAudit *self = begin(&walk, server->serverid);

@@ -109,8 +109,8 @@ report(MlcAudit *audit, const MlcSampledCall *sample, const Comparison *now, int
 		.has_cached = copy->kind == MLC_GUARD_ENTRY,.lo = copy->lo,.hi = copy->hi,
 		.has_row = true,.row = now->position
 	};
-	const char *problem = finding.verdict == MLC_VERDICT_STALE ? "gives something else" :
-	finding.verdict == MLC_VERDICT_CORRUPT ? "has an entry that is no JSON" : "has an entry that no guard vouches for";
+	const char *problem = finding.verdict == MLC_VERDICT_STALE ? "returns a result that differs from the cached one" :
+	finding.verdict == MLC_VERDICT_CORRUPT ? "has a cached result that is not valid JSON" : "has a cached result without the record that mlcache stores beside it";
 
 	finding.detail = mlc_queries_may_see(sample->role) ?
 		psprintf("The query \"%.*s\" %s.", pg_mbcliplen(query, (int) strlen(query), SHOWN_TEXT), query, problem) :

@@ -119,8 +119,8 @@ report(MlcAudit *audit, const StatementAudit *found)
 	char		text[200];
 
 	mlc_text_mask(mlc_text_of(found->sample->text, 0, 0), text, sizeof(text));
-	finding.detail = mlc_queries_may_see(found->sample->role) ? psprintf("The statement \"%s\" gives something else.", text) :
-		"A statement of another role gives something else.";
+	finding.detail = mlc_queries_may_see(found->sample->role) ? psprintf("The statement \"%s\" returns a result that differs from the cached one.", text) :
+		"A statement of another role returns a result that differs from the cached one.";
 	audit->report(audit->arg, &finding);
 }
 

@@ -73,7 +73,7 @@ def audit(table):
     found = dict(sql("SELECT key, class FROM mlcache.audit(%s)", table))
     said = ''.join(db.notices)
     Sum.compared += int(re.search(r'(\d+) cached keys compared', said).group(1))
-    Sum.unsettled += sum(int(n) for n in re.findall(r'(\d+) keys differ and could not', said))
+    Sum.unsettled += sum(int(n) for n in re.findall(r'(\d+) keys differ from their rows, but', said))
     Sum.audits += 1
     return found
 

@@ -24,7 +24,7 @@ def audit(tables=TABLES, repair=False):
         del db.notices[:]
         found.update(sql("SELECT key, class FROM mlcache.audit(%s, repair => %s)", table, repair))
         compared += int(db.notices[-1].split(': ', 2)[2].split()[0])
-        if any('could not be judged' in notice for notice in db.notices):
+        if any('could not tell whether they are stale' in notice for notice in db.notices):
             sys.exit('not settled: ' + ''.join(db.notices))
     return found, compared, time.monotonic() - start
 
