@@ -559,7 +559,7 @@ tell_lag(MlcPurger *purger)
 						   psprintf("A purge has been waiting for %.0f s.", age / 1000),
 						   server->paused ?
 						   psprintf("SELECT mlcache.resume(%s);", quote_literal_cstr(server->name)) :
-						   "See that every Redis is armed, and raise the option \"rate\" if the provider allows it.");
+						   "Check that mlcache.stat_servers shows every Redis as armed, and raise the option \"rate\" if the provider allows it.");
 }
 
 static void

@@ -126,7 +126,7 @@ static const WorkerKind kinds[] = {
 	{
 		.type = "mlcache relay",.function = "mlc_relay_main",.scope = PER_DATABASE,.priority = PRIORITY_HIGH,
 		.wanted = relay_wanted,.pid = relay_pid,.delay = 100,.backoff = 10000,
-		.finding = MLC_FINDING_NO_WORKER_FOR_RELAY,.effect = "Nobody delivers changes.",.report_after = 2500
+		.finding = MLC_FINDING_NO_WORKER_FOR_RELAY,.effect = "No changes reach the caches.",.report_after = 2500
 	},
 	{
 		.type = "mlcache reader",.function = "mlc_reader_main",.scope = PER_UPSTREAM,.priority = PRIORITY_HIGH,
@@ -136,7 +136,7 @@ static const WorkerKind kinds[] = {
 	{
 		.type = "mlcache flusher",.function = "mlc_flusher_main",.scope = PER_DATABASE,.priority = PRIORITY_HIGH,
 		.wanted = mlc_flusher_wanted,.pid = flusher_pid,.delay = MLC_FLUSHER_RESTART,
-		.finding = MLC_FINDING_NO_WORKER_FOR_FLUSHER,.effect = "Merged changes do not reach their tables."
+		.finding = MLC_FINDING_NO_WORKER_FOR_FLUSHER,.effect = "Write-back changes do not reach their tables."
 	},
 	{
 		.type = MLC_KEEPER_TYPE,.start = mlc_keeper_revive,.scope = PER_KEEPER,.priority = PRIORITY_HIGH,
@@ -145,7 +145,7 @@ static const WorkerKind kinds[] = {
 	{
 		.type = "mlcache farewell",.function = "mlc_farewell_main",.scope = PER_INSTANCE,.priority = PRIORITY_HIGH,
 		.wanted = mlc_farewell_wanted,.delay = 2000,.preempt_after = 30000,
-		.finding = MLC_FINDING_OLD_REDIS_NOT_CLEARED,.subject = "max_worker_processes",.effect = "A Redis that was left is not cleared."
+		.finding = MLC_FINDING_OLD_REDIS_NOT_CLEARED,.subject = "max_worker_processes",.effect = "A Redis that mlcache no longer uses is not emptied."
 	},
 	{
 		.type = "mlcache scout",.function = "mlc_scout_main",.scope = PER_INSTANCE,.priority = PRIORITY_HIGH,
@@ -154,33 +154,33 @@ static const WorkerKind kinds[] = {
 	{
 		.type = "mlcache granter",.function = "mlc_granter_main",.scope = PER_DIRECTORY,.priority = PRIORITY_HIGH,
 		.wanted = mlc_granter_wanted,.delay = 1000,
-		.finding = MLC_FINDING_NO_HOLDS,.effect = "Near caches read through Redis."
+		.finding = MLC_FINDING_NO_HOLDS,.effect = "Near caches cannot keep keys of strong rules, and read them from Redis."
 	},
 	{
 		.type = "mlcache disarmer",.function = "mlc_disarmer_main",.scope = PER_DATABASE,.priority = PRIORITY_MEDIUM,
 		.wanted = disarmer_wanted,.delay = 2000,
 		.finding = MLC_FINDING_REDIS_WITHOUT_RELAY,.subject = "max_worker_processes",
-		.effect = "The Redis servers are not disarmed, so they may give old rows."
+		.effect = "mlcache cannot stop the Redis servers from serving hits, which may be stale."
 	},
 	{
 		.type = "mlcache refiller",.function = "mlc_refiller_main",.scope = PER_DATABASE,.priority = PRIORITY_MEDIUM,
 		.wanted = mlc_refiller_wanted,.pid = refiller_pid,.delay = 1000,
-		.finding = MLC_FINDING_NO_WORKER_FOR_REFILLER,.effect = "Replicated rows that are missing do not come back, and nothing is refreshed."
+		.finding = MLC_FINDING_NO_WORKER_FOR_REFILLER,.effect = "The actions \"replicate\" and \"refresh\" do not load missing rows."
 	},
 	{
 		.type = "mlcache tracker",.function = "mlc_tracker_main",.scope = PER_DATABASE,.priority = PRIORITY_MEDIUM,
 		.wanted = mlc_tracker_wanted,.delay = 1000,
-		.finding = MLC_FINDING_NO_WORKER_FOR_TRACKER,.effect = "Nobody looks for gaps in subscribed tables, and bounded reads that depend on them fail."
+		.finding = MLC_FINDING_NO_WORKER_FOR_TRACKER,.effect = "Subscribed tables are not checked for missed changes, so reads of them with min_version or max_age fail."
 	},
 	{
 		.type = "mlcache monitor",.function = "mlc_monitor_main",.scope = PER_DATABASE,.priority = PRIORITY_LOW,
 		.wanted = mlc_monitor_wanted,.delay = 10000,
-		.finding = MLC_FINDING_TOO_FEW_WORKERS,.effect = "Nobody raises alerts there.",.report_after = 3000
+		.finding = MLC_FINDING_TOO_FEW_WORKERS,.effect = "That database raises no alerts.",.report_after = 3000
 	},
 	{
 		.type = "mlcache auditor",.function = "mlc_auditor_main",.scope = PER_DATABASE,.priority = PRIORITY_LOW,
 		.wanted = mlc_auditor_wanted,.delay = 10000,
-		.finding = MLC_FINDING_TOO_FEW_WORKERS,.effect = "Nobody compares cached copies with rows there.",.report_after = 3000
+		.finding = MLC_FINDING_TOO_FEW_WORKERS,.effect = "That database has no background audit.",.report_after = 3000
 	}
 };
 

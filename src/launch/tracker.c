@@ -311,14 +311,14 @@ inspect(Publisher *publisher, const Subscription *subscription)
 	foreach_ptr(char, table, gaps)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_TABLE_NOT_REPLICATED, table,
 								  psprintf("Subscription %s %s.%s", quote_identifier(subscription->name),
-										   coverage.slot_is_gone ? "has lost its slot, and a new one will not bring what it has missed" :
-										   "does not bring all of its changes, or has missed some",
+										   coverage.slot_is_gone ? "has lost its slot, and a new one will not bring the changes that it has missed" :
+										   "does not replicate all changes of this table, or has missed some",
 										   vouches && coverage.breaks_bounds ? " Reads with min_version or max_age fail." : ""),
-								  "Copy it again, as docs/managed.md says, or stop caching it and refresh the subscription.");
-	report_tables(publisher, MLC_FINDING_COPIED_UNDER_RLS, coverage.filtered, "Policies of the publisher may have hidden rows of cached tables from their first copy",
-				  "Give the subscription's role BYPASSRLS there, and copy them again, as docs/managed.md says.");
-	report_tables(publisher, MLC_FINDING_TABLE_PUBLISHED_IN_PART, coverage.partial, "Not all of insert, update, delete and truncate are published for cached tables",
-				  "If that is not meant, publish all four and copy them again, as docs/managed.md says.");
+								  "Copy the table again, as docs/managed.md says, or stop caching it and refresh the subscription.");
+	report_tables(publisher, MLC_FINDING_COPIED_UNDER_RLS, coverage.filtered, "Row security on the publisher may have hidden rows when these cached tables were first copied",
+				  "Give the subscription's role BYPASSRLS on the publisher, and copy the tables again, as docs/managed.md says.");
+	report_tables(publisher, MLC_FINDING_TABLE_PUBLISHED_IN_PART, coverage.partial, "The publication leaves out inserts, updates, deletes or truncates of these cached tables",
+				  "If that is not intended, publish all four and copy the tables again, as docs/managed.md says.");
 }
 
 /* Is the subscription enabled, and with the publisher that gave the position? */
@@ -357,7 +357,7 @@ consult(Publisher *publisher, void (*talk) (void *))
 	stop_awaiting(publisher);
 	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_PUBLISHER_NOT_REACHED, NameStr(publisher->name),
 							  psprintf("%s The reason: %s",
-									   vouches ? "Reads with min_version or max_age fail." : "Tables and caches may lack its changes.",
+									   vouches ? "Reads with min_version or max_age fail." : "Tables and caches may lack the publisher's changes.",
 									   limit.has_expired ? "it does not answer" : error->message),
 							  "Check the subscription's connection, and max_wal_senders at the publisher.");
 }
@@ -442,7 +442,7 @@ static void
 report_stopped(const char *name, bool disabled)
 {
 	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_STOPPED, name,
-							  "Tables and caches lack what the publisher has committed since.",
+							  "The subscription has stopped, so tables and caches lack the publisher's later commits.",
 							  disabled ? psprintf("ALTER SUBSCRIPTION %s ENABLE;", quote_identifier(name)) :
 							  "The server's log has the error of its apply worker.");
 }
@@ -461,7 +461,7 @@ report(Publisher *publisher, MlcArrival arrival, long lag)
 	if (arrival == MLC_ARRIVAL_PENDING && !disabled && mlc_alert_lag > 0 && lag > mlc_alert_lag)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_LAGS, name,
 								  publisher->subscription.copying ? "A cached table is still being copied." :
-								  psprintf("It lacks what the publisher had committed %.1f s ago.", (double) lag / 1000),
+								  psprintf("This subscriber lacks changes that the publisher had committed %.1f s ago.", (double) lag / 1000),
 								  "SELECT * FROM pg_stat_subscription;");
 	else if (arrival != MLC_ARRIVAL_PENDING)
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_LAGS, name);

@@ -53,7 +53,7 @@ sleep_until(int64 end)
 static void
 report_deaf(const char *name)
 {
-	const char *detail = "It did not acknowledge an invalidation, so a commit waited until its hold had run out.";
+	const char *detail = "This near cache did not acknowledge an invalidation, so a commit waited until its copies had expired.";
 
 	if (mlc_trouble_report(MyDatabaseId, MLC_FINDING_NEAR_CACHE_DEAF, name, detail,
 						   "See whether that process has died, is paused or cannot reach Redis: SELECT * FROM mlcache.near_caches;"))

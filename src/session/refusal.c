@@ -78,7 +78,7 @@ mlc_refusal_connected(const char *server, const char *label, MlcRedisError kind,
 	}
 	cure = mlc_refusal_hint(server, kind);
 	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CONNECTIONS_FAIL, label,
-							  psprintf("Sessions cannot connect, so they read the tables, and their strong commits fail or degrade: %s",
+							  psprintf("Sessions cannot connect, so they read the tables, and their commits under strong rules fail, or warn under on_unreachable => 'degrade': %s",
 									   error),
 							  cure ? cure : CHECK_SETUP);
 }
@@ -97,7 +97,7 @@ mlc_refusal_quarantined(const char *label, int32 rule, const char *error)
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_QUARANTINE_FAILED, subject);
 	else
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_QUARANTINE_FAILED, subject,
-								  psprintf("Strong commits fail or degrade: %s", error),
+								  psprintf("Commits under strong rules fail, or warn under on_unreachable => 'degrade': %s", error),
 								  CHECK_SETUP " -- to go on without the cache: SELECT mlcache.disable();");
 }
 

@@ -15,7 +15,7 @@
 #include "shm/trouble.h"
 #include "shm/uncached.h"
 
-#define UNLOADED "More rows wait to be loaded from their tables than mlcache.relay_work_mem holds."
+#define UNLOADED "The list of rows that wait to be loaded into Redis has exceeded mlcache.relay_work_mem."
 
 static char *
 cut(char *subject, const char *key, uint32 keylen)
@@ -47,7 +47,7 @@ mlc_uncached_report_unloaded(const char *key, uint32 keylen)
 char *
 mlc_uncached_explain(const ErrorData *error)
 {
-	return psprintf("The value could not be made: %s.", mlc_redact_message(error));
+	return psprintf("The value could not be computed: %s.", mlc_redact_message(error));
 }
 
 bool

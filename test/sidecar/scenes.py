@@ -282,7 +282,7 @@ class Scenes(unittest.TestCase):
         self.switch("remote-pause-clock")
         self.deletes("UPDATE s.t SET n = 1 WHERE id = 1", ["k:5"])
         self.deletes("UPDATE s.t SET n = 2 WHERE id = 1", [], ["k:5"])
-        self.assertIn("waits for the next purge", finding("table not followed"))
+        self.assertIn("stays until the rule's next purge", finding("table not followed"))
         sidecar.switch("remote-pause")
         self.expect(["k:5"])
         self.assertEqual(finding("table not followed"), "")

@@ -218,7 +218,7 @@ sub hold_back
 	return is_deeply(faults_and_keys(news($t)), [ 0, 1 ], 'and then tells of its key');
 }
 
-# The stream has moved, but its hash slot has not yet.
+# The stream of events has moved, but its hash slot has not yet.
 sub move_stream
 {
 	my ($t) = @_;
@@ -247,7 +247,7 @@ sub lose_reply
 
 	$t->set_relay_fault('relay-aside=skip,relay-stream-reply=skip');
 	$t->sql('INSERT INTO a VALUES (5)');
-	$t->wait_log(qr/The stream has moved/, $position);
+	$t->wait_log(qr/The stream of events has moved/, $position);
 	$t->set_relay_fault('relay-aside=skip');
 	$t->wait_applied;
 	$t->sql('INSERT INTO a VALUES (6)');

@@ -91,7 +91,7 @@ $redis->kill9;
 $redis->start;
 $load->transfer;
 $load->is_applied('Redis was killed');
-like($load->finding('changes lost'), qr/lost 14 changes/, 'health() says how many');
+like($load->finding('changes lost'), qr/lost 14 write-back changes/, 'health() says how many');
 like($load->finding('changes may be lost'), qr/restarted/, '...and that there may be more');
 my ($durable) = $t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'changes lost'") =~ /(CONFIG[\w ]*)/;
 

@@ -225,7 +225,7 @@ lose_receiver('all rights');
 	# Redis 8.4 hides them until their hash slot is opened.
 	if ((masters())[1]->command('CLUSTER', 'COUNTKEYSINSLOT', $slot))
 	{
-		$t->ok_soon(sub { finding() =~ /hash slot $slot has stray keys.*--cluster-search-multiple-owners/ }, 'stray keys are waited for');
+		$t->ok_soon(sub { finding() =~ /hash slot $slot has keys on the wrong node.*--cluster-search-multiple-owners/ }, 'stray keys are waited for');
 	}
 	else
 	{

@@ -294,7 +294,7 @@ check_slot(Check *check)
 			advise_more_wal("max_slot_wal_keep_size", look.retained + look.left));
 	else if (exceeds(check, MLC_FINDING_SLOT, slot, look.retained, limit * 0.8))
 		add(check, MLC_FINDING_SLOT, slot,
-			psprintf("The slot holds %s of WAL. Beyond %s (mlcache.slot_max_retained), mlcache stops keeping changes for servers that are away, and purges them when they return.",
+			psprintf("The slot holds %s of WAL. Beyond %s (mlcache.slot_max_retained), mlcache stops keeping changes for servers that are unreachable, and purges them when they return.",
 					 bytes(look.retained), bytes(limit)),
 			advise_more_wal("mlcache.slot_max_retained", Max(limit, look.retained)));
 	if (exceeds(check, MLC_FINDING_RETAINED, slot, look.retained,
@@ -698,7 +698,7 @@ check_troubles(Check *check)
 			continue;
 		if (check->raised && mlc_findings[kind].alerting == MLC_ALERTING_CONFIDENTIAL)
 			add(check, kind, get_database_name(MyDatabaseId),
-				pstrdup("The details may hold data of rows, so only health() shows them."),
+				pstrdup("The details may contain data from your tables, so only health() shows them."),
 				pstrdup("SELECT * FROM mlcache.health();"));
 		else
 			add(check, kind, trouble->subject, trouble->count == 1 ?

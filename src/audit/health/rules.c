@@ -152,7 +152,7 @@ put_off_obstacle(const MlcRule *rule)
 							   psprintf("it deletes more keys than it must%s%s", tables->len > 0 ? ": all its keys at each change of " : "", tables->data));
 	obstacle.advice = pstrdup(mlc_monitor_enabled ?
 							  "End the long transactions on its tables. If one is always open: SELECT mlcache.repair_rules();" :
-							  "The monitor is turned off, so: SELECT mlcache.repair_rules();");
+							  "mlcache.monitor_enabled is off, so no worker does that. Run: SELECT mlcache.repair_rules();");
 	return obstacle;
 }
 
@@ -231,15 +231,15 @@ check_rule(List **findings, MlcRule *rule)
 		mlc_finding_add(findings, MLC_FINDING_DOCUMENT, rule->key, obstacle.detail, obstacle.advice);
 	if (OidIsValid(silent))
 		mlc_finding_add(findings, MLC_FINDING_TRIGGER_OFF, rule->key,
-						psprintf("The capture trigger of %s is missing, or does not always fire. A change that it misses removes all entries of the rule%s.",
+						psprintf("The trigger that mlcache needs on %s is missing, or does not always fire. A change that it misses removes all entries of the rule%s.",
 								 table_name(silent),
-								 rule->consistency == MLC_STRONG ? ", but only after the commit, so reads in Redis are not strong" : ""),
+								 rule->consistency == MLC_STRONG ? ", but only after the commit, so reads in Redis can be stale although the rule is strong" : ""),
 						repair_advice());
 	if (rule->consistency == MLC_STRONG && mlc_subscription_writes(rule->relid))
 		mlc_finding_add(findings, MLC_FINDING_NOT_STRONG, rule->key,
 						psprintf("A subscription writes %s. Commits on its publisher do not wait for this cache, so a read can miss them although the rule is strong. " MLC_SUBSCRIPTION_STALLS,
 								 table_name(rule->relid)),
-						pstrdup("Make it eventual with mlcache.alter_rule() or alter_query(), and read with min_version."));
+						pstrdup("Set consistency => 'eventual' with mlcache.alter_rule() or alter_query(), and read with min_version."));
 	check_text(findings, rule, MLC_BOUND_LOADER);
 	check_text(findings, rule, MLC_BOUND_FILTER);
 }
@@ -259,7 +259,7 @@ check_trigger(List **findings, Oid trigger)
 		return;
 	table = table_name(form->tgrelid);
 	mlc_finding_add(findings, MLC_FINDING_NO_RULE, table,
-					pstrdup("The table has a capture trigger but no rule that uses it, as after a restore of the table alone. So changes of this table invalidate no cached values."),
+					pstrdup("The table has mlcache's capture trigger but no rule that uses it, as after a restore of the table alone. So changes of this table invalidate no cached values."),
 					psprintf("SELECT mlcache.attach(%s, key => '...'); -- or DROP TRIGGER %s ON %s;",
 							 quote_literal_cstr(table), quote_identifier(NameStr(form->tgname)), table));
 }

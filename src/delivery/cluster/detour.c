@@ -577,7 +577,7 @@ mlc_detour_stream(MlcGroup *group)
 	{
 		/* The node may have appended some, and the batch comes again. */
 		group->owes_gap = true;
-		mlc_target_fail(detours->streamer, psprintf("The stream has moved to a node that does not take it: %s", error));
+		mlc_target_fail(detours->streamer, psprintf("The stream of events has moved to a node that refuses it: %s", error));
 		mlc_detour_hang_up(group);
 	}
 	forget(group);

@@ -251,7 +251,7 @@ mlc_place_state(MlcTarget *target, bool *replaced)
 	*replaced = false;
 	if (master->node < 0)
 	{
-		mlc_target_fail(target, "It is no master.");
+		mlc_target_fail(target, "This Redis is not a master.");
 		return false;
 	}
 	if (place(target, replaced))

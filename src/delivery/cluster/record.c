@@ -456,9 +456,9 @@ report_unrest(MlcGroup *group)
 	const char *server = group->destination.server->name;
 	bool		is_open = node->open_slot != MLC_NO_SLOT;
 	int			hash_slot = is_open ? node->open_slot : node->stray_slot;
-	char	   *detail = psprintf("No master gives hits until all are purged, which waits because %s %s at %s:%d.",
+	char	   *detail = psprintf("The cluster serves no hits until all its masters are purged. That purge must wait, because %s %s at %s:%d.",
 								  hash_slot == MLC_ANY_SLOT ? "a hash slot" : psprintf("hash slot %d", hash_slot),
-								  is_open ? "is open" : "has stray keys", node->host, node->port);
+								  is_open ? "is open for migration" : "has keys on the wrong node", node->host, node->port);
 	char	   *advice = psprintf("Let the resharding end, or if it was interrupted: redis-cli --cluster fix %s:%d%s",
 								  node->host, node->port, is_open ? "" : " --cluster-search-multiple-owners");
 

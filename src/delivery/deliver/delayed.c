@@ -273,7 +273,7 @@ static void
 report_early(const MlcDestination *destination, const char *reason)
 {
 	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, destination->server->name,
-							  psprintf("The deletions that wait to be repeated %s. The oldest were sent early, so their keys can keep old rows.", reason),
+							  psprintf("Keys that wait for their repeated deletion %s. The oldest were deleted early, so they may hold old rows.", reason),
 							  "Raise that setting. " MLC_PENDING_EARLY_ADVICE);
 }
 

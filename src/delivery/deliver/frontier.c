@@ -142,7 +142,7 @@ read_publication(MlcTarget *target, MlcReply *reply, void *arg)
 	else if (reply->integer != 1 && target->state == MLC_TARGET_ARMED)
 	{
 		mlc_size_answered(target->conn);
-		mlc_target_fail(target, "It is not armed any more; it was restarted or promoted.");
+		mlc_target_fail(target, "This Redis was restarted or promoted, and serves no hits until the relay has checked it.");
 	}
 	return true;
 }

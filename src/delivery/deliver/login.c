@@ -35,7 +35,7 @@ static bool
 read_answer(MlcTarget *target, MlcReply *reply, void *arg)
 {
 	if (reply->type == MLC_REPLY_ERROR)
-		mlc_target_fail(target, "It has refused the new password.");
+		mlc_target_fail(target, "Redis has refused the new password.");
 	return true;
 }
 

@@ -198,7 +198,7 @@ mlc_send_flush(MlcTarget *target, bool complete)
 
 	/* The removals still count.  After them the whole batch must come again. */
 	if (!complete && (target->aside || mlc_pipeline_drain(target)))
-		mlc_target_fail(target, "Redis is out of memory; replicated values and the stream are held back.");
+		mlc_target_fail(target, "Redis is out of memory; replicated rows and events are held back.");
 }
 
 void

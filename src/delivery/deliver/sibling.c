@@ -61,7 +61,7 @@ mlc_sibling_find_server(Oid serverid, MlcSibling **sibling)
 		*sibling = palloc(sizeof(MlcSibling));
 		(*sibling)->serverid = other->serverid;
 		(*sibling)->detail = psprintf("The namespace \"%s\" in this Redis belongs to server \"%s\". "
-									  "Changes are delivered, but only a plain GET finds entries.",
+									  "Changes still reach this Redis, but only a plain GET gets hits from it.",
 									  server->ns, other->name);
 		(*sibling)->advice = mlc_claim_namespace_fix(server);
 		return second;

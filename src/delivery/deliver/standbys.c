@@ -264,7 +264,7 @@ claim_successor(const Standby *standby)
 static void
 report_lag(const Standby *standby)
 {
-	char	   *detail = psprintf("It has been behind or disconnected for more than %.1f s (mlcache.delete_max_lag). Keys of the action \"delete\" that are filled from it can keep old rows.",
+	char	   *detail = psprintf("The standby has been behind or disconnected for more than %.1f s (mlcache.delete_max_lag). The action \"delete\" no longer waits for it, so an application that reads there can cache old rows.",
 								  mlc_delete_max_lag / 1000.0);
 
 	if (claim_successor(standby))

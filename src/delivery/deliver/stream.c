@@ -179,7 +179,7 @@ read_record(MlcTarget *target)
 
 		if (!read_page(log, record->elements[i], &version))
 		{
-			mlc_target_fail(target, "Its record of the stream is damaged.");
+			mlc_target_fail(target, "mlcache's record of the event stream in this Redis is damaged.");
 			return false;
 		}
 		if (i == 0)

@@ -170,7 +170,7 @@ mlc_term_may_connect(MlcTarget *target)
 	}
 	if (target->term->grant == NULL)
 	{
-		mlc_target_fail(target, "Too many masters of all databases have an arming_timeout.");
+		mlc_target_fail(target, "Too many Redis masters have the option arming_timeout, counting those of all databases.");
 		return false;
 	}
 	while (mlc_grants_find_deposed(target->server->serverid, &deposed))

@@ -98,7 +98,7 @@ renew_asker(void)
 	reconnect_at = mlc_clock_ms() + Max(is_refused ? RECONNECT / 5 : RECONNECT, 5 * (mlc_clock_ms() - began_at));
 	if (is_refused)
 	{
-		mlc_upstream_explain(number, psprintf("The stream goes on, but a new connection fails: %s", refusal),
+		mlc_upstream_explain(number, psprintf("Changes still arrive from the primary, but a new connection to it fails: %s", refusal),
 							 "Check the address, the password, and max_connections on the primary.");
 		return;
 	}
@@ -287,8 +287,8 @@ reason_to_purge(MlcFollowed *now, const MlcFollowed *before)
 	strlcpy(now->unreadable, before->unreadable, sizeof(now->unreadable));
 	if (now->problem == NULL)
 	{
-		now->problem = psprintf("A change cannot be read, since %s. It waits for the next purge.", now->unreadable);
-		now->fix = "Correct such rows, or make the key of other columns.";
+		now->problem = psprintf("A change from the primary cannot be read, since %s. Its key stays until the rule's next purge.", now->unreadable);
+		now->fix = "Correct such rows, or use other columns in the key template.";
 	}
 	return NULL;
 }
@@ -368,7 +368,7 @@ look(void)
 	rule_changes = mlc_rule_changes;
 	followed = own_rules(&has_all);
 	if (!has_all)
-		mlc_upstream_explain(number, "A transaction here holds a foreign table.", "End that transaction.");
+		mlc_upstream_explain(number, "A transaction in this database holds a lock on a foreign table.", "End that transaction.");
 	follow_options();
 	state = check_stream();
 	release_locked();

@@ -223,7 +223,7 @@ mlc_walstream_select(MlcWalStream *stream, MlcLogin *asker, const char *conninfo
 MlcHindrance
 mlc_walstream_hindrance(const MlcWalStream *stream, MlcLogin *asker)
 {
-	MlcHindrance hindrance = {.reason = "The primary has no WAL sender for it.",.advice = OPEN_WRITERS};
+	MlcHindrance hindrance = {.reason = "The primary has no WAL sender for mlcache's connection.",.advice = OPEN_WRITERS};
 
 	foreach_ptr(List, row, mlc_login_ask(asker, psprintf(HINDRANCE, stream->sender)))
 	{

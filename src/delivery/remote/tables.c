@@ -154,8 +154,8 @@ check_columns(MlcFollowed *followed, const char *table, char *outputs)
 			note_problem(followed, psprintf("%s has no stored column %s.", table, column),
 						 "Attach a template with the columns that it has.");
 		else if (output == F_FLOAT4OUT || output == F_FLOAT8OUT || output == F_BYTEAOUT)
-			note_problem(followed, psprintf("Column %s of %s is a float or bytea, which wal2json spells in its own way.", column, table),
-						 "Use another column, or a subscriber: see docs/managed.md.");
+			note_problem(followed, psprintf("Column %s of %s is a float or bytea, which wal2json formats differently from the keys.", column, table),
+						 "Use another column, or a logical subscriber: see docs/managed.md.");
 		else if (template->types[i] != MLC_KEY_TEXT && template->types[i] != key_type_of(output) &&
 				 !MLC_FAULT_SKIP("remote-bigint"))
 			note_problem(followed, psprintf("Column %s of %s has another type than in the foreign table, so purges would miss keys.", column, table),
@@ -209,7 +209,7 @@ take_table(MlcFollowed *followed, List *row, const List *locked)
 		followed->leaves = lappend(followed->leaves, leaf);
 		followed->oids = lappend(followed->oids, list_nth(row, LOOK_OID));
 		if (strcmp(list_nth(row, LOOK_COVERED), "f") == 0)
-			note_problem(followed, psprintf("The replica identity of %s lacks a column of the key, so each update or deletion takes a purge.", table),
+			note_problem(followed, psprintf("The replica identity of %s lacks a column of the key, so each UPDATE or DELETE purges the rule.", table),
 						 identity_fix(table));
 	}
 }

@@ -236,8 +236,8 @@ mlc_upstream_gap(const MlcUpstream *upstream, bool for_alert)
 	{
 		if (for_alert && now - upstream->listed_at <= MLC_UPSTREAM_TOO_LATE)
 			return NULL;
-		return psprintf("Its changes delete no keys yet. %s", upstream->reason);
+		return psprintf("Changes on the primary delete no keys yet. %s", upstream->reason);
 	}
-	return psprintf("Its changes delete no keys. The next connection ends that with a purge, at least %d s after the last. %s",
+	return psprintf("Changes on the primary delete no keys until mlcache reconnects and purges the rules. It does so at least %d s after its last connection. %s",
 					upstream->streams.pause / 1000, upstream->reason);
 }

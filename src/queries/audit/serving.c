@@ -40,7 +40,7 @@ mlc_serving_findings(Oid dbid, MlcHistory *history)
 	if (history && mlc_history_sum(history, WINDOW, &sum) > 0 &&
 		sum.spent_ms - sum.saved_ms > LOSS_MS * (mlc_alert_is_raised(history, MLC_FINDING_LOSS, SUBJECT) ? 0.8 : 1))
 		mlc_finding_add(&findings, MLC_FINDING_LOSS, SUBJECT,
-						psprintf("Within the last minute it has cost %.0f ms, and saved %.0f ms.", sum.spent_ms, sum.saved_ms),
+						psprintf("Within the last minute the result cache has cost %.0f ms, and saved %.0f ms.", sum.spent_ms, sum.saved_ms),
 						pstrdup("SELECT * FROM mlcache.result_payoff;"));
 	return findings;
 }
@@ -59,7 +59,7 @@ mlc_serving_settings(void)
 
 	if (!mlc_config_apply())
 		return NIL;
-	need(&findings, pgstat_track_counts, "track_counts", "on", "Without track_counts every write outdates all results.");
+	need(&findings, pgstat_track_counts, "track_counts", "on", "Without track_counts every write invalidates all cached results.");
 	need(&findings, mlc_l1_size > 0, "mlcache.l1_size", "32768", "There is no memory for results, since mlcache.l1_size is 0.");
 	if (DefaultXactIsoLevel == XACT_SERIALIZABLE)
 		mlc_finding_add(&findings, MLC_FINDING_UNUSED, "default_transaction_isolation",

@@ -71,7 +71,7 @@ is_good(MlcBuffer *buffer, MlcReply *reply)
 	if (reply->type != MLC_REPLY_ERROR)
 		return true;
 	if (reply->error == MLC_REDIS_MLCNONCE)
-		return fail(buffer, "the relay of this database has not armed it");
+		return fail(buffer, "the relay of this database has not declared it safe to use");
 	mlc_conn_close(buffer->conn);
 	return fail(buffer, reply->str);
 }
@@ -183,7 +183,7 @@ step(MlcBuffer *buffer, const char *action, bool takes, MlcBufferState *state)
 	if (!mlc_call_read_buffer(reply, state))
 	{
 		buffer->adopted = false;
-		return fail(buffer, "Redis does not have the buffer that was adopted");
+		return fail(buffer, "Redis no longer has the buffer that was being flushed");
 	}
 
 	/*

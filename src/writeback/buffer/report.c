@@ -16,7 +16,7 @@
 #include "shm/trouble.h"
 
 #define NEARLY_FULL 80			/* percent */
-#define DURABLE_ADVICE "Against the next loss, write with mlcache.merge(), or: redis-cli CONFIG SET appendonly yes"
+#define DURABLE_ADVICE "To prevent another loss, write with mlcache.merge(), or: redis-cli CONFIG SET appendonly yes"
 
 /* What happens once is logged each time, since a restart makes health() forget. */
 static void
@@ -35,7 +35,7 @@ mlc_buffer_report(const MlcBufferState *state)
 	mlc_flush_report(state->writer, state->keys, state->oldest);
 	if (state->percent >= NEARLY_FULL)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_BUFFER_FULL, state->writer,
-								  psprintf("The buffer in Redis was %d%% full, with changes of %lld keys. What it does not take must be written through mlcache.merge().",
+								  psprintf("The buffer in Redis was %d%% full, with changes of %lld keys. Changes that it refuses must be written through mlcache.merge().",
 										   (int) state->percent, (long long) state->keys),
 								  "Look at mlcache.stat_writers; raise mlcache.buffer_keys or mlcache.buffer_size.");
 	if (state->evicts)
@@ -63,7 +63,7 @@ void
 mlc_buffer_report_lost(const char *writer, int64 changes)
 {
 	tell(MLC_FINDING_CHANGES_LOST, writer,
-		 psprintf("Redis has lost %lld changes that it had taken and that are not in their tables. mlcache.stat_writers has the total.",
+		 psprintf("Redis has lost %lld write-back changes that had not reached their tables yet. mlcache.stat_writers has the total.",
 				  (long long) changes), DURABLE_ADVICE);
 }
 
@@ -71,9 +71,9 @@ void
 mlc_buffer_report_replaced(const char *writer, TimestampTz seen_at)
 {
 	tell(MLC_FINDING_CHANGES_MAY_BE_LOST, writer,
-		 psprintf("Redis was restarted or replaced. If it lacks changes that it took after %s, these cannot be counted."
+		 psprintf("Redis was restarted or replaced. It may have lost write-back changes that it accepted after %s, and mlcache cannot count them."
 				  " An upgrade of mlcache in another numbered database of this Redis looks the same, but loses nothing.",
-				  seen_at ? timestamptz_to_str(seen_at) : "the last batch"), DURABLE_ADVICE);
+				  seen_at ? timestamptz_to_str(seen_at) : "the last flush"), DURABLE_ADVICE);
 }
 
 void
@@ -81,7 +81,7 @@ mlc_buffer_report_stuck(const char *writer, const char *why)
 {
 	if (why)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_BUFFER_NOT_FLUSHED, writer,
-								  psprintf("Changes that this Redis may hold cannot be brought into their tables: %s.", why),
+								  psprintf("This Redis may hold write-back changes, which cannot be written to their tables: %s.", why),
 								  "Bring the server back (see mlcache.stat_servers). Only if it is gone for good, give up those changes with DROP SERVER.");
 	else
 	{
@@ -96,6 +96,6 @@ mlc_buffer_report_left(const char *writer)
 	mlc_flush_report(writer, 0, 0);
 	mlc_trouble_clear(MyDatabaseId, MLC_FINDING_BUFFER_NOT_FLUSHED, writer);
 	tell(MLC_FINDING_BUFFER_LEFT_BEHIND, writer,
-		 "No server leads to this buffer any more, and it could not be emptied first. Any changes that it holds stay there.",
+		 "No server points to this write-back buffer in Redis any more, and mlcache could not flush it first. Any changes that it holds stay there.",
 		 "Create a server with the former url and namespace, and call mlcache.flush().");
 }

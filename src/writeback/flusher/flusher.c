@@ -84,7 +84,7 @@ check_progress(MlcFlushShared *its, int number, bool wanted, TimestampTz now)
 	}
 	else if (TimestampDifferenceExceeds(moved_at[number], now, Max(mlc_alert_lag, MLC_FLUSHER_RESTART)))
 		(void) mlc_trouble_report(its->dbid, MLC_FINDING_FLUSHER_STALLED, "mlcache flusher",
-								  "It has not finished a batch for longer than mlcache.alert_lag.",
+								  "The worker that writes queued changes to their tables has made no progress for longer than mlcache.alert_lag.",
 								  "SELECT pid, xact_start, wait_event FROM pg_stat_activity WHERE backend_type = 'mlcache flusher';");
 }
 

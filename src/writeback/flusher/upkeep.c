@@ -74,9 +74,9 @@ look_at_queue(bool restoring)
 								  "SELECT * FROM mlcache.stat_writers; -- or raise mlcache.merge_queue_limit");
 	if (slowest && mlc_alert_lag > 0 && age > (int64) mlc_alert_lag + mlc_flush_interval)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_CHANGES_WAIT, MLC_QUEUE_WRITER,
-								  psprintf("A change of %s has waited for %lld s. %s", mlc_merge_table_name(slowest), (long long) age / 1000,
+								  psprintf("A write-back change of %s has waited for %lld s. %s", mlc_merge_table_name(slowest), (long long) age / 1000,
 										   restoring ? "The session that restored it is still open." :
-										   "Its row or table is locked, or the flusher cannot keep up."),
+										   "Its row or table is locked, or the worker that writes the changes cannot keep up."),
 								  "SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY xact_start;");
 	else
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_CHANGES_WAIT, NULL);
@@ -116,7 +116,7 @@ look_at_conflicts(void)
 	rows = mlc_spi_run(psprintf(sql, MANY_CONFLICTS, MANY_CONFLICTS));
 	if (rows != NIL)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_MANY_CONFLICTS, "mlcache.conflicts",
-								  psprintf("It has %d rows or more, which stay until you delete them. Of the newest, %s has the most.",
+								  psprintf("mlcache.conflicts has %d rows or more, which stay until you delete them. Among the newest conflicts, %s has the most.",
 										   MANY_CONFLICTS, ((char **) linitial(rows))[0]),
 								  "DELETE FROM mlcache.conflicts; -- and give a column such as updated_at the merge rule \"greatest\"");
 	else

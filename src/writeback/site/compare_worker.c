@@ -338,7 +338,7 @@ follow_migrations(bool auditing)
 	SPITupleTable *found;
 
 	mlc_rewrite_report();
-	found = mlc_site_query("SELECT format('%s at %s', relation, site), problem, format('Migrate and attach it at all sites, or mend the cause."
+	found = mlc_site_query("SELECT format('%s at %s', relation, site), problem, format('Migrate and attach it at all sites, or remove the cause."
 						   " Then: SELECT * FROM mlcache.site_audit(%L);', relation) FROM mlcache.site_audits"
 						   " WHERE differing = 0 AND problem <> $1 AND relation IN (SELECT relation FROM mlcache.site_unverified)",
 						   "t", auditing ? UNFINISHED : "");

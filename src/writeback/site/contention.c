@@ -157,7 +157,7 @@ note_failure(const LOCKTAG *before, int64 began)
 	}
 	if (began - met.since >= TELL_AFTER)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SITE_LOCK_WAIT, "mlcache flusher",
-								  "A transaction holds a row or table that the next batch needs.",
+								  "A transaction has locked a row or table that incoming changes of another site need.",
 								  "SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY xact_start;");
 }
 

@@ -157,9 +157,9 @@ examine(const Inbox *inbox, InboxOrigin *origin)
 	const char *reason;
 
 	if (origin->previous != origin->clock && !has_lost_nothing(origin))
-		reason = "It has lost batches that it had sent, and has used their numbers again.";
+		reason = "The site has lost changes that it had already sent, and has reused their batch numbers.";
 	else if (origin->rows > 0 && !covers(origin->next->source.vector, inbox->forgotten))
-		reason = "It wrote without having seen changes whose stamps are no longer kept.";
+		reason = "The site wrote without having received changes that are now too old to be merged with its own.";
 	else
 		return;
 	(void) mlc_site_query("SELECT mlcache.site_dismiss($1, 'given up', $2, true)", "tt", origin->applied.site, reason);
@@ -182,8 +182,8 @@ is_ready(const Inbox *inbox, InboxOrigin *origin)
 	if ((obstacle = mlc_site_wire_open(&origin->next->wire, origin->directory)) == NULL)
 		return true;
 	(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SITE_BATCH_UNFIT, origin->applied.site,
-							  psprintf("The site's next batch waits, and so does all that follows it. %s", obstacle),
-							  "Run that site's migration here, too. The batch is then applied.");
+							  psprintf("The site's next batch of changes cannot be applied, and all its later changes wait too. %s", obstacle),
+							  "Run that site's migration here, too. The changes are then applied.");
 	origin->next = NULL;
 	return false;
 }

@@ -199,7 +199,7 @@ report_mismatch(MlcText statement)
 							  "mlcache.result_verify has found a cached result that differed "
 							  "from a run of its statement. The server's log has the statement.",
 							  RecoveryInProgress() ?
-							  "On the primary leave its tables out, or SELECT mlcache.cache_results(false); "
+							  "On the primary, exclude the statement's tables from the result cache, or SELECT mlcache.cache_results(false); "
 							  "Then here: SELECT mlcache.reset_stats();" :
 							  "SELECT mlcache.cache_results(false); SELECT mlcache.reset_stats(); "
 							  "-- or leave its tables out, and only reset");
