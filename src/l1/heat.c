@@ -398,9 +398,9 @@ mlc_heat_load(void)
 	{
 		ereport(LOG,
 				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("mlcache: ignoring file \"%s\", which is not whole",
+				 errmsg("mlcache: ignoring file \"%s\", which is incomplete",
 						MLC_HEAT_FILE),
-				 errdetail("Which keys were read most is learnt anew.")));
+				 errdetail("The counts of the most often read keys start from zero.")));
 		return;
 	}
 	LWLockAcquire(heat->lock, LW_EXCLUSIVE);

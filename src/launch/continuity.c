@@ -166,7 +166,7 @@ ask_row(WalReceiverConn *conn, int columns, const char *query)
 	List	   *rows = mlc_primary_rows(conn, columns, query);
 
 	if (rows == NIL)
-		ereport(ERROR, (errcode(ERRCODE_PROTOCOL_VIOLATION), errmsg("the publisher does not tell its position")));
+		ereport(ERROR, (errcode(ERRCODE_PROTOCOL_VIOLATION), errmsg("the publisher did not report its WAL position")));
 	return linitial(rows);
 }
 

@@ -260,7 +260,7 @@ end_of_wal(Publisher *publisher)
 	List	   *rows = mlc_primary_rows(publisher->conn, 2, END_OF_WAL);
 
 	if (rows == NIL)
-		ereport(ERROR, (errcode(ERRCODE_PROTOCOL_VIOLATION), errmsg("it does not tell its end of WAL")));
+		ereport(ERROR, (errcode(ERRCODE_PROTOCOL_VIOLATION), errmsg("it did not report its WAL position")));
 	return DatumGetLSN(DirectFunctionCall1(pg_lsn_in, CStringGetDatum(linitial((List *) linitial(rows)))));
 }
 

@@ -111,7 +111,7 @@ give_up(MlcConn *conn, const char *why)
 	if (conn && mlc_near_is_forbidden(conn))
 		pause_after = AFTER_REFUSAL;
 	ereport(LOG,
-			(errmsg("mlcache: this standby has no hold from server \"%s\"", server->name),
+			(errmsg("mlcache: this standby has no permission from server \"%s\" to keep keys of strong rules", server->name),
 			 errdetail("%s", why),
 			 pause_after == AFTER_REFUSAL ? errhint(MLC_NEAR_RIGHTS) : 0));
 	proc_exit(0);

@@ -105,7 +105,7 @@ give_up(MlcConn *conn, const char *why)
 						   mlc_near_is_forbidden(conn) ? MLC_NEAR_RIGHTS :
 						   "SELECT * FROM mlcache.stat_servers;"))
 		ereport(LOG,
-				(errmsg("mlcache: no holds are granted at server \"%s\"", server->name),
+				(errmsg("mlcache: near caches of server \"%s\" cannot keep keys of strong rules", server->name),
 				 errdetail("%s", why)));
 	proc_exit(0);
 }

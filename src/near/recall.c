@@ -58,7 +58,7 @@ report_deaf(const char *name)
 	if (mlc_trouble_report(MyDatabaseId, MLC_FINDING_NEAR_CACHE_DEAF, name, detail,
 						   "See whether that process has died, is paused or cannot reach Redis: SELECT * FROM mlcache.near_caches;"))
 		ereport(LOG,
-				(errmsg("mlcache: near cache \"%s\" is deaf", name),
+				(errmsg("mlcache: near cache \"%s\" does not acknowledge invalidations", name),
 				 errdetail("%s", detail)));
 }
 

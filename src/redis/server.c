@@ -177,7 +177,7 @@ validate_tls_files(bool have_cert, bool have_key)
 	if (have_cert != have_key)
 		ereport(ERROR,
 				(errcode(ERRCODE_FDW_DYNAMIC_PARAMETER_VALUE_NEEDED),
-				 errmsg("tls_cert_file and tls_key_file come together"),
+				 errmsg("tls_cert_file and tls_key_file must be set together"),
 				 errhint("Both may name the same file.")));
 }
 

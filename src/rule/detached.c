@@ -168,7 +168,7 @@ mlc_detached_check(const char *key, uint32 keylen)
 						pnstrdup(key, pg_mbcliplen(key, keylen, 100))),
 				 errdetail("Cache rule '%s' was detached, or its table was dropped.",
 						   former->text),
-				 errhint("Attach the table again. To use these keys as free keys: DELETE FROM mlcache.detached WHERE key = %s;",
+				 errhint("Attach the table again. To use these keys without a rule: DELETE FROM mlcache.detached WHERE key = %s;",
 						 quote_literal_cstr(former->text))));
 }
 

@@ -223,7 +223,7 @@ mlc_sql_end_recording(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("argument \"applied\" must be a version if \"used\" is given"),
-				 errhint("Pass what mlc_get has answered with the lease.")));
+				 errhint("Pass the version that mlc_get has returned with the lease.")));
 	recording = find_recording(bytes);
 	if (recording == NULL)
 		return answer(fcinfo, key, false, mlc_reason(MLC_WHY_NOT_RECORDING));

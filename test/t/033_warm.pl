@@ -87,7 +87,7 @@ for my $point (qw(heat-opened heat-header heat-written heat-renamed))
 	$node->start;
 	remembers("killed at $point, the server remembers");
 }
-is($t->count_log(qr/which is not whole/), 0, 'the file was whole each time');
+is($t->count_log(qr/which is incomplete/), 0, 'the file was whole each time');
 
 # ---------- a file that is not whole ----------
 
@@ -110,7 +110,7 @@ for my $case (
 	close $out;
 	my $position = $t->log_position;
 	$node->start;
-	$t->wait_log(qr/ignoring file "pg_stat\/mlcache.hot", which is not whole/, $position);
+	$t->wait_log(qr/ignoring file "pg_stat\/mlcache.hot", which is incomplete/, $position);
 	is(hottest(), '', "a file that is $what is ignored");
 }
 

@@ -165,7 +165,7 @@ for my $skip (MlcTest::LONG ? ('', 'cluster-calm') : ())
 
 	$cluster->move_keys($slot, $to);
 	$t->restart_relay($t->skipping($skip));
-	$t->ok_soon(sub { $t->count_log(qr/tags ask all hash slots/, $position) }, 'the log says why tags are dear') unless $skip;
+	$t->ok_soon(sub { $t->count_log(qr/invalidating a tag searches all hash slots/, $position) }, 'the log says why tags are dear') unless $skip;
 	$t->wait_listed if $skip;
 	goes_unless($skip, $key, 'and one that is on its way all the time');
 	$cluster->move_slot($slot, $to);

@@ -206,7 +206,7 @@ sub connect_without_keeper
 	$t->wait_for('the keeper to stop', sub { $t->sql(lock_sql('g')); $t->is_held('keeper-before-redis') });
 	$position = $t->log_position;
 	$code->();
-	return $t->wait_log(qr/server "third" (?:.*armed|waits for the lock keeper)/, $position);
+	return $t->wait_log(qr/server "third" (?:.*armed|waits for the worker that renews locks)/, $position);
 }
 
 $t->set_fault('keeper-before-redis=wait');

@@ -83,7 +83,7 @@ $t->sql("CREATE SERVER stopped FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $l
 $t->wait_state('down', 'stopped');
 $t->sql("COMMIT PREPARED 'marked'");
 $t->is_soon(sub { $t->look_up('account:1') }, 'lease', 'which is swept between batches');
-$t->ok_soon(sub { $t->count_log(qr/ended 1 marks/) }, 'the sweep ends although another server is down');
+$t->ok_soon(sub { $t->count_log(qr/released 1 keys of strong rules/) }, 'the sweep ends although another server is down');
 $t->sql('DROP SERVER stopped');
 $t->apply("SELECT mlcache.invalidate('fence')");
 

@@ -178,7 +178,7 @@ start_afresh('replay-before-poll=kill');
 $position = $t->log_position;
 $t->put('thin:1', 'whole:0');
 $t->node->psql('postgres', 'INSERT INTO thin SELECT g, 0 FROM generate_series(1001, 30000) g');
-$t->wait_log(qr/rows of the transaction at \S+ are given up|cannot be decoded/, $position);
+$t->wait_log(qr/skipping the changed rows of the transaction at \S+|cannot be decoded/, $position);
 $t->quiesce;
 is($t->count_log(qr/terminated by signal 9/, $position), 2, 'so is a large one');
 is($t->present('thin:1', 'whole:0'), 'whole:0', '...and that purges only the rules of its tables');

@@ -160,7 +160,7 @@ $t->sql("ALTER SYSTEM SET mlcache.delete_delays = ''; SELECT pg_reload_conf()");
 $added->{gone} = 1;
 $added->kill9;
 $_->command('CLUSTER', 'FORGET', $added->{id}) for $cluster->running;
-$t->wait_for('the relay to forget it', sub { $t->count_log(qr/:$added->{port}" is no master any more/, $position) });
+$t->wait_for('the relay to forget it', sub { $t->count_log(qr/:$added->{port}" is no longer a master/, $position) });
 
 my $successor = $cluster->start_node;
 

@@ -142,7 +142,7 @@ log_wait(MlcGroup *group)
 		return;
 	group->listing.has_logged = true;
 	ereport(LOG,
-			(errmsg("mlcache: tags ask all hash slots of server \"%s\" until none is moving", group->destination.server->name),
+			(errmsg("mlcache: invalidating a tag searches all hash slots of server \"%s\" while slots are moving", group->destination.server->name),
 			 errhint("Finish an interrupted migration with redis-cli --cluster fix.")));
 }
 

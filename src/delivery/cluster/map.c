@@ -336,7 +336,7 @@ mlc_map_discover(MlcDestination *destination)
 	{
 		if (master->node >= 0)
 			continue;
-		ereport(LOG, (errmsg("mlcache: server \"%s\" is no master any more", master->target.label)));
+		ereport(LOG, (errmsg("mlcache: server \"%s\" is no longer a master", master->target.label)));
 
 		/* One that seemed added may be its replica, if a map has had both. */
 		foreach_ptr(MlcMaster, other, destination->targets)

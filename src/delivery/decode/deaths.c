@@ -117,8 +117,8 @@ judge_death(void)
 		file->given_up = file->now.transaction;
 		ereport(WARNING,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("mlcache: the rows of the transaction at %X/%X are given up", LSN_FORMAT_ARGS(file->given_up)),
-				 errdetail("Two relays have died over it. The rules of its tables are purged instead."),
+				 errmsg("mlcache: skipping the changed rows of the transaction at %X/%X", LSN_FORMAT_ARGS(file->given_up)),
+				 errdetail("The relay has died twice while decoding it. The rules of its tables are purged instead."),
 				 errhint("If the relays were killed for want of memory, lower mlcache.relay_work_mem.")));
 		return InvalidXLogRecPtr;
 	}

@@ -260,6 +260,6 @@ mlc_send_read_free_key(MlcTarget *target, MlcReply *reply, void *arg)
 			 errmsg("mlcache: server \"%s\" refuses a key that was set or removed",
 					target->server->name),
 			 errdetail("Redis answered: %s", reply->str),
-			 errhint("Give its user the keys that mlcache.set() is used for.")));
+			 errhint("In the ACL of the Redis user, allow the keys that you pass to mlcache.set().")));
 	return true;
 }

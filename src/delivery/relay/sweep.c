@@ -205,7 +205,7 @@ finish_scan(TimestampTz now)
 	next_at = TimestampTzPlusMilliseconds(now, Max(PAUSE, took * PAUSE_FACTOR));
 	if (sweep.ended > 0)
 		ereport(LOG,
-				(errmsg("mlcache: ended %d marks that their transactions had left",
+				(errmsg("mlcache: released %d keys of strong rules that finished transactions had left blocked",
 						sweep.ended)));
 	else if (sweep.complete &&
 			 TimestampDifferenceExceeds(asked_at, sweep.began, SETTLE))

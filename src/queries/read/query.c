@@ -264,12 +264,12 @@ parse(MlcQuery *query, Oid **types, int *n)
 	if (list_length(parsed) != 1)
 		refuse(query, "It is not one statement.");
 	if (!IsA(linitial_node(RawStmt, parsed)->stmt, SelectStmt))
-		refuse(query, "It is no SELECT.");
+		refuse(query, "It is not a SELECT.");
 	(void) check_parameters(linitial_node(RawStmt, parsed)->stmt, query);
 	analyzed = parse_analyze_varparams(linitial_node(RawStmt, parsed),
 									   query->text, types, n, NULL);
 	if (analyzed->commandType != CMD_SELECT)
-		refuse(query, "It makes a table.");
+		refuse(query, "It creates a table.");
 	error_context_stack = callback.previous;
 	return analyzed;
 }

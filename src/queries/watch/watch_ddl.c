@@ -99,7 +99,7 @@ server_made(void)
 	if (!XLogLogicalInfoActive() && mlc_watched_any() && mlc_server_any())
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("with a server, watched tables are cached only under wal_level = logical"),
+				 errmsg("in a database with a server of mlcache, watched tables are cached only under wal_level = logical"),
 				 errhint("%s", mlc_patroni_setting_fix("wal_level", "logical"))));
 }
 

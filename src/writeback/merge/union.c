@@ -51,7 +51,7 @@ mlc_union_arrays(Datum a, Datum b, Oid collation)
 	if (ARR_NDIM(both) > 1)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a union takes arrays of one dimension")));
+				 errmsg("merge rule \"union\" takes only arrays of one dimension")));
 	deconstruct_array(both, type->type_id, type->typlen, type->typbyval, type->typalign, &values, &nulls, &n);
 	sorted = palloc(sizeof(NullableDatum) * n);
 	for (int i = 0; i < n; i++)

@@ -25,7 +25,7 @@ require(bool condition)
 	if (!condition)
 		ereport(ERROR,
 				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("a batch or stamp of a site is malformed")));
+				 errmsg("data that mlcache keeps for sites is malformed")));
 }
 
 void

@@ -137,8 +137,8 @@ explain_silence(void *argument)
 								 "ti", site->id, silence->question->number)->numvals > 0;
 		work->mixed |= arrived;
 		site->reason = arrived ?
-			"It has the question, but has not answered within mlcache.audit_timeout. It may run mlcache 1.1, lack a worker process, or be busy." :
-			"It has not confirmed the question within mlcache.audit_timeout. It is away or behind.";
+			"The site has received the audit's request, but has not answered within mlcache.audit_timeout. It may run mlcache 1.1, lack a worker process, or be busy." :
+			"The site has not acknowledged the audit's request within mlcache.audit_timeout. It is unreachable or behind.";
 	}
 }
 

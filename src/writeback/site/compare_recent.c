@@ -238,7 +238,7 @@ take_part(RecentPass *pass, SPITupleTable *parts, uint64 i)
 	if ((obstacle = mlc_site_wire_open(&wire, mlc_bytes_of(mlc_site_field(parts, i, 1)))) != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("a recent batch no longer fits"),
+				 errmsg("recent changes of a site no longer match the definition of their table"),
 				 errdetail("%s", obstacle)));
 	foreach(lc, mlc_site_wire_read(&wire, mlc_bytes_of(mlc_site_field(parts, i, 2))))
 	{
@@ -273,7 +273,7 @@ read_batches(RecentPass *pass, const char *cut)
 	if (pass->batches != DatumGetInt64(mlc_site_field(span, 0, 1)))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the batches since the question are no longer kept")));
+				 errmsg("the changes made since the audit began are no longer kept")));
 	pass->beyond = false;
 	visit_all(pass, take_part, parts, mlc_site_text(span, 0, 2), cut);
 }

@@ -225,7 +225,7 @@ mlc_contention_persist(void (*lock) (void *), void *argument, int64 spent)
 			met.relid = inner.relid;
 			ereport(ERROR,
 					(errcode(ERRCODE_T_R_DEADLOCK_DETECTED),
-					 errmsg("a writer holds the last rows of a batch, and waits for others")));
+					 errmsg("a local transaction has locked rows that another site's changes need, and is waiting for other rows")));
 		}
 		mlc_wait_for_obstacle(&inner.wait);
 		met = inner;

@@ -122,7 +122,7 @@ row_of(const Patching *work)
 		if (!look_up(work->patch, "key", &table->columns[i], &text))
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("table %s has another key by now", table->name),
+					 errmsg("the key of table %s has been altered since the change was made", table->name),
 					 errhint("Make the row equal with mlcache.site_audit() and repair, and delete this entry.")));
 		mlc_bytes_put_string(row->key, text);
 	}
@@ -363,7 +363,7 @@ mlc_patch_retry(int64 id, bool with_changes)
 	if (with_changes)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("a change of another site can be tried again only as it is"),
+				 errmsg("a change from another site cannot be edited when it is retried"),
 				 errdetail("The other sites have applied it.")));
 	if (!mlc_is_table_owner(work.table->relid, GetUserId()))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(work.table->relid));

@@ -70,7 +70,7 @@ recall_sealed(MlcSiteSelf *self, List *rows)
 		if (IsolationUsesXactSnapshot())
 			ereport(ERROR,
 					(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-					 errmsg("could not serialize access due to a change that is not sealed yet")));
+					 errmsg("could not serialize access due to a change that is not yet queued for the other sites")));
 		(void) mlc_seal(self);
 		mlc_site_store_lock(rows);
 	}

@@ -767,8 +767,8 @@ disown_row(RowSummary *summary, Sealing *unused)
 	if (row->error)
 		ereport(ERROR,
 				(errcode(row->sqlstate),
-				 errmsg("could not take back an unsealed change of table %s: %s", row->table->name, row->error),
-				 errhint("Begin from a newer copy.")));
+				 errmsg("could not undo an unsent change of table %s: %s", row->table->name, row->error),
+				 errhint("Restore this site from a newer copy.")));
 }
 
 static void

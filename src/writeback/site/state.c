@@ -193,7 +193,7 @@ mlc_site_vector(Datum jsonb)
 		if (value.type != jbvNumeric)
 			ereport(ERROR,
 					(errcode(ERRCODE_DATA_CORRUPTED),
-					 errmsg("a vector has no number for site \"%s\"", count->site)));
+					 errmsg("a list of applied batches has no number for site \"%s\"", count->site)));
 		count->number = DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(value.val.numeric)));
 		vector = lappend(vector, count);
 	}

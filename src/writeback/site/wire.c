@@ -424,7 +424,7 @@ mlc_site_wire_read(MlcSiteWire *wire, StringInfo part)
 		if (wire->part.len != size)
 			ereport(ERROR,
 					(errcode(ERRCODE_DATA_CORRUPTED),
-					 errmsg("could not decompress a batch of a site")));
+					 errmsg("could not decompress a batch of changes from another site")));
 	}
 	while (wire->part.cursor < wire->part.len)
 	{

@@ -367,7 +367,7 @@ def test_a_site_that_is_away_is_not_compared():
     nyc("UPDATE item SET n = n + 100 WHERE id = 41")
     origin, last = ams.sealed()
     with impatient(ams):
-        found = audit(ams, repair=True, fields="key, site, class, mended, detail ~ 'away'")
+        found = audit(ams, repair=True, fields="key, site, class, mended, detail ~ 'unreachable'")
     missed = ams("SELECT jsonb_build_object('for', origin, 'number', min(number))::text"
                  " FROM mlcache.site_question WHERE origin = %s AND number > %s GROUP BY origin",
                  origin, last)
