@@ -12,7 +12,6 @@ from scenes import SCENES
 from servers import BINDIR
 
 MANUAL = "docs/reference/alternatives.md"
-DELETE_AFTER_COMMIT = ("wal2json", "delete", "sidecar")     # They can lose a race with a reader.
 
 
 @dataclass(frozen=True)
@@ -85,8 +84,6 @@ def check(outcomes: list[Outcome]) -> bool:
     all_pass = True
     for number, outcome in enumerate(outcomes, 1):
         admitted = documented_harms(outcome.scene, outcome.contestant)
-        if SCENES[outcome.scene].is_race and outcome.contestant in DELETE_AFTER_COMMIT:
-            admitted.add("M")
         passes = not outcome.failure and admitted.issuperset(outcome.harms)
         print(f"{'ok' if passes else 'not ok'} {number} - {outcome.scene}, {outcome.contestant}:"
               f" {outcome.letters}")

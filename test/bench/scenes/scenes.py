@@ -6,13 +6,14 @@ which the matrix shows beside the harms.
 import random
 import signal
 import time
+from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Callable
 
 import psycopg2.errors
 from contestants import Contestant, Deployment
-from mlctest import until
-from process import Observations
+from mlctest import PATIENCE, until
+from process import Observations, Process
 from world import BYSTANDERS, PAGES, World, insert_products
 
 Play = Callable[[World], int | None]
@@ -24,16 +25,14 @@ class Scene:
     play: Play
     is_trouble: bool    # Something is amiss, so a warning during the scene is no false alarm.
     may_reload: bool    # The scene leaves no choice but to reload pages.
-    is_race: bool       # Invalidation that follows the commit wins or loses by chance.
 
 
 SCENES: dict[str, Scene] = {}
 
 
-def scene(title: str, is_trouble: bool = False, may_reload: bool = False,
-          is_race: bool = False) -> Callable[[Play], Play]:
+def scene(title: str, is_trouble: bool = False, may_reload: bool = False) -> Callable[[Play], Play]:
     def register(play: Play) -> Play:
-        SCENES[play.__name__] = Scene(title, play, is_trouble, may_reload, is_race)
+        SCENES[play.__name__] = Scene(title, play, is_trouble, may_reload)
         return play
 
     return register
@@ -160,32 +159,53 @@ def large_import(world: World) -> None:
 
 # Timing
 
-def expect_price(world: World, price: int) -> None:
-    for page in world.web.read("product:1").values():
-        if f"costs {price}," not in page:
-            world.seen.old_pages.append(page)
+def race(world: World, code: str) -> Process:
+    """A writer runs the code, which saves a new price.  When it ends or pauses, the page is read.
+
+    Whatever invalidates from outside the shop is stopped until that read has been made, or until
+    the commit is seen to wait for it.  So the speed of the machine decides nothing.
+    """
+    def commit_waits() -> bool:
+        return bool(world.postgres.sql(f"""
+            SELECT pid FROM pg_stat_activity
+            WHERE pid = {backend} AND wait_event_type = 'Extension'
+                AND (SELECT price FROM shop_product WHERE id = 1) = 7"""))
+
+    if world.has_extension:
+        # The time that we take to notice a waiting commit must not count against its limit.
+        world.postgres.sql(
+            f"ALTER ROLE shop SET mlcache.synchronous_apply_timeout = '{PATIENCE} s'")
+    writer = world.process()
+    backend = writer.run("""
+        product = Product.objects.get(pk=1)
+        product.price = 7
+        result = backend_pid()""")
+    world.warm()
+    with ExitStack() as hold:
+        hold.enter_context(world.invalidation_stopped())
+        writer.begin(code)
+        until(lambda: writer.answers_within(0) or commit_waits(), "the commit")
+        if not writer.answers_within(0):
+            hold.close()
+        writer.response()
+        pages = world.web.read("product:1").values()
+    world.seen.old_pages += [page for page in pages if "costs 7," not in page]
+    return writer
 
 
-@scene("Another process reads at once after a save, 100 times", is_race=True)
+@scene("Another process reads at once after a save")
 def read_at_once(world: World) -> None:
-    admin = world.process()
-    for price in range(100):
-        admin.run(f"save(1, price={price})")
-        expect_price(world, price)
-        world.web.read("product:1")
+    race(world, "product.save()")
 
 
-@scene("A task that `on_commit` starts reads the page, 20 times", is_race=True)
+@scene("A task that `on_commit` starts reads the page")
 def on_commit_task(world: World) -> None:
-    admin = world.process()
-    for price in range(20):
-        admin.run(f"""
-            with transaction.atomic():
-                save(1, price={price})
-                transaction.on_commit(pause)""")
-        expect_price(world, price)
-        admin.resume()
-        world.web.read("product:1", "product:1")
+    # Callbacks run in the order of their registration, so the task precedes those of the save.
+    writer = race(world, """
+        with transaction.atomic():
+            transaction.on_commit(pause)
+            product.save()""")
+    writer.resume()
 
 
 def store_late(world: World, seconds: float) -> None:

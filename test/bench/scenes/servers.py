@@ -4,7 +4,7 @@ import re
 import shutil
 import signal
 import subprocess
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +34,13 @@ def run_program(*command: str | Path) -> None:
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     if done.returncode:
         raise RuntimeError(f"{command[0]} has failed: {done.stdout}")
+
+
+def stop_process(pid: int, stopped: ExitStack) -> None:
+    """Returns when the process stands still.  It goes on when the stack is closed."""
+    os.kill(pid, signal.SIGSTOP)
+    stopped.callback(os.kill, pid, signal.SIGCONT)
+    until(lambda: "State:\tT" in Path(f"/proc/{pid}/status").read_text(), "a process to stop")
 
 
 class Server:

@@ -49,10 +49,12 @@ class Sidecar(Server):
         return subprocess.run([PROGRAM, *arguments], env=self.environment, user=SERVERS_USER,
                               cwd="/", text=True, capture_output=True, timeout=2 * PATIENCE)
 
-    def sql(self, text: str) -> None:
-        done = self.command("psql", "-c", text)
+    def sql(self, text: str) -> list[str]:
+        """Runs the text in the sidecar's own database, and returns its rows."""
+        done = self.command("psql", "-Atc", text)
         if done.returncode:
             raise RuntimeError(f"the sidecar's psql has failed: {done.stderr}")
+        return done.stdout.splitlines()
 
     def findings(self) -> list[str]:
         """Returns the complaint of the health check, if that fails."""

@@ -4,13 +4,14 @@ import shutil
 import signal
 import subprocess
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import Iterator
 
 from contestants import NO_CACHE, Contestant, Deployment
 from mlctest import quiesce, until
 from process import Observations, Process
-from servers import BINDIR, Postgres, Redis, make_directory, run_program
+from servers import BINDIR, Postgres, Redis, make_directory, run_program, stop_process
 from sidecar import Sidecar, prepare_primary
 
 # Product 21 does not exist at first.
@@ -194,6 +195,28 @@ class World:
         self.postgres.sql("SELECT pg_logical_emit_message(true, 'delete', 'fence')")
         statuses = self.postgres.sql("SELECT wal_status FROM pg_replication_slots")
         return "lost" in statuses or not self.redis.client.exists("fence")
+
+    @contextmanager
+    def invalidation_stopped(self) -> Iterator[None]:
+        """Stops the process that sends invalidations to Redis, unless the shop does that itself."""
+        with ExitStack() as stopped:
+            if self.has_extension or self.sidecar:
+                until(lambda: self._stop_idle_relay(stopped), "an idle relay")
+            elif self.consumer:
+                stop_process(self.consumer.pid, stopped)
+            yield
+
+    def _stop_idle_relay(self, stopped: ExitStack) -> bool:
+        """A relay that is stopped at work may hold a lock that the shop's sessions need."""
+        sql = (self.sidecar or self.postgres).sql
+        idle = """SELECT pid FROM pg_stat_activity
+                  WHERE backend_type = 'mlcache relay' AND wait_event_type = 'Extension'"""
+        if relays := sql(idle):
+            stop_process(int(relays[0]), stopped)
+            if sql(idle) == relays:
+                return True
+            stopped.close()
+        return False
 
     def cut_link(self) -> None:
         """mlcache and the consumer lose their path to Redis, while the shop keeps its own."""

@@ -57,6 +57,12 @@ def migrate() -> None:
     manage("migrate")
 
 
+def backend_pid() -> int:
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_backend_pid()")
+        return int(cursor.fetchone()[0])
+
+
 def pause_after_commit(pause: Callable[[], None]) -> None:
     """The pause comes before anything that Django or a library does after a commit."""
     commit = connection._commit
