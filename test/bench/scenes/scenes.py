@@ -298,9 +298,14 @@ def deploy(world: World, release: str) -> None:
     world.web.run("save(1, price=7)")
 
 
-@scene("A migration adds a column")
+@scene("A migration adds a column that no page shows")
 def add_column(world: World) -> None:
     deploy(world, "add column")
+
+
+@scene("A migration adds a column that the new release shows", may_reload=True)
+def show_column(world: World) -> None:
+    deploy(world, "show column")
 
 
 @scene("A migration renames a column")

@@ -32,7 +32,7 @@ class Product(models.Model):
         price = models.DecimalField(max_digits=9, decimal_places=2)
     else:
         price = models.IntegerField()
-    if settings.RELEASE == "add column":
+    if settings.RELEASE in ("add column", "show column"):
         weight = models.IntegerField(default=0)
     if settings.RELEASE != "drop column":
         legacy = models.IntegerField(null=True)

@@ -15,7 +15,10 @@ def product_page(number: str) -> str:
         return "not found"
     brand = product.brand.name if product.brand else "nobody"
     tags = sorted(tag.name for tag in product.tags.all())
-    return f"{product.name} by {brand} costs {product.price}, {product.stock} left, {tags}"
+    text = f"{product.name} by {brand} costs {product.price}, {product.stock} left, {tags}"
+    if settings.RELEASE == "show column":
+        text += f", weighs {product.weight} g"
+    return text
 
 
 def category_page(number: str) -> str:
