@@ -104,6 +104,7 @@ class World:
             self.install_extension("shop")
             self.has_extension = True
             self.web.run("manage('migrate')")
+            assert not self.seen.errors, self.seen.errors
         elif self.contestant.name == "wal2json":
             self.start_consumer()
         if self.contestant.is_mlcache:
