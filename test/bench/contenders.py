@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from harness import (BIN, CACHE, GLUE, QUICK, Database, create_slot, create_table, driver,
                      drop_slot, redis_client, wait_for)
 
-ROWS = 10_000 if QUICK else 100_000
+ROWS = 10_000 if QUICK else 50_000
 BYTES = 128                     # of a value
 LAST_ID = -1                    # the row that is written after all others
 
@@ -29,6 +29,12 @@ class Uncached:
         self.redis = redis_client(socket)
         self.cache_arguments: tuple[str, ...] = ()      # for application.c
         create_table(db, table, ROWS)
+        db.run('CREATE EXTENSION IF NOT EXISTS pg_prewarm')
+
+    def warm_up(self) -> None:
+        """After a start of the servers."""
+        self.db.run('SELECT pg_prewarm(%s), pg_prewarm(%s)', self.table, f'{self.table}_pkey')
+        self.finish()
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -44,10 +50,13 @@ class Uncached:
     def check(self, changed: int) -> None:
         """Fails unless exactly the keys of so many first rows have gone."""
 
+    def redis_pid(self) -> int:
+        return int(self.redis.info('server')['process_id'])
+
     def processes(self) -> list[int]:
         self.db.run('SELECT pid FROM pg_stat_activity WHERE pid <> pg_backend_pid()')
         server = [pid for pid, in self.db.cursor.fetchall()]
-        return [*server, self.redis.info('server')['process_id']]
+        return [*server, self.redis_pid()]
 
 
 class Cached(Uncached):
@@ -94,12 +103,17 @@ class Follower(Cached):
     def decoder(self) -> int:
         return int(self.db.value('SELECT active_pid FROM pg_replication_slots'))
 
+    def senders(self) -> list[int]:
+        """The processes between the WAL and Redis."""
+        return [self.decoder()]
+
     def write_last(self) -> None:
         self.redis.set(f'{self.prefix}{LAST_ID}', 'x')
         self.db.run(f'UPDATE {self.table} SET v = v + 1 WHERE id = {LAST_ID}')
 
     def await_last(self) -> None:
-        wait_for(lambda: not self.redis.exists(f'{self.prefix}{LAST_ID}'), pause=0.001)
+        # Faster polling would show in the CPU time of Redis.
+        wait_for(lambda: not self.redis.exists(f'{self.prefix}{LAST_ID}'), pause=0.004)
 
     def catch_up(self) -> None:
         self.write_last()
@@ -152,6 +166,9 @@ class Glue(Follower):
             finally:
                 self.consumer.terminate()
         drop_slot(self.db, 'glue')
+
+    def senders(self) -> list[int]:
+        return [*super().senders(), self.consumer.pid]
 
     def processes(self) -> list[int]:
         return [*super().processes(), self.consumer.pid]

@@ -5,6 +5,7 @@ mlcache serves, and MLC_GLUE_SOCKET, one for the peers; MLC_BENCH_BIN, where the
 drivers were built; MLC_WORK.
 """
 import atexit
+import contextlib
 import glob
 import json
 import os
@@ -15,6 +16,7 @@ import statistics
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 
 import psycopg2
 import redis
@@ -63,7 +65,11 @@ class Database:
     """One session, each statement its own transaction."""
 
     def __init__(self, conninfo=''):
-        self.conn = psycopg2.connect(conninfo)
+        self.conninfo = conninfo
+        self.connect()
+
+    def connect(self) -> None:
+        self.conn = psycopg2.connect(self.conninfo)
         self.conn.autocommit = True
         self.cursor = self.conn.cursor()
 
@@ -142,6 +148,52 @@ class Database:
     def relay_pid(self):
         return self.value("SELECT max(pid) FROM pg_stat_activity "
                           "WHERE backend_type = 'mlcache relay' AND datname = current_database()")
+
+
+def restart_redis(socket: str) -> None:
+    """Redis executes its program anew, and so keeps the process id that test/bench/run knows."""
+    client = redis_client(socket)
+    before = client.info('server')['run_id']
+
+    def is_back() -> bool:
+        with contextlib.suppress(redis.ConnectionError):
+            return client.info('server')['run_id'] != before
+        return False
+
+    with contextlib.suppress(redis.ConnectionError):
+        client.execute_command('DEBUG', 'RESTART')
+    wait_for(is_back)
+
+
+def restart_postgres(sessions: list[Database]) -> None:
+    """Restarts the servers of these sessions, and connects the sessions again."""
+    user = os.environ['MLC_RUN_AS']
+    identity = {'user': user, 'group': user, 'extra_groups': []} if user else {}
+    commands = [subprocess.Popen([f'{BINDIR}/pg_ctl', 'restart', '-s', '-D', 'data', '-l', 'log'],
+                                 cwd=home, stdin=subprocess.DEVNULL, **identity)
+                for home in {db.conn.info.host for db in sessions}]
+    if any([command.wait() for command in commands]):
+        raise RuntimeError('a server has not restarted')
+    for db in sessions:
+        db.conn.close()
+        db.connect()
+
+
+def starts(count: int, db: Database, *others: Database) -> Iterator[int]:
+    """Yields so many times, each after a new start of both Redis and of these sessions' servers.
+
+    Each start puts code and data at other addresses, which changes a server's speed by several
+    per cent until it stops.  The first session is in the database that has the rules.
+    """
+    for number in range(count):
+        for socket in CACHE, GLUE:
+            restart_redis(socket)
+        restart_postgres([db, *others])
+        # Without this the slot cannot advance, and each relay reads the WAL of all earlier starts.
+        db.run('CHECKPOINT')
+        db.wait_applied()
+        wait_for(lambda: db.state() == 'armed')
+        yield number
 
 
 def wait_for(condition, timeout=60, pause=0.005):
@@ -320,6 +372,26 @@ class Table:
             print('| ' + ' | '.join(cells) + ' |')
         sys.stdout.flush()
 
+    def change_from(self, peer: str) -> 'Table':
+        """By how many per cent each figure differs from the peer's figure of the same turn."""
+        changes = Table(f'{self.title}, against {peer}', '%')
+        changes.figures = {
+            contender: [100 * (a / b - 1) for a, b in zip(figures, self.figures[peer])]
+            for contender, figures in self.figures.items() if contender != peer}
+        return changes
+
+    def print_means(self, digits: int = 0) -> None:
+        """For figures that each come from a start of their own."""
+        print(f'\n### {self.title}\n')
+        print(f'| | mean, {self.unit} | standard error | single starts | starts |')
+        print('|' + '---|' * 5)
+        for contender, figures in self.figures.items():
+            count = len(figures)
+            error = f'{statistics.stdev(figures) / count ** 0.5:,.{digits}f}' if count > 1 else ''
+            print(f'| {contender} | {statistics.mean(figures):,.{digits}f} | {error} '
+                  f'| {min(figures):,.{digits}f} to {max(figures):,.{digits}f} | {count} |')
+        sys.stdout.flush()
+
 
 def in_turn(contenders):
     """The contenders in another order every time."""
@@ -342,7 +414,7 @@ def prepare():
 
 
 def other_server(name):
-    """A server without mlcache that test/bench/run has started: bare or logical."""
+    """A server without mlcache that test/bench/run has started: bare, logical or statements."""
     db = Database(f'host={WORK}/{name}')
     create_writer(db)
     return db

@@ -1,7 +1,8 @@
 """A session's CPU time for an UPDATE that commits, beside a server without mlcache.
 
 The sessions share one CPU with their clients and take short turns, so that drift cancels.
-Each repetition has new sessions, since a process is lucky or not with its place in memory.
+A server and a session are each lucky or not with their place in memory.  So the servers start
+many times, and the figure of a start is the mean of several new sessions.
 """
 import contextlib
 import os
@@ -9,11 +10,13 @@ import statistics
 
 from application import application
 from harness import (PREFIX, QUICK, REPETITIONS, Database, Table, cpu, create_table, in_turn,
-                     other_server)
+                     other_server, starts)
 
 ROWS = 1000
 COMMITS = 200                   # in a turn
-TURNS = 5 if QUICK else 50
+TURNS = 5 if QUICK else 20      # of a session
+SESSIONS = 3                    # of a start
+STARTS = REPETITIONS * (1 if QUICK else 8)
 BASE = 'no mlcache'
 
 
@@ -36,10 +39,15 @@ def measure(tables: dict[str, tuple[Database, str]]) -> dict[str, list[float]]:
     return took
 
 
+def percent_more(took: dict[str, list[float]], name: str) -> float:
+    return 100 * (statistics.median(a / b for a, b in zip(took[name], took[BASE])) - 1)
+
+
 def run(db: Database) -> None:
     db.run('CREATE DATABASE without_extension')
     tables = {
         BASE: (other_server('logical'), 'unruled'),
+        'pg_stat_statements': (other_server('statements'), 'unruled'),
         'the library merely loaded': (Database('dbname=without_extension'), 'unruled'),
         'a table without a rule': (db, 'unruled'),
         'a table with a rule': (db, 'ruled'),
@@ -51,12 +59,12 @@ def run(db: Database) -> None:
 
     times = Table("an UPDATE, the session's CPU time", 'us')
     extra = Table('more than without mlcache, turn by turn', '%')
-    for _ in range(3 * REPETITIONS):
-        took = measure(tables)
-        for name, turns in took.items():
-            times.add(name, statistics.median(turns))
+    others = [owner for owner, _ in tables.values() if owner is not db]
+    for _ in starts(STARTS, db, *others):
+        sessions = [measure(tables) for _ in range(SESSIONS)]
+        for name in tables:
+            times.add(name, statistics.mean(statistics.median(took[name]) for took in sessions))
             if name != BASE:
-                ratio = statistics.median(a / b for a, b in zip(turns, took[BASE]))
-                extra.add(name, 100 * (ratio - 1))
-    times.print(digits=1)
-    extra.print(digits=1)
+                extra.add(name, statistics.mean(percent_more(took, name) for took in sessions))
+    times.print_means(digits=1)
+    extra.print_means(digits=1)
