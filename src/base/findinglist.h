@@ -41,8 +41,8 @@ MLC_FINDING(SEEDS_GONE, "url leads nowhere", REDIS, CRITICAL, ALERT, 0,
 			"cluster after a restart. Update the url.")
 MLC_FINDING(VIOLATIONS, "violations", AUDITS, CRITICAL, ALERT, 0,
 			"An [audit](../audit.md) has found wrong cached values within the last hour. An audit of their table "
-			"with `repair => true` ends the finding. The alert covers only the last minute, and a repair does not "
-			"end it.")
+			"with `repair => true` and no `sample` ends the finding. The alert covers only the last minute, and a "
+			"repair does not end it.")
 MLC_FINDING(NOT_UNIQUE, "rule not unique", RULES, CRITICAL, NO_ALERT, 0,
 			"The unique index on the columns of a rule's template is gone, so two rows can have one key. Create "
 			"the index again.")

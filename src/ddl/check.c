@@ -79,7 +79,7 @@ parse_consistency(const char *consistency)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("unknown consistency \"%s\"", consistency),
 				 mlc_rule_action_parse(consistency) >= 0 ?
-				 errhint("That is an action. Name its argument: action => '%s'.", consistency) :
+				 errhint("That is an action, not a level of consistency. Pass it as action => '%s'.", consistency) :
 				 errhint("The levels of consistency are strong, eventual and weak.")));
 	return value;
 }

@@ -145,7 +145,7 @@ static const WorkerKind kinds[] = {
 	{
 		.type = "mlcache farewell",.function = "mlc_farewell_main",.scope = PER_INSTANCE,.priority = PRIORITY_HIGH,
 		.wanted = mlc_farewell_wanted,.delay = 2000,.preempt_after = 30000,
-		.finding = MLC_FINDING_OLD_REDIS_NOT_CLEARED,.subject = "max_worker_processes",.effect = "A Redis that mlcache no longer uses is not emptied."
+		.finding = MLC_FINDING_OLD_REDIS_NOT_CLEARED,.subject = "max_worker_processes",.effect = "mlcache's entries are not removed from a Redis that it no longer uses."
 	},
 	{
 		.type = "mlcache scout",.function = "mlc_scout_main",.scope = PER_INSTANCE,.priority = PRIORITY_HIGH,
@@ -170,7 +170,7 @@ static const WorkerKind kinds[] = {
 	{
 		.type = "mlcache tracker",.function = "mlc_tracker_main",.scope = PER_DATABASE,.priority = PRIORITY_MEDIUM,
 		.wanted = mlc_tracker_wanted,.delay = 1000,
-		.finding = MLC_FINDING_NO_WORKER_FOR_TRACKER,.effect = "Subscribed tables are not checked for missed changes, so reads of them with min_version or max_age fail."
+		.finding = MLC_FINDING_NO_WORKER_FOR_TRACKER,.effect = "Subscribed tables are not checked for missed changes, and reads with min_version or max_age can fail for all tables."
 	},
 	{
 		.type = "mlcache monitor",.function = "mlc_monitor_main",.scope = PER_DATABASE,.priority = PRIORITY_LOW,

@@ -32,7 +32,7 @@ fail(const char *what)
 	ereport(ERROR,
 			(errcode(ERRCODE_CONNECTION_FAILURE),
 			 errmsg("the decoder %s", what),
-			 errhint("Run its command by hand. It should wait for input.")));
+			 errhint("Run the decoder's command in a shell. If it works, it waits for input instead of exiting.")));
 }
 
 /* Appends what the program has printed so far. */

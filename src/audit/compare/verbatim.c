@@ -234,8 +234,8 @@ tell_differing(const VerbatimAudit *self)
 			(errmsg(INT64_FORMAT " values of '%s' on server \"%s\" differ from their rows in: %s",
 					self->ndiffering, rule->key, self->server->servername, names->data),
 			 self->walk->audit->repair ?
-			 errdetail("They are stale or only formatted differently, and count as not comparable. This repair removes them.") :
-			 errdetail("They are stale or only formatted differently, and count as not comparable. A repair would remove them."),
+			 errdetail("They may be stale, or the application may have formatted or computed them. They count as not comparable. This repair removes them.") :
+			 errdetail("They may be stale, or the application may have formatted or computed them. They count as not comparable. A repair would remove them."),
 			 errhint("SELECT * FROM mlcache.compare(%s, %s); -- lists them", mlc_hint_regclass(rule->relid), quote_literal_cstr(rule->key))));
 }
 

@@ -289,7 +289,7 @@ check_slot(Check *check)
 			 exceeds(check, MLC_FINDING_SLOT, slot, look.retained,
 					 (look.retained + look.left) * 0.8))
 		add(check, MLC_FINDING_SLOT, slot,
-			psprintf("The slot holds %s of WAL. After another %s it exceeds max_slot_wal_keep_size, and every cache is purged.",
+			psprintf("The slot holds %s of WAL. If it grows by another %s, it exceeds max_slot_wal_keep_size, and every cache is purged.",
 					 bytes(look.retained), bytes(look.left)),
 			advise_more_wal("max_slot_wal_keep_size", look.retained + look.left));
 	else if (exceeds(check, MLC_FINDING_SLOT, slot, look.retained, limit * 0.8))

@@ -152,7 +152,7 @@ put_off_obstacle(const MlcRule *rule)
 							   psprintf("it deletes more keys than it must%s%s", tables->len > 0 ? ": all its keys at each change of " : "", tables->data));
 	obstacle.advice = pstrdup(mlc_monitor_enabled ?
 							  "End the long transactions on its tables. If one is always open: SELECT mlcache.repair_rules();" :
-							  "mlcache.monitor_enabled is off, so no worker does that. Run: SELECT mlcache.repair_rules();");
+							  "mlcache.monitor_enabled is off, so no worker analyzes the query again. Run: SELECT mlcache.repair_rules();");
 	return obstacle;
 }
 

@@ -53,7 +53,7 @@ read_fit(MlcTarget *target, MlcReply *reply, void *arg)
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_STREAM_SHORT, server->name);
 	else
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_STREAM_SHORT, server->name,
-								  psprintf("The stream keeps about %lld events instead of %lld, since it may take only a quarter of Redis' maxmemory. A consumer that is further behind misses events, and gets a \"gap\" event instead.",
+								  psprintf("The stream keeps about %lld events instead of %lld, since it may take only a quarter of Redis' maxmemory. A consumer that is further behind misses events, and must drop its copies.",
 										   (long long) reply->integer, (long long) server->stream),
 								  "If consumers get gaps, raise Redis' maxmemory, or give the rules with wide rows fewer columns. Otherwise nothing needs to be done.");
 	return true;
