@@ -214,7 +214,7 @@ DROP ROLE mlctest_user;
 -- what nobody keeps coherent any more is removed
 SELECT mlcache.detach('t');
 DO $$ BEGIN
-	WHILE EXISTS (SELECT FROM pg_replication_slots WHERE slot_name LIKE 'mlcache\_%') LOOP
+	WHILE EXISTS (SELECT FROM pg_replication_slots WHERE slot_name LIKE 'mlcache\_%' AND database = current_database()) LOOP
 		PERFORM pg_sleep(0.01);
 	END LOOP;
 END $$;
