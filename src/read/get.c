@@ -47,7 +47,6 @@
 #include "read/respell.h"
 #include "read/rewrite.h"
 #include "read/standby.h"
-#include "read/tally.h"
 #include "rule/access.h"
 #include "rule/detached.h"
 #include "rule/disabled.h"
@@ -456,6 +455,53 @@ show_pending(MlcRead *reads, MlcPending *pending, int n)
 	} while (mlc_rewrite_missed(&watch));
 }
 
+/*
+ * Counts each key for its rule, and the whole call under its slowest source,
+ * since that is what the caller waited for.  Hits in L1 were counted by rule
+ * when they were found.  start is of mlc_clock_ns(), or 0 if the call is not timed.
+ *
+ * A read that must not use the cache is no miss, so that a hit ratio says how
+ * good the cache is, and not how much is written.
+ */
+static void
+count_reads(const MlcRead *reads, int n, bool cached, uint64 start)
+{
+	MlcSource	slowest = MLC_FROM_NOWHERE;
+
+	for (int i = 0; i < n; i++)
+	{
+		const MlcRead *read = &reads[i];
+
+		slowest = Max(slowest, read->source);
+		if (read->source < MLC_FROM_L2 || read->rule == NULL)
+			continue;			/* such as keys of no rule */
+		if (read->source == MLC_FROM_L2)
+			mlc_stats_rule(read->rule->id, MLC_RULE_HITS_L2, 1);
+		else if (read->source > MLC_FROM_L2)
+			mlc_stats_rule(read->rule->id,
+						   cached && !mlc_disabled_rule(read->rule->id) ?
+						   MLC_RULE_MISSES : MLC_RULE_BYPASSED, 1);
+	}
+	switch (slowest)
+	{
+		case MLC_FROM_NOWHERE:
+			break;
+		case MLC_FROM_L1:
+			mlc_stats_hit_call(start);
+			break;
+		case MLC_FROM_L2:
+		case MLC_FROM_STALE:
+			mlc_stats_since(MLC_TIME_GET_L2, start);
+			break;
+		case MLC_FROM_LOAD:
+			mlc_stats_since(MLC_TIME_GET_LOAD, start);
+			break;
+		case MLC_FROM_ROW:
+			mlc_stats_since(MLC_TIME_GET_ROW, start);
+			break;
+	}
+}
+
 /* Reads the keys, and judges their caches by the progress of this server, or of all. */
 static void
 get_from(Oid serverid, MlcRead *reads, int n, MlcBound *bound)
@@ -482,7 +528,7 @@ get_from(Oid serverid, MlcRead *reads, int n, MlcBound *bound)
 		start = mlc_clock_ns();
 	if (!all_done)
 		go_on(reads, n, !row, barrier == InvalidXLogRecPtr ? bound : mlc_read_raise_bound(bound, barrier));
-	mlc_tally_reads(reads, n, cached, start);
+	count_reads(reads, n, cached, start);
 	if (unlikely(pending != NULL))
 		show_pending(reads, pending, n);
 }
