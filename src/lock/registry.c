@@ -6,7 +6,7 @@
  * A fixed number of cells (mlcache.max_locks) and a free list.  A cell's
  * state is atomic, so that a commit callback hands a lock to the keeper
  * without taking anything.  A crash restart empties it all: what then stands
- * in Redis is an orphan (lock/orphan.c).
+ * in Redis is an orphan (lock/keeper.c).
  *
  * Locks: MlcLockShared.lock is a leaf.
  *
