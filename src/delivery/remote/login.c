@@ -26,7 +26,6 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "redis/server.h"
-#include "delivery/remote/hosts.h"
 #include "delivery/remote/login.h"
 #include "delivery/remote/upstream.h"
 #include "storage/latch.h"
@@ -35,6 +34,7 @@
 #include "utils/memutils.h"
 
 #define PATIENCE 30000			/* ms for an answer */
+#define LEAST_TIMEOUT 2			/* s to connect, as in libpq before version 17 */
 #define SENDER_TIMEOUT MLC_UPSTREAM_LIMIT(2 * PATIENCE, 20)
 
 /* These are not for libpq.  An application_name could be that of a synchronous standby. */
@@ -303,11 +303,77 @@ await_connection(MlcLogin *conn, int64 timeout)
 	return true;
 }
 
+/* The list of hosts in a connection of libpq. */
+typedef struct MlcHosts
+{
+	int			count;
+	int64		timeout;		/* connect_timeout in ms, or 0 */
+} MlcHosts;
+
+static bool
+is_host_list(const PQconninfoOption *option)
+{
+	if (option->val == NULL || strchr(option->val, ',') == NULL)
+		return false;
+	return strcmp(option->keyword, "host") == 0 || strcmp(option->keyword, "hostaddr") == 0 || strcmp(option->keyword, "port") == 0;
+}
+
+static MlcHosts
+hosts_of(PGconn *pg)
+{
+	PQconninfoOption *options = PQconninfo(pg);
+	MlcHosts	hosts = {.count = 1};
+
+	for (const PQconninfoOption *option = options; option && option->keyword; option++)
+	{
+		if (is_host_list(option))
+		{
+			hosts.count = 1;
+			for (const char *at = option->val; *at; at++)
+				hosts.count += *at == ',';
+		}
+		else if (option->val && strcmp(option->keyword, "connect_timeout") == 0 && atoi(option->val) > 0)
+			hosts.timeout = INT64CONST(1000) * Max(atoi(option->val), LEAST_TIMEOUT);
+	}
+	PQconninfoFree(options);
+	return hosts;
+}
+
+/* Ends an attempt to connect, and starts one whose list has the first host last. */
+static PGconn *
+start_with_next_host(PGconn *pg)
+{
+	PQconninfoOption *options = PQconninfo(pg);
+	const char **names;
+	const char **values;
+	int			count = 0;
+
+	if (options == NULL)
+		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
+	while (options[count].keyword)
+		count++;
+	names = palloc0(sizeof(char *) * (count + 1));
+	values = palloc0(sizeof(char *) * (count + 1));
+	for (int i = 0; i < count; i++)
+	{
+		const char *value = options[i].val;
+
+		if (is_host_list(&options[i]))
+			value = psprintf("%s,%.*s", strchr(value, ',') + 1, (int) strcspn(value, ","), value);
+		names[i] = options[i].keyword;
+		values[i] = value;
+	}
+	PQfinish(pg);
+	pg = PQconnectStartParams(names, values, false);
+	PQconninfoFree(options);
+	return pg;
+}
+
 /* Returns NULL, or why the primary refuses. */
 static char *
 log_in(MlcLogin *conn, bool replication)
 {
-	MlcHosts	hosts = mlc_hosts_of(conn->pg);
+	MlcHosts	hosts = hosts_of(conn->pg);
 
 	/*
 	 * PQconnectPoll() ignores connect_timeout, so each host gets a turn as
@@ -321,7 +387,7 @@ log_in(MlcLogin *conn, bool replication)
 			raise_timeout();
 		if (turn == hosts.count)
 			return "no host has accepted the connection within connect_timeout";
-		conn->pg = mlc_hosts_start_with_next(conn->pg);
+		conn->pg = start_with_next_host(conn->pg);
 	}
 	if (PQstatus(conn->pg) != CONNECTION_OK)
 		return pchomp(PQerrorMessage(conn->pg));
