@@ -232,6 +232,19 @@ class Sample(Case):
         cache.execute_command("ACL SETUSER sampler +scan")
         self.sidecar.healthy()
 
+    def test_an_entry_is_attached_once_redis_can_be_used(self):
+        self.sql(SHOP)
+        self.publish("book")
+        cache.execute_command("ACL SETUSER late on >p ~* &* +@all -fcall_ro")
+        self.addCleanup(cache.execute_command, "ACL DELUSER late")
+        url = f"unix://late:p@{cache.get_connection_kwargs()['path']}?timeout={PATIENCE}000"
+        self.sidecar = self.launch([BOOKS], MLCACHE_REDIS_URL=url)
+        self.complains("cannot be used")
+        cache.execute_command("ACL SETUSER late +fcall_ro")
+        self.sidecar.healthy()
+        with self.deleting(BOOK):
+            self.sql("UPDATE book SET title = 'Persuasion' WHERE id = 1")
+
     def test_the_sample_waits_for_a_copy_that_is_behind(self):
         self.follow([CATEGORIES])
         with self.away([CATEGORIES, rule("book", "user/{id}")]):

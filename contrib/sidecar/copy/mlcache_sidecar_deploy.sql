@@ -192,7 +192,7 @@ CREATE VIEW sidecar.due_entry AS
 SELECT number FROM sidecar.entry
 WHERE status = 'due' OR status = 'attached' AND sample_at < clock_timestamp() AND sidecar.is_held(sidecar.rule_of(item));
 
--- An error of a connection, a lock or a resource is tried again.  Any other lasts until the file or the copy changes.
+-- An error of Redis, a connection, a lock or a resource is tried again.  Any other lasts until the file or the copy changes.
 -- If the repeated sample of a text template finds mostly keys without a row, the rule goes, so that no purge deletes them.
 CREATE PROCEDURE sidecar.deploy_entry(entry_number int)
 LANGUAGE plpgsql AS $$
@@ -209,7 +209,7 @@ BEGIN
     END IF;
 EXCEPTION WHEN OTHERS THEN
     GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
-    is_lasting := SQLSTATE !~ '^(08|28|40|53|57|58|55P03|55006|XX)';
+    is_lasting := SQLSTATE !~ '^(08|28|40|53|57|58|55P03|55006|XX)' AND strpos(SQLERRM, 'Redis server "redis"') = 0;
     UPDATE sidecar.entry SET problem = sidecar.explain_entry(SQLSTATE, SQLERRM, detail, hint), status = CASE WHEN is_lasting THEN 'refused' ELSE status END
     WHERE number = entry_number;
     IF is_lasting AND each.status = 'attached' THEN
