@@ -123,6 +123,19 @@ CALL removed('ALTER TABLE unused ADD c int');
 CALL removed('DROP TABLE shape; CREATE TABLE shape (a int, g int)');
 CALL removed('DROP TABLE shape; CREATE TYPE shape AS (a int, h int)');
 
+-- CREATE TABLE IF NOT EXISTS removes nothing if its table is there, even if another event trigger writes a row.
+DROP TYPE shape;
+CREATE TABLE shape (a int);
+SELECT show('to_json(film)::text || by_name()');
+CREATE TABLE ddl_log (tag text);
+CREATE FUNCTION log_ddl() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO ddl_log VALUES (tg_tag); END';
+CREATE EVENT TRIGGER log_ddl ON ddl_command_start EXECUTE FUNCTION log_ddl();
+CALL removed('CREATE TABLE IF NOT EXISTS film ()');
+CALL removed('CREATE TABLE IF NOT EXISTS shape AS SELECT 1');
+DROP EVENT TRIGGER log_ddl;
+CALL removed('DROP TABLE shape; CREATE TABLE IF NOT EXISTS shape (a int, i int)');
+CALL removed('DROP TABLE shape; CREATE TABLE IF NOT EXISTS shape AS SELECT 1 AS a');
+
 -- An aggregate has no code of its own to load.
 CREATE AGGREGATE total(int) (SFUNC = int4pl, STYPE = int);
 SELECT show('total(id)');

@@ -161,6 +161,16 @@ created_table(Node *stmt)
 	return IsA(stmt, CreateStmt) ? ((CreateStmt *) stmt)->relation : NULL;
 }
 
+/* Has CREATE TABLE IF NOT EXISTS found its table there already?  Call it in an event trigger. */
+static bool
+was_skipped(Node *stmt)
+{
+	bool		if_not_exists = IsA(stmt, CreateStmt) ? ((CreateStmt *) stmt)->if_not_exists :
+	castNode(CreateTableAsStmt, stmt)->if_not_exists;
+
+	return if_not_exists && mlc_spi_run("SELECT FROM pg_event_trigger_ddl_commands()") == NIL;
+}
+
 static bool
 is_new_function(Oid function)
 {
@@ -280,7 +290,7 @@ read_change(EventTriggerData *event, DdlChange *change)
 		IsA(stmt, AlterObjectSchemaStmt);
 	if (!dropped && table)
 	{
-		if (table->relpersistence == RELPERSISTENCE_TEMP)
+		if (table->relpersistence == RELPERSISTENCE_TEMP || was_skipped(stmt))
 			return false;
 		note_name(change, RangeVarGetCreationNamespace(table), table->relname);
 		change->only_names = true;
