@@ -92,6 +92,23 @@ test('an argument that cannot be seen into may be a transaction', async () => {
   }
 });
 
+test('a value from a hidden connection goes to no call whose arguments hide nothing', async () => {
+  class Model {
+    constructor(id) { this.id = id; }
+  }
+  const app = application();
+  await app.name(1); // Node keeps contexts apart only after its first use of one.
+  const client = await Promise.resolve().then(app.connect);
+  afterTest(() => client.query('ROLLBACK'));
+  await client.query('BEGIN');
+  const wraps = [(id) => new Model(id), (id) => ({ id, close: () => {} })];
+  const names = [...wraps, wraps[0]].map((_, at) => app.cache.memoize(({ id }) => id && app.name(id, client), { key: ({ id }) => id, name: `way ${at}` }));
+  for (const [at, name] of names.entries()) await until(async () => await name(wraps[at % 2](1)) && app.outcomes.at(-1) === 'redis');
+  await client.query("UPDATE product SET name = 'boot' WHERE id = 1");
+  await names[2](new Model(0)); // This run uses no connection, so it clears the class.
+  assert.deepEqual([await names[0]({ id: 1 }), await names[1]({ id: 1 }), await names[2](new Model(1))], ['boot', 'boot', 'boot']);
+});
+
 test('an object is not cleared by a run before its transaction', async () => {
   const app = application();
   let on = app.pool;
