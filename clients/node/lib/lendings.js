@@ -6,7 +6,7 @@
 // The note does not reach a caller that has awaited something before connect() was called for it,
 // as with a helper, Prisma, or Knex without a callback. Then only its arguments can tell.
 const { EventEmitter } = require('node:events');
-const { isProxy } = require('node:util/types');
+const { isPromise, isProxy } = require('node:util/types');
 const { OwnStorage } = require('./context');
 const { isPool } = require('./pool');
 const { sessionOf } = require('./session');
@@ -47,7 +47,8 @@ const hasPrivateFields = (prototype) => !PLAIN.includes(prototype)
   && (/\.#|_(?:class_?)?private_?(?:field|add)/i.test(String(prototype.constructor)) || hasPrivateFields(Object.getPrototypeOf(prototype)));
 
 /** Does an object keep all its state in properties that walk() visits? @param {any} value */
-const isInSight = (value) => typeof value === 'object' && !isProxy(value) && !hasPrivateFields(Object.getPrototypeOf(value))
+const isInSight = (value) => typeof value === 'object' && !isProxy(value) && !isPromise(value)
+  && !hasPrivateFields(Object.getPrototypeOf(value))
   && Reflect.ownKeys(value).length === Object.keys(value).length + Number(Array.isArray(value))
   && Object.keys(value).every((name) => !Object.getOwnPropertyDescriptor(value, name)?.get);
 

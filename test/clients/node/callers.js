@@ -74,6 +74,7 @@ test('an argument that cannot be seen into may be a transaction', async () => {
   class Derived extends Base {}
   const ways = [
     [(on) => new Derived(on), (handle) => handle.on()],
+    [(on) => ({ on: Promise.resolve(on) }), (handle) => handle.on],
     [(on) => new Compiled(on), (handle) => handle.on()],
     [(on) => ({ get on() { return on; } }), (handle) => handle.on],
     [(on) => ({ [hidden]: on }), (handle) => handle[hidden]],
@@ -81,7 +82,7 @@ test('an argument that cannot be seen into may be a transaction', async () => {
     [(on) => [...Array.from({ length: 2000 }, () => ({})), { on }], (handle) => handle.at(-1).on],
   ];
   const app = application();
-  const names = ways.map(([, unwrap], at) => app.cache.memoize((handle) => app.name(1, unwrap(handle)), { key: () => 0, name: `way ${at}` }));
+  const names = ways.map(([, unwrap], at) => app.cache.memoize(async (handle) => app.name(1, await unwrap(handle)), { key: () => 0, name: `way ${at}` }));
   const dbs = ways.map(([wrap]) => wrap(app.pool));
   for (const [at, name] of names.entries()) await app.caches(() => name(dbs[at]), 'shoe');
   const client = await hiddenWrite(app);
