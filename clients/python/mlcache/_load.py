@@ -101,6 +101,7 @@ class Load:
     needs: Sequence[str] = ()           # settings that PostgreSQL has missed in its key
     expires = math.inf                  # by time.time()
     takes_hits = True                   # has it a connection on which to register inner hits?
+    named: Sequence[Any] = ()           # the sessions in its arguments
     over = False
 
     def __init__(self, request: Request) -> None:

@@ -263,7 +263,7 @@ class Recorder:
             return False
         if load.verifies:
             from ._verify import Verifier
-            await Verifier(self.gateway, self.entries, self.refusals, _usable(self._held()),
+            await Verifier(self.gateway, self.entries, self.refusals, self._at_hand(load),
                            self._session).verify(load, value, error)
             return False
         request, stored, failed = load.request, False, error is not None
@@ -321,7 +321,7 @@ class Recorder:
             load.spoil(UNTRACKED)
         if load.used and not load.reason:
             try:
-                async with self._session(_usable(self._held())) as session:
+                async with self._session(self._at_hand(load)) as session:
                     await session.prepare()
                     await record(session, (load,), "SELECT", session.send)
             except Exception as error:      # the caller needs no connection to get its value
@@ -352,6 +352,10 @@ class Recorder:
             if session and session not in held and not session.is_closed():
                 held.append(session)
         return [each for each in held if each.is_callers() or each.known()]
+
+    def _at_hand(self, load: Load) -> list[Session]:
+        """The connections on which a load that has run can go on without borrowing another."""
+        return _usable([*load.named, *self._held()])
 
     def _others(self, given: Given, held: Sequence[Session]) -> list[Session]:
         """Those of other threads and tasks, which can prevent a hit but never decide a key."""
@@ -393,7 +397,7 @@ class Recorder:
             return None
         for alias in () if self.is_async else list(self.aliases):
             run_hooks(alias)
-        named = given.sessions
+        load.named = named = given.sessions
         others = self._others(given, held := named + self._held())
         reports = {each: await self._report(load, each, each in named) for each in held + others}
         telling = [reports[each] if isinstance(each, Session) else each for each in given.found]

@@ -3,6 +3,7 @@
 test/clients/tenancy combines the usual ways to a connection.  These are the rarer ones.
 """
 import asyncio
+import contextlib
 import contextvars
 import dataclasses
 import itertools
@@ -274,6 +275,24 @@ class Tasks(Case):
             with self.outcomes(redis=1), self.without_postgres():
                 self.assertEqual(await self.name(), "other shoe")
             self.assertEqual(await asyncio.create_task(job()), "shoe")
+
+    async def test_an_inner_hit_is_registered_on_the_connection_in_the_arguments(self):
+        @self.cache.memoize()
+        async def inner(connection):
+            return await connection.fetchval(NAME)
+
+        @self.cache.memoize()
+        async def outer(connection):
+            return await inner(connection)
+
+        async with contextlib.AsyncExitStack() as stack:
+            for _ in range(self.pool.get_max_size()):
+                connection = await stack.enter_async_context(self.pool.acquire())
+            await asyncio.create_task(inner(connection))
+            with self.outcomes(miss=1, redis=2):
+                for _ in range(2):
+                    call = asyncio.create_task(outer(connection))
+                    self.assertEqual(await asyncio.wait_for(call, PATIENCE), "shoe")
 
     async def test_a_connection_inside_an_object(self):
         async def take():
