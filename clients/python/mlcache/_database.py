@@ -91,6 +91,11 @@ def is_exhausted(pool: Any) -> bool:
     return bool(overflow >= 0 and queue.checkedout() >= queue.size() + overflow)
 
 
+def never_waits(pool: Any) -> bool:
+    """Is it the pool of psycopg 2, which raises an error if all its connections are lent?"""
+    return hasattr(pool, "maxconn")
+
+
 def has_room(pool: Any) -> bool:
     """Is the pool known to have a connection to spare?"""
     stats = pool.get_stats() if hasattr(pool, "get_stats") else None

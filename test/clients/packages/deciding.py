@@ -11,9 +11,11 @@ import os
 import sys
 import threading
 import types
+from unittest import mock
 
 import asyncpg
 import psycopg
+import psycopg2.pool
 import psycopg_pool
 
 import mlcache
@@ -169,6 +171,22 @@ class Inherited(Blocking):
                     self.assertEqual(self.twice(connection, *call), ["shoe"] * 2)
         self.assertNotIn("requests_errors", self.pool.get_stats())
         self.assert_reason("another thread or task")
+
+    def test_a_thread_takes_nothing_from_a_pool_that_fails_instead_of_waiting(self):
+        pool = psycopg2.pool.ThreadedConnectionPool(1, 2, "")
+        self.addCleanup(pool.closeall)
+        cache = self.enterContext(mlcache.Cache(URL, pool, TOLD))
+
+        def read():
+            with chosen.get().cursor() as cursor:
+                cursor.execute(NAME)
+                return cursor.fetchone()[0]
+
+        name = cache.memoize()(read)
+        self.as_chosen(connection := pool.getconn()).run(name)
+        with mock.patch.object(pool, "getconn", wraps=pool.getconn) as getconn:
+            self.assertEqual(self.twice(connection, name), ["shoe"] * 2)
+        getconn.assert_not_called()
 
     def test_a_connection_that_has_run_nothing(self):
         connection = self.enterContext(psycopg.connect(options="-csearch_path=other"))
