@@ -3,6 +3,7 @@ import asyncio
 import copy
 import functools
 import gzip
+import inspect
 import itertools
 import json
 import logging
@@ -421,6 +422,10 @@ class Keys(Case):
                     await cache.aget_many(["a", "b"]))
 
         self.assertEqual(asyncio.run(calls()), (2, False, {"a": 2}))
+
+    def test_the_methods_of_another_cache_keep_their_signatures(self):
+        self.assertEqual(list(inspect.signature(cache.set).parameters),
+                         ["key", "value", "timeout", "version"])
 
     def test_a_page_that_fills_another_cache(self):
         numbers = iter("12")

@@ -131,7 +131,7 @@ def _inherits(backend: Any, name: str) -> bool:
 
 
 def _within_loads(plain: Method, hook: Method) -> Method:
-    @functools.wraps(plain)
+    @functools.wraps(getattr(plain, "__func__", plain))     # its signature is bound again
     def method(_: object, /, *args: Any, **kwargs: Any) -> Any:     # Django reads its __func__
         if open_loads():
             return hook(functools.partial(run_within, (), plain), *args, **kwargs)
