@@ -79,8 +79,10 @@ class Start(unittest.TestCase):
         self.assertIn("needs PostgreSQL 18 or later", sidecar.log.read_text())
 
     def test_a_heading_is_a_malformed_line_and_no_json(self):
-        sidecar = self.start(primary, "[products]\nproduct shop:product/{id}")
-        until(lambda: "could not attach line 1" in sidecar.complaint(), "the complaint", pause=0.1)
+        for heading in "[products]", "[1. products]":
+            sidecar = self.start(primary, f"{heading}\nproduct shop:product/{{id}}")
+            until(lambda: "could not attach line 1" in sidecar.complaint(), heading, pause=0.1)
+            sidecar.stop()
 
     def assert_log_ends_with(self, sidecar, words):
         until(lambda: re.search(f"{words}.*\n$", sidecar.log.read_text()), words)
