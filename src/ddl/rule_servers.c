@@ -30,6 +30,7 @@
 #include "redis/server.h"
 #include "rule/spi.h"
 #include "rule/succession.h"
+#include "rule/unconfirmed.h"
 #include "utils/acl.h"
 #include "utils/lsyscache.h"
 
@@ -130,9 +131,14 @@ follow_rename(const char *from, const char *to)
 	foreach_ptr(MlcRule, rule, followers)
 		exclude_strong_writers(rule);
 
-	/* These have lost a server of the new name, and gain this one. */
+	/*
+	 * These have lost a server of the new name, and gain this one.  A rule
+	 * that was unconfirmed under that name stays so, and keeps its keys.
+	 */
 	foreach_ptr(MlcRule, rule, rules_naming(to))
 	{
+		if (rule->template && rule->template->verbatim && mlc_unconfirmed_on(rule->id, to))
+			continue;
 		if (!mlc_rule_is_source(rule) && !mlc_rule_names(rule->servers, rule->nservers, from))
 			mlc_ddl_purge(rule);
 	}

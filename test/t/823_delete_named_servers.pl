@@ -34,6 +34,17 @@ $t->apply("SELECT mlcache.set_servers('item:{id}', '{redis,second}')");
 $second->command('SET', 'item:1', 'absent');
 $request->quit;
 $t->is_soon(sub { $second->command('EXISTS', 'item:1') }, 0, 'a server that a rule gains loses no pending deletion');
+
+$t->messages("SELECT mlcache.set_servers('item:{id}', '{redis}')");
+$t->quiesce;
+$t->messages('DROP SERVER redis');
+$second->command('SET', 'item:1', 'absent');
+$t->messages('ALTER SERVER second RENAME TO redis');
+$t->{redis} = $second;
+$t->quiesce;
+is($second->command('EXISTS', 'item:1'), 0, 'a server that takes the name of a dropped one is purged');
+is($second->command('EXISTS', @logins), 10, '...but keeps the keys of an unconfirmed rule');
+is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'rule not confirmed'"), 1, '...which is reported');
 $t->stop;
 
 done_testing();
