@@ -46,7 +46,7 @@ typedef struct MlcComparison
 								 * are in Redis */
 	MlcDecoder *decoder;		/* of the values in Redis, or NULL */
 	bool		by_vote;		/* use object.c and vote.c */
-	bool		by_plain_fields;	/* use fields.c, which needs no vote */
+	bool		by_plain_fields;	/* compare those, without a vote */
 	List	   *sharing;		/* rules of other tables, whose rows some
 								 * values may be */
 

@@ -70,8 +70,8 @@ extern MlcRowObject mlc_object_compare_member(const MlcRowColumns *columns, cons
 											  Jsonb *row, MlcLikeness *likeness);
 
 /*
- * Only marks the columns at the top level of a value, for fields.c, which needs exact names.
- * were_compared says whether that has compared all which it can find.
+ * Only marks the columns at the top level of a value, since its plain fields need exact names.
+ * were_compared says whether all such fields were compared.
  */
 extern MlcRowObject mlc_object_mark_top_level(const MlcRowColumns *columns, Jsonb *value, Jsonb *row, bool were_compared);
 

@@ -3,21 +3,25 @@
  * audit/compare/verdict.c
  *	  One look at a cached value and its rows, and the class that it gives.
  *
- * A value stands for its key's only row (object.c, fields.c), or for several (members.c).
+ * A value stands for its key's only row (object.c), or for several (members.c).
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "audit/compare/fields.h"
 #include "audit/compare/nested.h"
 #include "audit/compare/verdict.h"
 #include "audit/compare/walk.h"
 #include "base/list.h"
+#include "catalog/pg_type.h"
 #include "miscadmin.h"
+#include "model/printed.h"
+#include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
+
+#define EXACT_LIMIT "9007199254740992"	/* of an integer that was a double */
 
 /* Returns NULL for a value that is no JSON, or too large. */
 static Jsonb *
@@ -207,6 +211,82 @@ drop_shared_differences(const MlcComparison *comparison, MlcValueLook *look)
 	}
 }
 
+/* The field as PostgreSQL would print it, or NULL if it does not read as its type. */
+static const char *
+field_text(Jsonb *object, const MlcRowColumn *column)
+{
+	JsonbValue	value;
+	const char *text;
+	bool		truth;
+
+	if (!mlc_columns_value(column, object, &value) || value.type == jbvNull || value.type == jbvBinary)
+		return NULL;
+	text = mlc_scalar_text(&value);
+	switch (column->type)
+	{
+		case TEXTOID:
+		case VARCHAROID:
+			return value.type == jbvString ? text : NULL;
+		case BOOLOID:
+			if (!parse_bool(text, &truth))
+				return NULL;
+			return truth ? "t" : "f";
+		case INT2OID:
+		case INT4OID:
+		case INT8OID:
+			return mlc_printed_integer(text, strlen(text), EXACT_LIMIT) ? text : NULL;
+		default:
+			return NULL;
+	}
+}
+
+static bool
+has_value(Jsonb *object, const MlcRowColumn *column, bool if_null)
+{
+	JsonbValue	value;
+
+	return mlc_columns_value(column, object, &value) && (value.type != jbvNull || if_null);
+}
+
+/*
+ * Compares the top level of a value with a row, but not the key's columns.  Returns true if the value has
+ * such fields, and all could be compared and are equal.  *differs gets the first column that differs, or NULL.
+ *
+ * Applications format prices and dates, and fill in defaults for nulls.  So only integers,
+ * booleans and texts count, and only where both sides have a value that reads as one.  Even these
+ * may be spelled out for display, so a difference here never makes a value stale.  That takes vote.c.
+ */
+static bool
+compare_plain_fields(const MlcRowColumns *columns, Jsonb *value, Jsonb *row, const MlcRowColumn **differs)
+{
+	bool		has_equal = false;
+	bool		has_unread = false;
+
+	*differs = NULL;
+	if (!JB_ROOT_IS_OBJECT(value))
+		return false;
+	for (int i = 0; i < columns->count; i++)
+	{
+		const MlcRowColumn *column = &columns->sorted[i];
+		const char *cached;
+		const char *stored;
+
+		if (column->in_template)
+			continue;
+		cached = field_text(value, column);
+		stored = field_text(row, column);
+
+		/* Two nulls are equal.  Any other unread pair may hide an old value. */
+		if (cached == NULL || stored == NULL)
+			has_unread |= has_value(value, column, has_value(row, column, false));
+		else if (strcmp(cached, stored) == 0)
+			has_equal = true;
+		else if (*differs == NULL || column->attnum < (*differs)->attnum)
+			*differs = column;
+	}
+	return has_equal && !has_unread && *differs == NULL;
+}
+
 static void
 finish_look(const MlcComparison *comparison, MlcValueLook *look)
 {
@@ -220,7 +300,7 @@ finish_look(const MlcComparison *comparison, MlcValueLook *look)
 	/* The "status" of an envelope proves nothing without a vote. */
 	if (look->row == NULL || !comparison->by_plain_fields || look->object.is_wrapped)
 		return;
-	look->is_plain_equal = mlc_fields_compare(comparison->columns, look->value, look->row, &look->plain_field);
+	look->is_plain_equal = compare_plain_fields(comparison->columns, look->value, look->row, &look->plain_field);
 	if (look->object.matches == NIL)
 	{
 		MlcRowObject top = mlc_object_mark_top_level(comparison->columns, look->value, look->row, look->is_plain_equal);

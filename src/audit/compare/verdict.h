@@ -20,7 +20,7 @@ typedef struct MlcValueLook
 	Jsonb	   *row;			/* the key's only one, or NULL */
 	MlcMemberList *list;		/* NULL: the value is not taken for one */
 	MlcRowObject object;
-	bool		is_plain_equal; /* by fields.c */
+	bool		is_plain_equal; /* by compare_plain_fields() */
 	const MlcRowColumn *plain_field;	/* the one that differs there */
 	uint64		row_digest;
 	bool		is_shared;		/* it may be the row of another table */
