@@ -15,6 +15,7 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include "access/xact.h"
 #include "base/fault.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
@@ -73,14 +74,17 @@ wait_at(const char *name)
 	uint32		key1,
 				key2;
 
+	/* An error just after the grant would leave a session's lock held. */
+	bool		is_of_session = !IsTransactionState();
+
 	mlc_fault_lock_key(name, &key1, &key2);
 
 	/* the tag of pg_advisory_lock(int, int) in this database */
 	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, key1, key2, 2);
 	PG_ENSURE_ERROR_CLEANUP(leave_lock_queue, 0);
-	(void) LockAcquire(&tag, ShareLock, true, false);
+	(void) LockAcquire(&tag, ShareLock, is_of_session, false);
 	PG_END_ENSURE_ERROR_CLEANUP(leave_lock_queue, 0);
-	LockRelease(&tag, ShareLock, true);
+	LockRelease(&tag, ShareLock, is_of_session);
 }
 
 void

@@ -1,4 +1,5 @@
 # The barrier that the other tests rely on waits for each kind of work, and for nothing else.
+# Their stop points leave nothing behind.
 use strict;
 use warnings;
 use FindBin;
@@ -86,6 +87,21 @@ is($session->ask('SELECT'), 't', 'it does not wait for a server whose pause the 
 $t->sql('INSERT INTO item VALUES (1)');
 $t->quiesce;
 is($t->present('item:1'), 'item:1', 'nor for the window of a weak rule beside that server');
+
+# A session is cancelled at a stop point, and wakes up only when it has been let through.
+my $pid = $session->ask('SELECT pg_backend_pid()');
+my $locks = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND granted AND pid = $pid";
+
+$holder = $t->hold('get-before-load');
+$session->begin("SET mlcache.fault_points = 'get-before-load=wait'; SELECT mlcache.get('item:2')");
+$t->wait_held('get-before-load');
+kill 'STOP', $pid or die $!;
+$t->sql("SELECT pg_cancel_backend($pid)");
+$holder->quit;
+$t->wait_for('the grant', sub { $t->sql($locks) });
+kill 'CONT', $pid or die $!;
+like($session->ask('RESET mlcache.fault_points'), qr/canceling/, 'a wait at a stop point is cancelled as it ends');
+is($t->sql($locks), 0, '...and leaves no lock that would keep the next test from holding that point');
 
 $session->quit;
 $t->stop;
