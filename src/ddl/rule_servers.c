@@ -20,7 +20,6 @@
 #include "base/list.h"
 #include "ddl/locks.h"
 #include "ddl/open_writers.h"
-#include "ddl/purge.h"
 #include "ddl/ready.h"
 #include "ddl/rule_servers.h"
 #include "delivery/decode/rulebook.h"
@@ -30,7 +29,6 @@
 #include "redis/server.h"
 #include "rule/spi.h"
 #include "rule/succession.h"
-#include "rule/unconfirmed.h"
 #include "utils/acl.h"
 #include "utils/lsyscache.h"
 
@@ -124,28 +122,25 @@ rules_naming(const char *server)
 static void
 follow_rename(const char *from, const char *to)
 {
-	List	   *followers = rules_naming(from);
+	List	   *rules = list_concat(rules_naming(from), rules_naming(to));
 	const char *was = mlc_spi_text(from);
 	const char *is = mlc_spi_text(to);
 
-	foreach_ptr(MlcRule, rule, followers)
-		exclude_strong_writers(rule);
-
-	/*
-	 * These have lost a server of the new name, and gain this one.  A rule
-	 * that was unconfirmed under that name stays so, and keeps its keys.
-	 */
-	foreach_ptr(MlcRule, rule, rules_naming(to))
+	foreach_ptr(MlcRule, rule, rules)
 	{
-		if (rule->template && rule->template->verbatim && mlc_unconfirmed_on(rule->id, to))
-			continue;
-		if (!mlc_rule_is_source(rule) && !mlc_rule_names(rule->servers, rule->nservers, from))
-			mlc_ddl_purge(rule);
+		exclude_strong_writers(rule);
+		if (!mlc_rule_names(rule->servers, rule->nservers, from))
+			mlc_succession_rule_stored(rule);
 	}
-	if (followers != NIL)
+	if (rules != NIL)
+	{
+		/* A rule that has lost a server of the new name first gains this one. */
+		(void) mlc_spi_run(psprintf("UPDATE mlcache.rule SET servers = array_replace(servers, %s::name, %s::name)"
+									" WHERE %s::name = ANY (servers) AND %s::name <> ALL (servers)", is, was, is, was));
 		(void) mlc_spi_run(psprintf("UPDATE mlcache.rule SET servers ="
 									" array_replace(array_remove(servers, %s::name), %s::name, %s::name)"
 									" WHERE %s::name = ANY (servers)", is, was, is, was));
+	}
 	if (mlc_server_is_paused(to))
 		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.paused_server WHERE server = %s", is));
 	if (mlc_server_is_paused(from))

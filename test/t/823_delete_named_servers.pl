@@ -13,14 +13,16 @@ mlcache.delete_max_lag = '10min'
 CONF
 my $second = MlcRedis->new('second')->start;
 my @logins = map { "session:$_" } 101 .. 110;
+my @visitors = map { "visit:$_" } 101 .. 110;
 
 $t->put(@logins);
-$second->command('SET', $_, 'login') for @logins;
+$second->command('SET', $_, 'login') for @logins, @visitors;
 $t->messages(<<"SQL");
 CREATE TABLE item (id int PRIMARY KEY);
 CREATE TABLE session (id int PRIMARY KEY);
 SELECT mlcache.attach('item', 'item:{id}', action => 'delete', servers => '{redis}');
 SELECT mlcache.attach('session', 'session:{id}', action => 'delete', servers => '{redis}');
+SELECT mlcache.attach('session', 'visit:{id}', action => 'delete', servers => '{redis}');
 CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $second->url ]}', $TIMEOUTS);
 SQL
 $t->quiesce;
@@ -35,16 +37,21 @@ $second->command('SET', 'item:1', 'absent');
 $request->quit;
 $t->is_soon(sub { $second->command('EXISTS', 'item:1') }, 0, 'a server that a rule gains loses no pending deletion');
 
-$t->messages("SELECT mlcache.set_servers('item:{id}', '{redis}')");
+# The rule of the items is left with the names of two dropped servers.
+$t->messages(<<"SQL");
+CREATE SERVER third FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $second->url ]}?db=1', namespace 'third', $TIMEOUTS);
+SELECT mlcache.set_servers('item:{id}', '{redis,third}');
+SQL
 $t->quiesce;
-$t->messages('DROP SERVER redis');
+$t->messages('DROP SERVER redis, third');
 $second->command('SET', 'item:1', 'absent');
 $t->messages('ALTER SERVER second RENAME TO redis');
 $t->{redis} = $second;
 $t->quiesce;
 is($second->command('EXISTS', 'item:1'), 0, 'a server that takes the name of a dropped one is purged');
 is($second->command('EXISTS', @logins), 10, '...but keeps the keys of an unconfirmed rule');
-is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'rule not confirmed'"), 1, '...which is reported');
+is($second->command('EXISTS', @visitors), 10, '...also if only its own keys make the rule unconfirmed');
+is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'rule not confirmed'"), 2, '...which is reported');
 $t->stop;
 
 done_testing();
