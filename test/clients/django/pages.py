@@ -32,6 +32,7 @@ if True:    # models can be imported only now
     from django.contrib.auth.models import User
     from django.contrib.sites.models import Site
     from django.core.cache import cache
+    from django.core.cache.backends.locmem import LocMemCache
     from django.db import connection, models
     from django.http import HttpResponse, QueryDict
     from django.http.request import HttpHeaders
@@ -41,7 +42,7 @@ if True:    # models can be imported only now
     from django.utils.decorators import method_decorator
     from django.views import View
     from mlcache import Mismatch
-    from mlcache.django import cache_view, get_cache, memoize, stats, uncached
+    from mlcache.django import _borrowed, cache_view, get_cache, memoize, stats, uncached
     from shop.models import Product
     from shop.views import names, runs, showing, template
 
@@ -424,8 +425,13 @@ class Keys(Case):
         self.assertEqual(asyncio.run(calls()), (2, False, {"a": 2}))
 
     def test_the_methods_of_another_cache_keep_their_signatures(self):
-        self.assertEqual(list(inspect.signature(cache.set).parameters),
-                         ["key", "value", "timeout", "version"])
+        backend = LocMemCache("traced", {})
+        plain = backend.set
+        # Sentry wraps the method in this way.
+        backend.set = functools.wraps(plain)(lambda *args, **more: plain(*args, **more))
+        for each in cache, _borrowed._watch(backend, "traced"):
+            self.assertEqual(list(inspect.signature(each.set).parameters),
+                             ["key", "value", "timeout", "version"])
 
     def test_a_page_that_fills_another_cache(self):
         numbers = iter("12")

@@ -122,7 +122,7 @@ def _watch(backend: Any, alias: str) -> Any:
         "delete": writing(False, 0), "delete_many": writing(True, 0), "clear": clear}
     for name, hook in hooks.items():
         if name not in COMPOSED or not _inherits(backend, name):
-            setattr(backend, name, MethodType(_within_loads(getattr(backend, name), hook), backend))
+            setattr(backend, name, _within_loads(backend, name, hook))
     return backend
 
 
@@ -130,14 +130,16 @@ def _inherits(backend: Any, name: str) -> bool:
     return getattr(type(backend), name, None) is getattr(BaseCache, name)
 
 
-def _within_loads(plain: Method, hook: Method) -> Method:
-    @functools.wraps(getattr(plain, "__func__", plain))     # its signature is bound again
+def _within_loads(backend: Any, name: str, hook: Method) -> Method:
+    plain = getattr(backend, name)
+
+    @functools.wraps(getattr(type(backend), name, plain))
     def method(_: object, /, *args: Any, **kwargs: Any) -> Any:     # Django reads its __func__
         if open_loads():
             return hook(functools.partial(run_within, (), plain), *args, **kwargs)
         return plain(*args, **kwargs)
 
-    return method
+    return MethodType(method, backend)
 
 
 def _sites() -> Any:
