@@ -319,6 +319,8 @@ class Recorder:
     async def _payload(self, load: Load, value: object) -> str:
         if not all(connection in sessions for connection in list(load.untracked)):
             load.spoil(UNTRACKED)
+        if load.used and not (self._at_hand(load) or all(s.is_callers() for s in load.named)):
+            load.spoil(f"{UNREGISTERED}another task is using its connection.", passing=True)
         if load.used and not load.reason:
             try:
                 async with self._session(self._at_hand(load)) as session:

@@ -312,6 +312,29 @@ class Tasks(Case):
                     call = asyncio.create_task(outer(connection))
                     self.assertEqual(await asyncio.wait_for(call, PATIENCE), "shoe")
 
+    async def test_no_second_connection_is_borrowed_while_a_sibling_has_the_given_one(self):
+        @self.cache.memoize()
+        async def inner(connection):
+            return await connection.fetchval(NAME)
+
+        @self.cache.memoize()
+        async def outer(connection):
+            name = await inner(connection)
+            has_hit.set()
+            await has_taken.wait()
+            return name
+
+        has_hit, has_taken = asyncio.Event(), asyncio.Event()
+        async with contextlib.AsyncExitStack() as stack:
+            for _ in range(self.pool.get_max_size()):
+                connection = await stack.enter_async_context(self.pool.acquire())
+            await asyncio.create_task(inner(connection))
+            call = asyncio.create_task(outer(connection))
+            await has_hit.wait()
+            await connection.execute(NAME)
+            has_taken.set()
+            self.assertEqual(await asyncio.wait_for(call, PATIENCE), "shoe")
+
     async def test_a_connection_inside_an_object(self):
         async def take():
             await (connection := await self.pool.acquire()).execute(OTHER)
