@@ -91,9 +91,12 @@ def is_exhausted(pool: Any) -> bool:
     return bool(overflow >= 0 and queue.checkedout() >= queue.size() + overflow)
 
 
-def never_waits(pool: Any) -> bool:
-    """Is it the pool of psycopg 2, which raises an error if all its connections are lent?"""
-    return hasattr(pool, "maxconn")
+def can_spare(pool: Any) -> bool:
+    """May we borrow a connection that the application has not counted on?
+
+    Those who have exhausted a pool may be waiting for us.  That of psycopg 2 fails instead.
+    """
+    return not (is_exhausted(pool) or hasattr(pool, "maxconn"))
 
 
 def has_room(pool: Any) -> bool:

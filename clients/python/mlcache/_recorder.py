@@ -11,7 +11,7 @@ from . import _clock as time
 from . import _drivers as drivers
 from . import _postgres as postgres
 from ._admission import Admission
-from ._database import IDLE, is_exhausted, never_waits
+from ._database import IDLE, can_spare
 from ._drivers.django import run_hooks
 from ._entries import FORMAT, Entries, encode
 from ._gateway import Gateway
@@ -411,10 +411,8 @@ class Recorder:
         if not given.alone or not telling:
             telling += [reports[each] for each in working]
         load.takes_hits = bool(_usable(own)) or all(each.listens() for each in own + others)
-        if beside and not telling and is_exhausted(self.io.database):
-            telling = [None]    # whoever has the pool's connections may be waiting for this call
-        if beside and others and not telling and never_waits(self.io.database):
-            telling = [None]    # the application has not counted on a second connection for it
+        if beside and not telling and not can_spare(self.io.database):
+            telling = [None]
         if not _may_hit(load, [*reports.values(), *telling]):
             if others:
                 self.refusals.count(load.request.label, NOT_ITS_OWN)

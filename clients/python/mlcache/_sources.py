@@ -8,7 +8,7 @@ import inspect
 from typing import Any, Callable, Coroutine, NamedTuple, Sequence
 
 from . import _drivers as drivers
-from ._database import is_exhausted, lend
+from ._database import can_spare, lend
 from ._interrupts import let_through, tolerated
 from ._io import run
 from ._session import OWN_VIEW, Report, Session, callers_sessions, held_sessions, thread_for_caller
@@ -62,7 +62,7 @@ async def visit(sources: Sequence[Any], alone: bool, opaque: list[Any], in_loop:
         others += lent
         if own := [each for each in lent if each in held_sessions()]:
             found += own
-        elif lent and any(map(is_exhausted, pools.values())):
+        elif lent and not all(map(can_spare, pools.values())):
             found.append(None)
         elif is_async == in_loop:
             found += await step(source)

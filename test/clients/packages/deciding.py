@@ -177,7 +177,7 @@ class Inherited(Blocking):
         self.addCleanup(pool.closeall)
         cache = self.enterContext(mlcache.Cache(URL, pool, TOLD))
 
-        def read():
+        def read(*_):
             with chosen.get().cursor() as cursor:
                 cursor.execute(NAME)
                 return cursor.fetchone()[0]
@@ -186,6 +186,10 @@ class Inherited(Blocking):
         self.as_chosen(connection := pool.getconn()).run(name)
         with mock.patch.object(pool, "getconn", wraps=pool.getconn) as getconn:
             self.assertEqual(self.twice(connection, name), ["shoe"] * 2)
+            self.assertEqual(self.twice(connection, name, pool), ["shoe"] * 2)
+            connection.cursor().execute("LISTEN news")
+            connection.commit()
+            self.assertEqual(self.as_chosen(connection).run(name), "shoe")
         getconn.assert_not_called()
 
     def test_a_connection_that_has_run_nothing(self):
