@@ -110,6 +110,24 @@ test('a value from a hidden connection goes to no call whose arguments hide noth
   assert.deepEqual([await names[0]({ id: 1 }), await names[1]({ id: 1 }), await names[2](new Model(1))], ['boot', 'boot', 'boot']);
 });
 
+test('a transaction that was cleared too early costs other arguments no hits', async () => {
+  const app = application();
+  let runs = 0;
+  const name = app.cache.memoize((handle, id) => ++runs && id && app.name(id, handle()), { key: (_, id) => id });
+  const db = () => app.pool;
+  await app.caches(() => name(db, 1), 'shoe');
+  const client = await hiddenWrite(app);
+  const tx = () => client;
+  await name(tx, 0);
+  await client.query('ROLLBACK');
+  await app.caches(() => name(tx, 2), 'hat');
+  await client.query("BEGIN; UPDATE product SET name = 'boot' WHERE id = 1");
+  await until(async () => {
+    runs = 0;
+    return await name(db, 1) === 'shoe' && runs === 0;
+  });
+});
+
 test('an object is not cleared by a run before its transaction', async () => {
   const app = application();
   let on = app.pool;
