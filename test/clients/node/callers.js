@@ -110,6 +110,23 @@ test('a value from a hidden connection goes to no call whose arguments hide noth
   assert.deepEqual([await names[0]({ id: 1 }), await names[1]({ id: 1 }), await names[2](new Model(1))], ['boot', 'boot', 'boot']);
 });
 
+test('a function around one that uses a hidden connection learns of that connection', async () => {
+  const app = application();
+  await app.name(1); // Node keeps contexts apart only after its first use of one.
+  const client = await Promise.resolve().then(app.connect);
+  afterTest(() => client.query('ROLLBACK'));
+  await client.query('BEGIN');
+  const outers = [];
+  for (const [at, argument] of [{}, () => {}].entries()) {
+    const inner = app.cache.memoize(() => app.name(1, client), { key: () => 0, name: `inner ${at}` });
+    outers.push(app.cache.memoize(() => inner(argument), { name: `outer ${at}` }));
+    await until(async () => await inner(argument) && app.outcomes.at(-1) === 'redis');
+    await until(async () => await outers[at]() && app.outcomes.at(-1) === 'redis');
+  }
+  await client.query("UPDATE product SET name = 'boot' WHERE id = 1");
+  assert.deepEqual([await outers[0](), await outers[1]()], ['boot', 'boot']);
+});
+
 test('a transaction that was cleared too early costs other arguments no hits', async () => {
   const app = application();
   let runs = 0;
