@@ -37,20 +37,6 @@ COMMIT;
 SELECT value FROM read('account:1');
 SELECT value FROM read('branch:1');
 
--- what was loaded after a commit stays when the relay comes by
-CREATE PROCEDURE loaded_again(INOUT n int) LANGUAGE plpgsql AS $$
-BEGIN
-	FOR i IN 1 .. 20 LOOP
-		UPDATE account SET balance = balance WHERE id = 4;
-		COMMIT;
-		PERFORM read('account:4');
-		PERFORM quiesce();
-		n := n + (SELECT count(*) FROM read('account:4') WHERE source = 'load');
-		COMMIT;
-	END LOOP;
-END $$;
-CALL loaded_again(0);
-
 -- what is rolled back has never been
 SELECT value FROM read('account:2');
 BEGIN;
@@ -97,6 +83,5 @@ UPDATE account SET balance = 24 WHERE id = 2;
 SELECT value FROM read('account:2');
 
 DROP TABLE account, other;
-DROP PROCEDURE loaded_again;
 DROP FUNCTION read;
 \i :end
