@@ -30,14 +30,16 @@ test('a connection that a function reaches in a hidden way counts', async () => 
   assert.equal(await user(), `${database}_b`);
 });
 
-/** Takes a connection so that no note of it reaches the caller, and writes in a transaction. */
-async function hiddenWrite(app) {
+/** Takes a connection so that no note of it reaches the caller, and begins a transaction. */
+async function hiddenTransaction(app, begin = 'BEGIN') {
   await app.name(1); // Node keeps contexts apart only after its first use of one.
   const client = await Promise.resolve().then(app.connect);
   afterTest(() => client.query('ROLLBACK'));
-  await client.query("BEGIN; UPDATE product SET name = 'boot' WHERE id = 1");
+  await client.query(begin);
   return client;
 }
+
+const hiddenWrite = (app) => hiddenTransaction(app, "BEGIN; UPDATE product SET name = 'boot' WHERE id = 1");
 
 test('data keeps its hits beside a transaction of somebody else', async () => {
   class Model {
@@ -98,10 +100,7 @@ test('a value from a hidden connection goes to no call whose arguments hide noth
     constructor(id) { this.id = id; }
   }
   const app = application();
-  await app.name(1); // Node keeps contexts apart only after its first use of one.
-  const client = await Promise.resolve().then(app.connect);
-  afterTest(() => client.query('ROLLBACK'));
-  await client.query('BEGIN');
+  const client = await hiddenTransaction(app);
   const wraps = [(id) => new Model(id), (id) => ({ id, close: () => {} })];
   const names = [...wraps, wraps[0]].map((_, at) => app.cache.memoize(({ id }) => id && app.name(id, client), { key: ({ id }) => id, name: `way ${at}` }));
   for (const [at, name] of names.entries()) await until(async () => await name(wraps[at % 2](1)) && app.outcomes.at(-1) === 'redis');
@@ -112,10 +111,7 @@ test('a value from a hidden connection goes to no call whose arguments hide noth
 
 test('a function around one that uses a hidden connection learns of that connection', async () => {
   const app = application();
-  await app.name(1); // Node keeps contexts apart only after its first use of one.
-  const client = await Promise.resolve().then(app.connect);
-  afterTest(() => client.query('ROLLBACK'));
-  await client.query('BEGIN');
+  const client = await hiddenTransaction(app);
   const outers = [];
   for (const [at, argument] of [{}, () => {}].entries()) {
     const inner = app.cache.memoize(() => app.name(1, client), { key: () => 0, name: `inner ${at}` });
