@@ -1,10 +1,9 @@
 'use strict';
-// Decides whether a memoized function may wait for Redis before it starts.
+// Decides whether a memoized function may wait for Redis before it starts, and notices what changes during its call.
 //
 // Its caller goes on meanwhile, perhaps to another tenant. So it waits only if its key is made of
 // plain values, or the program has promised steady. Any other starts at its call, as it would
 // without a cache.
-const { watchResponses } = require('./changes');
 const { spell } = require('./nested');
 const values = require('./values');
 
@@ -32,6 +31,28 @@ function obstacleOf(ofCache, { vary, scope, key }) {
   };
   const found = Object.entries(needs).find(([, isOpen]) => isOpen);
   return found ? `Its ${found[0]} might change while Redis is asked.` : '';
+}
+
+/** Node's own, which Express and Koa use, or Fastify's reply. @param {any} value */
+const isResponse = (value) => Object(value) === value && 'statusCode' in value && typeof value.getHeaders === 'function';
+
+/** The locals of Express may hold anything, so they count by identity. @param {any} response @returns {unknown[]} */
+const stateOf = (response) => [
+  spell(() => [response.statusCode, response.headersSent ?? response.sent, { ...response.getHeaders() }]),
+  ...Object.entries(response.locals ?? {}).flat()];
+
+/** @param {unknown[]} old @param {unknown[]} now */
+const differs = (old, now) => old.length !== now.length || old.some((item, at) => !Object.is(item, now[at]));
+
+/** Returns what tells whether an HTTP response behind these arguments has changed since now. @param {unknown[]} args */
+function watchResponses(args) {
+  /** @type {Map<unknown, unknown[]>} */
+  const before = new Map();
+  values.walk(args, (value) => {
+    if (isResponse(value)) before.set(value, stateOf(value));
+    return !before.has(value);
+  });
+  return () => [...before].some(([response, state]) => differs(state, stateOf(response)));
 }
 
 /**
