@@ -41,14 +41,15 @@ const heldSessions = (sessions) => current()
   .flatMap(({ session }) => (session && (sessions?.lent.has(session) ?? true) ? session : [])).filter(isAtWork);
 
 const PLAIN = [null, ...[Object, Array, Date, Map, Set].map(({ prototype }) => prototype)];
+const PRIVATE = /\.#|_(?:class_?)?private_?(?:field|add)/i;
 
-/** Compilers turn `#` into calls of helpers, such as __classPrivateFieldGet. @param {any} prototype @returns {boolean} */
-const hasPrivateFields = (prototype) => !PLAIN.includes(prototype)
-  && (/\.#|_(?:class_?)?private_?(?:field|add)/i.test(String(prototype.constructor)) || hasPrivateFields(Object.getPrototypeOf(prototype)));
+/** Compilers turn `#` into calls of helpers, and Object.create() inherits from any object. @param {any} prototype @returns {boolean} */
+const mayHideState = (prototype) => !PLAIN.includes(prototype) && (mayHideState(Object.getPrototypeOf(prototype))
+  || (Object.hasOwn(prototype, 'constructor') ? PRIVATE.test(String(prototype.constructor)) : Reflect.ownKeys(prototype).length > 0));
 
 /** Does an object keep all its state in properties that walk() visits? @param {any} value */
 const isInSight = (value) => typeof value === 'object' && !isProxy(value) && !isPromise(value)
-  && !hasPrivateFields(Object.getPrototypeOf(value))
+  && !mayHideState(Object.getPrototypeOf(value))
   && Reflect.ownKeys(value).length === Object.keys(value).length + Number(Array.isArray(value))
   && Object.keys(value).every((name) => !Object.getOwnPropertyDescriptor(value, name)?.get);
 

@@ -58,6 +58,10 @@ test('data keeps its hits beside a transaction of somebody else', async () => {
   // One run shows that the class hides no connection.
   assert.deepEqual([await outcomeOf(new Model(fields())), await outcomeOf(new Model(fields()))], ['transaction', 'redis']);
   assert.equal(await app.tripsOf(() => name(new Model(fields()))), 0);
+  // Fastify's parsed queries inherit from one empty object.
+  const empty = Object.create(null);
+  const query = () => Object.assign(Object.create(empty), fields());
+  assert.deepEqual([await outcomeOf(query()), await outcomeOf(query())], ['transaction', 'redis']);
 });
 
 test('an argument that cannot be seen into may be a transaction', async () => {
@@ -159,6 +163,14 @@ test('a transaction is not cleared by a run that reads past it', async () => {
   const tx = () => client;
   await application().cache.memoize(() => 0, { key: () => 0 })(tx); // Another cache sees it first.
   assert.deepEqual([await name(tx, 2), await name(tx, 1)], ['hat', 'boot']);
+});
+
+test('a transaction that an argument inherits counts after a run that has not used it', async () => {
+  const app = application();
+  const name = app.cache.memoize((handle, id) => (id === 1 ? app.name(1, handle.on) : 'hat'), { key: (_, id) => id });
+  await app.caches(() => name({ on: app.pool }, 1), 'shoe');
+  const child = Object.create({ on: await hiddenWrite(app) });
+  assert.deepEqual([await name(child, 2), await name(child, 1)], ['hat', 'boot']);
 });
 
 test('an idle client in the arguments does not stand for a transaction beside it', async () => {
