@@ -11,20 +11,15 @@ CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL);
 INSERT INTO account VALUES (4, 400);
 SELECT (mlcache.attach('account', key => 'account:{id}', consistency => 'strong')).id > 0 AS attached;
 SELECT armed();
-CREATE FUNCTION read(key text) RETURNS TABLE (value text, source text) LANGUAGE plpgsql AS $$
-BEGIN
-	value := mlcache.get(key);
-	source := (mlcache.last_read()).source;
-	RETURN NEXT;
-END $$;
 CREATE PROCEDURE loaded_again(INOUT n int) LANGUAGE plpgsql AS $$
 BEGIN
 	FOR i IN 1 .. 20 LOOP
 		UPDATE account SET balance = balance WHERE id = 4;
 		COMMIT;
-		PERFORM read('account:4');
+		PERFORM mlcache.get('account:4');
 		PERFORM quiesce();
-		n := n + (SELECT count(*) FROM read('account:4') WHERE source = 'load');
+		PERFORM mlcache.get('account:4');
+		n := n + ((mlcache.last_read()).source = 'load')::int;
 		COMMIT;
 	END LOOP;
 END $$;
@@ -34,5 +29,4 @@ ALTER SYSTEM RESET mlcache.fault_points;
 SELECT pg_reload_conf();
 DROP TABLE account;
 DROP PROCEDURE loaded_again;
-DROP FUNCTION read;
 \i :end
