@@ -22,6 +22,8 @@ MIGRATIONS = ("TRUNCATE", "Renaming a table", "Swapping a table", "Changing a ru
               "Detaching a rule", HOSTED_DDL, HOSTED_REWRITE, HOSTED_LOSS)
 # A worker then checks whether Redis must stop serving hits, and reports a Redis that it cannot ask.
 WITHOUT_RELAY = "Redis fails while no relay runs"
+# A standby knows the old Redis and its password from its base backup.
+OLD_PASSWORD = "A promotion after a change of url"
 
 
 def rows_of(day: Day, index: int) -> list[str]:
@@ -35,6 +37,13 @@ def fails_without_relay(day: Day, index: int) -> bool:
     return ((was_promoted or "The slot is lost" in rows)
             and any("relay down" in each for each in findings)
             and any("server down" in each and "relay down" not in each for each in findings))
+
+
+def is_locked_out_of_old_redis(day: Day, index: int) -> bool:
+    names = [split(step)[0] for each in day.rounds[:index + 1] for step in each.steps]
+    last = max((i for i, name in enumerate(names) if name == "promote_standby"), default=0)
+    before = names[:last]
+    return "rotate_password" in before and ("new_url" in before or "copy_redis" in before)
 
 
 def patterns_of(day: Day, index: int) -> list[str]:
@@ -58,6 +67,11 @@ def patterns_of(day: Day, index: int) -> list[str]:
         patterns += promise_of(RESTART_AFTER_DDL).allows("")
     if fails_without_relay(day, index):
         patterns += promise_of(WITHOUT_RELAY).allows("")
+    if is_locked_out_of_old_redis(day, index):
+        # No step forgets that Redis, so the finding stays, and so does mlcache's file for it.
+        promise = promise_of(OLD_PASSWORD)
+        patterns += promise.allows("") + [f"4 lasting {each}" for each in promise.findings]
+        patterns.append("6 files")
     if "hosted" in day.kind:
         # On a busy machine the sidecar can be away for seconds, without any step.
         patterns += PURGES["Partitioned"]
