@@ -24,6 +24,9 @@ MIGRATIONS = ("TRUNCATE", "Renaming a table", "Swapping a table", "Changing a ru
 WITHOUT_RELAY = "Redis fails while no relay runs"
 # A standby knows the old Redis and its password from its base backup.
 OLD_PASSWORD = "A promotion after a change of url"
+# The slot may then no longer have the changes that Redis has lost.
+WITHOUT_WINDOW = "Many temporary tables"
+LOSSES = ("Redis loses its last writes", "A master of a cluster")
 
 
 def rows_of(day: Day, index: int) -> list[str]:
@@ -65,6 +68,8 @@ def patterns_of(day: Day, index: int) -> list[str]:
     if any(row in RESTARTS for row in rows) and any(
             row in MIGRATIONS for each in range(index + 1) for row in rows_of(day, each)):
         patterns += promise_of(RESTART_AFTER_DDL).allows("")
+    if "temp_tables" in day.rounds[index].steps and any(row in LOSSES for row in rows):
+        patterns += promise_of(WITHOUT_WINDOW).allows("")
     if fails_without_relay(day, index):
         patterns += promise_of(WITHOUT_RELAY).allows("")
     if is_locked_out_of_old_redis(day, index):
