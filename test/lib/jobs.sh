@@ -10,7 +10,7 @@
 # Source test/lib/env.sh first.
 
 # A new release gets a line here, and a walk in test/release.
-MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4 1.5 1.6 1.7 1.8 1.9 1.10)
+MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4 1.5 1.6 1.7 1.8 1.9 1.10 1.11)
 # shellcheck disable=SC2034
 declare -A MLC_COMMITS=(
 	[1.0]=d09c537da78acc375ea7493e438fb478774a8b94
@@ -24,6 +24,7 @@ declare -A MLC_COMMITS=(
 	[1.8]=8d18149429e7f4c53c610a29291c7b66a86bea72
 	[1.9]=d708d3289f4d250c6a723c9b21e4b8ea504d41de
 	[1.10]=2b50b8d13956e6c8744ca1f834628621b072c96d
+	[1.11]=89835ac74843bd57030bc2ca3a066247dee79026
 )
 
 # The TAP files whose numbers begin with a pattern.
