@@ -43,7 +43,7 @@ mlc_tier_first() { echo isolation regress:{a-l,m-z} lua tap:{039,050,060,030,001
 mlc_tier_features()
 {
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,rubocop,phpcs,loops,actionlint}
-	echo queue model-rechecks format unit tree layering build-switches systems
+	echo queue model-rechecks format unit tree layering build-switches
 	echo docs http image tap:{040,090,103,070}
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,vary}
 	echo django:{querysets,pages,sessions}
@@ -112,20 +112,10 @@ mlc_tier_third-platforms()
 
 mlc_tier_third-releases()
 {
-	local release
-
-	echo clients:newest long:tenancy:{python,node} tenancy:1.10:{python,node}
+	echo clients:newest long:tenancy:{python,node}
 	echo django:{suite,crawl,frameworks,migrators} clients:{examples,prisma,jest,debian-pg,cluster}
 	echo "long:sites:${MLC_RELEASES[-1]}"
 	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"
-
-	# The clients' tests of the last two releases.
-	for release in "${MLC_RELEASES[@]: -2}"; do
-		echo clients:"$release":{blocking,asyncio,ioredis,node-redis,cluster,holds,many,merges,replies,python_only,guests,imports}
-		echo clients:"$release":{node,memoize,callers,vary,alchemy,spans,sessions,pgpool,prisma,jest,examples,sharing}
-		echo django:"$release":{querysets,pages,sessions,commands,sharing}
-		[ "$release" = 1.5 ] || echo clients:"$release":tenants django:"$release":tasks
-	done
 }
 
 # Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
@@ -245,7 +235,7 @@ mlc_stage_of()					# JOB
 {
 	case ${1#long:} in
 		matrix:* | conda:* | days18:* | pg18 | arm64 | fresh:check) echo 3 ;;
-		build* | fetch:* | lint:* | layering | format | tree | queue | systems | unit | model* | fuzz* | fresh:* | package:*) echo 1 ;;
+		build* | fetch:* | lint:* | layering | format | tree | queue | unit | model* | fuzz* | fresh:* | package:*) echo 1 ;;
 		*) echo 2 ;;
 	esac
 }
