@@ -32,13 +32,13 @@
 #include "catalog/pg_type.h"
 #include "commands/tablecmds.h"
 #include "ddl/carrier.h"
+#include "ddl/clock.h"
 #include "ddl/formats.h"
 #include "ddl/locks.h"
 #include "ddl/rebind.h"
 #include "document/source.h"
 #include "document/view.h"
 #include "miscadmin.h"
-#include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "parser/analyze.h"
 #include "parser/parse_relation.h"
@@ -217,66 +217,6 @@ guess_path(const MlcRule *rule)
 	return list_make1(psprintf("%s, public, pg_temp", path));
 }
 
-/* Lists the string constants of a raw parse tree. */
-static bool
-collect_strings(Node *node, void *strings)
-{
-	if (node && IsA(node, A_Const) && !((A_Const *) node)->isnull && IsA(&((A_Const *) node)->val, String))
-		*(List **) strings = lappend(*(List **) strings, node);
-	return raw_expression_tree_walker(node, collect_strings, strings);
-}
-
-static Node *
-cast_from(const char *input, Oid type)
-{
-	CoerceViaIO *cast = makeNode(CoerceViaIO);
-
-	cast->arg = (Expr *) makeConst(TEXTOID, -1, DEFAULT_COLLATION_OID, -1, CStringGetTextDatum(input), false, false);
-	cast->resulttype = type;
-	cast->coerceformat = COERCE_EXPLICIT_CAST;
-	cast->location = -1;
-	return (Node *) cast;
-}
-
-static Node *
-unfreeze(Node *node, void *strings)
-{
-	if (node && IsA(node, Query))
-		return (Node *) query_tree_mutator((Query *) node, unfreeze, strings, 0);
-	if (node == NULL || !IsA(node, Const) || exprLocation(node) < 0)
-		return expression_tree_mutator(node, unfreeze, strings);
-	foreach_ptr(A_Const, string, (List *) strings)
-	{
-		MlcUses		uses = {0};
-		Node	   *cast;
-
-		if (string->location != exprLocation(node))
-			continue;
-		cast = cast_from(strVal(&string->val), exprType(node));
-		mlc_uses_add_node(&uses, cast);
-		if (uses.clock)
-			return cast;
-	}
-	return node;
-}
-
-/*
- * Returns a copy of the query just parsed from sql, in which literals such as 'now'
- * are converted at each run.
- *
- * The parser turns 'now' into the time of parsing.  The constant still knows its place
- * in the text, so it can be replaced by a cast from the string, which runs later.
- * That is done wherever rule/uses.c says that the cast reads the clock.
- */
-static Query *
-unfreeze_clock(Query *query, const char *sql)
-{
-	List	   *strings = NIL;
-
-	(void) collect_strings(linitial_node(RawStmt, pg_parse_query(sql))->stmt, &strings);
-	return (Query *) unfreeze((Node *) query, strings);
-}
-
 /* As the view's owner, who must not be made to run the checks of others' domains. */
 static Query *
 parse(const Rebinding *rebinding)
@@ -297,7 +237,7 @@ parse(const Rebinding *rebinding)
 	mlc_disguise_narrow(GetUserId(), MLC_GUARD_MUTABLE);
 	query = parse_analyze_fixedparams(linitial(pg_parse_query(sql)), sql, NULL, 0, NULL);
 	if (rebinding->sql == NULL)
-		query = unfreeze_clock(query, sql);
+		query = mlc_clock_unfreeze(query, sql);
 	mlc_disguise_take_off(&disguise);
 	if (query->commandType != CMD_SELECT || mlc_query_uses_temp(query))
 		ereport(ERROR,

@@ -31,15 +31,14 @@
 #include "launch/scout.h"
 #include "launch/supervisor.h"
 #include "launch/tracker.h"
+#include "launch/uninstall.h"
 #include "lock/keeper.h"
 #include "writeback/merge/flush.h"
 #include "near/granter.h"
 #include "near/holds.h"
 #include "shm/trouble.h"
-#include "redis/visit.h"
 #include "refill/worker.h"
 #include "delivery/remote/upstream.h"
-#include "replication/slot.h"
 #include "storage/procarray.h"
 
 #define TICK 500				/* ms between two rounds, at most */
@@ -234,36 +233,6 @@ report_slot(SupervisedDatabase *database, bool lacks)
 	database->lacks_slot = lacks;
 }
 
-/*
- * Cleans up after a DROP EXTENSION that no relay has seen (ddl/uninstall.c).
- * Call it only while no relay runs in the database.
- */
-static void
-finish_uninstall(MlcRelayShared *relay)
-{
-	bool		uninstalled;
-	ListCell   *lc;
-
-	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
-	uninstalled = relay->uninstalled;
-	if (uninstalled)
-		relay->wanted = relay->uninstalled = false;
-	LWLockRelease(mlc_shared->lock);
-	if (!uninstalled)
-		return;
-	foreach(lc, mlc_visit_list(relay->dbid))
-	{
-		MlcVisit   *visit = lfirst(lc);
-
-		if (visit->state == MLC_VISIT_REFUSED)
-			mlc_visit_remove(visit);
-		else if (visit->state != MLC_VISIT_LEFT)
-			mlc_visit_set_state(visit, MLC_VISIT_LEFT);
-	}
-	if (mlc_slot_usage(relay->dbid, NULL, NULL) >= 0)
-		ReplicationSlotDrop(mlc_slot_name(relay->dbid), true);
-}
-
 /* attach() asks for a relay by raising "wanted", and so does the scout. */
 static MlcWant
 relay_wanted(MlcDemand *demand)
@@ -277,7 +246,7 @@ relay_wanted(MlcDemand *demand)
 	{
 		bool		retired;
 
-		finish_uninstall(relay);
+		mlc_uninstall_finish(relay);
 		LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 		wanted = relay->wanted;
 		retired = relay->retired;
