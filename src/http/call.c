@@ -9,10 +9,8 @@
  */
 #include "postgres.h"
 
-#ifdef MLC_USE_CURL
 #include <curl/curl.h>
 #include <signal.h>
-#endif
 
 #include "base/process.h"
 #include "http/call.h"
@@ -25,10 +23,6 @@ mlc_call_nap(void)
 {
 	mlc_process_nap(2);
 }
-
-#ifdef MLC_USE_CURL
-
-const bool	mlc_call_available = true;
 
 struct MlcHttpCall
 {
@@ -193,28 +187,3 @@ mlc_call_poll(MlcHttpCall *call)
 	curl_multi_remove_handle(call->multi, call->easy);
 	return answer;
 }
-
-#else
-
-const bool	mlc_call_available = false;
-
-MlcHttpCall *
-mlc_call_create(void)
-{
-	return NULL;
-}
-
-void
-mlc_call_start(MlcHttpCall *call, const MlcHttpRequest *request)
-{
-}
-
-const MlcHttpAnswer *
-mlc_call_poll(MlcHttpCall *call)
-{
-	static const MlcHttpAnswer answer = {.text = "mlcache was built without libcurl"};
-
-	return &answer;
-}
-
-#endif

@@ -36,9 +36,6 @@ typedef struct MlcHttpAnswer
 
 typedef struct MlcHttpCall MlcHttpCall;
 
-/* False in a build without libcurl, where every request fails. */
-extern const bool mlc_call_available;
-
 /* The call keeps its connection open, and ends with the current context. */
 extern MlcHttpCall *mlc_call_create(void);
 

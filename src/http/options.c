@@ -107,11 +107,6 @@ void
 mlc_http_validate(List *options)
 {
 	(void) parse(options);
-	if (!mlc_call_available)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("this build of mlcache cannot purge HTTP caches"),
-				 errhint("Install libcurl4-openssl-dev, then: make clean install")));
 }
 
 /* It goes into a header, so it ends with its first line. */
