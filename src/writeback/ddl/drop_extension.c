@@ -14,6 +14,7 @@
 #include "base/compat.h"
 #include "base/list.h"
 #include "miscadmin.h"
+#include "rule/objects.h"
 #include "rule/spi.h"
 #include "storage/lmgr.h"
 #include "utils/acl.h"
@@ -23,9 +24,8 @@
 
 #define MAX_ROUNDS 8			/* of triggers that merge into other tables */
 
-/* Without CASCADE the triggers of merging tables make the statement fail. */
-static bool
-drops_extension(Node *statement)
+bool
+mlc_drop_extension_is_meant(Node *statement)
 {
 	bool		named = false;
 	DropBehavior behavior = DROP_RESTRICT;
@@ -44,8 +44,9 @@ drops_extension(Node *statement)
 		foreach_ptr(Node, name, drop->removeType == OBJECT_EXTENSION || drop->removeType == OBJECT_SCHEMA ? drop->objects : NIL)
 			named |= strcmp(strVal(name), "mlcache") == 0;
 	}
-	return named && OidIsValid(mlc_merge_relid("merge_queue")) &&
-		(behavior == DROP_CASCADE || mlc_merge_tables() == NIL);
+
+	/* Without CASCADE the triggers of merging tables make the statement fail. */
+	return named && (behavior == DROP_CASCADE || mlc_merge_tables() == NIL);
 }
 
 static void
@@ -96,7 +97,8 @@ list_unapplied(void)
 void
 mlc_drop_extension_before(Node *statement)
 {
-	if (!drops_extension(statement) || !mlc_is_table_owner(mlc_rule_relid(), GetUserId()))
+	if (!mlc_objects_are_current() || !mlc_drop_extension_is_meant(statement) ||
+		!mlc_is_table_owner(mlc_rule_relid(), GetUserId()))
 		return;
 	drain_buffers();
 	drain_queue();

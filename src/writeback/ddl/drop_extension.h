@@ -12,7 +12,10 @@
 
 #include "nodes/nodes.h"
 
-/* Applies pending merged changes if the statement is about to take the extension along. */
+/* Is the statement about to take the extension along?  The extension must be installed. */
+extern bool mlc_drop_extension_is_meant(Node *statement);
+
+/* Applies pending merged changes if it is. */
 extern void mlc_drop_extension_before(Node *statement);
 
 #endif							/* MLC_WRITEBACK_DDL_DROP_EXTENSION_H */

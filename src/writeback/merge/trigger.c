@@ -10,6 +10,8 @@
  */
 #include "postgres.h"
 
+#include "access/genam.h"
+#include "access/htup_details.h"
 #include "access/sysattr.h"
 #include "access/table.h"
 #include "access/xact.h"
@@ -26,6 +28,7 @@
 #include "writeback/merge/value.h"
 #include "rule/disguise.h"
 #include "rule/rule.h"
+#include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
@@ -47,6 +50,24 @@ mlc_merge_trigger_fit(Oid relid)
 		if (table->columns[i].how == MLC_MERGE_LAST)
 			type |= TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE;
 	mlc_firing_create(relid, TRIGGER_NAME, "stamp_write", type);
+}
+
+List *
+mlc_merge_trigger_tables(void)
+{
+	Relation	triggers = table_open(TriggerRelationId, AccessShareLock);
+	List	   *tables = NIL;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&key, Anum_pg_trigger_tgname, BTEqualStrategyNumber, F_NAMEEQ, CStringGetDatum(TRIGGER_NAME));
+	scan = systable_beginscan(triggers, InvalidOid, false, NULL, 1, &key);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+		tables = lappend_oid(tables, ((Form_pg_trigger) GETSTRUCT(tuple))->tgrelid);
+	systable_endscan(scan);
+	table_close(triggers, AccessShareLock);
+	return tables;
 }
 
 static void

@@ -80,15 +80,20 @@ holds_lock_in_family(Oid relid, LOCKMODE weakest)
 }
 
 List *
-mlc_altered_tables(const Node *statement)
+mlc_altered_among(const Node *statement, const List *known)
 {
 	/* The weaker locks are also those of COMMENT, ANALYZE and CREATE INDEX. */
 	LOCKMODE	weakest = IsA(statement, AlterTableStmt) ? ShareUpdateExclusiveLock : ShareRowExclusiveLock;
-	List	   *known = known_tables();
 	List	   *altered = NIL;
 
 	for (int i = 0; i < list_length(known); i++)
 		if (holds_lock_in_family(list_nth_oid(known, i), weakest))
 			altered = list_append_unique_oid(altered, list_nth_oid(known, i));
 	return altered;
+}
+
+List *
+mlc_altered_tables(const Node *statement)
+{
+	return mlc_altered_among(statement, known_tables());
 }

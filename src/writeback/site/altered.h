@@ -18,4 +18,7 @@
  */
 extern List *mlc_altered_tables(const Node *statement);
 
+/* The same for these tables, in the place of the shared ones. */
+extern List *mlc_altered_among(const Node *statement, const List *known);
+
 #endif							/* MLC_SITE_ALTERED_H */
