@@ -26,7 +26,7 @@ jobs:
           - {name: PostgreSQL 16, image: 'ubuntu:24.04', runner: ubuntu-latest}
           - {name: PostgreSQL 17, image: 'debian:13', runner: ubuntu-latest}
           - {name: PostgreSQL 18, image: 'debian:forky', runner: ubuntu-latest}
-          - {name: ARM64, image: 'debian:12', runner: ubuntu-24.04-arm}
+          - {name: ARM64, image: 'debian:forky', runner: ubuntu-24.04-arm}
     uses: ./.github/workflows/debian.yml
     with:
       name: ${{ matrix.name }}

@@ -38,10 +38,12 @@ jobs:
       MLC_CACHE: /var/cache/mlcache
       CCACHE_DIR: /var/cache/mlcache/ccache
       CCACHE_MAXSIZE: 300M
+      # The compiler is installed anew for each run, so its time of change says nothing.
+      CCACHE_COMPILERCHECK: '%compiler% --version'
     steps:
       - name: Install git
         run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates
-      # Other versions of PostgreSQL come from conda-forge.
+      # GCC 16 and other versions of PostgreSQL come from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -56,6 +58,10 @@ jobs:
           # The jobs "release" build the released commits.
           fetch-depth: 0
           persist-credentials: false
+      # On Debian testing, test/setup installs Debian's.
+      - name: Install GCC 16
+        if: inputs.image != 'debian:forky'
+        run: test/get-gcc /opt/gcc && echo /opt/gcc/bin >>"$GITHUB_PATH"
       - uses: actions/cache@v4
         with:
           path: /var/cache/mlcache

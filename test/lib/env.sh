@@ -46,7 +46,7 @@ mlc_die()
 
 # The bash 3.2 of a Mac must get this far.
 [ "$(uname -s)" = Linux ] || mlc_die "this needs Linux.  With Docker, run in the checkout:" \
-	"docker run --rm --init --shm-size=1g -v \"\$PWD:/mlcache\" -w /mlcache debian:12" \
+	"docker run --rm --init --shm-size=1g -v \"\$PWD:/mlcache\" -w /mlcache debian:forky" \
 	"test/$([ "${0##*/}" = quickstart ] && echo quickstart || echo check)"
 
 # Debian keeps the servers' programs out of PATH, and python3 may be one that
@@ -208,7 +208,7 @@ mlc_watch()						# PID LOG
 	wait "$1"
 }
 
-mlc_os() { sed -n "s/[\"']//g; s/^$1=//p" "${MLC_OS_RELEASE:-/etc/os-release}" 2>/dev/null || true; }
+mlc_os() { sed -n "s/[\"']//g; s/^$1=//p" /etc/os-release 2>/dev/null || true; }
 
 # Each Debian and Ubuntu carries one PostgreSQL.
 mlc_pg_of()

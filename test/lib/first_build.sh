@@ -25,10 +25,9 @@ build()							# [MAKE-ARGUMENT...]
 {
 	local line compiled=0 sources
 
-	sources=$(find "$MLC_TOP/src" -name '*.c' ! -name '*_text.c' | wc -l)
+	sources=$(find "$MLC_TOP/src" -name '*.c' | wc -l)
 	mlc_build "$MLC_WORK/tree" COPT="${COPT:--g0}" "$@" 2>&1 | while IFS= read -r line; do
 		case $line in
-			*' -c -o '*_text.c) ;;
 			*' -c -o '*) echo "compiling file $((++compiled)) of $sources" ;;
 			*) printf '%s\n' "$line" ;;
 		esac
