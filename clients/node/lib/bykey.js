@@ -17,11 +17,8 @@ const LOCKED = "(SELECT $2::text FROM set_config('mlcache_client.locked', 'on', 
 /** @param {string} query @param {Bound} bound */
 const under = (query, { isLocked }) => (isLocked ? query.replace('$2', () => LOCKED) : query);
 
-/** Servers before 1.2 do not tell. @param {Database} connection @param {string} key */
-async function isStrong(connection, key) {
-  return await select(connection, "to_regprocedure('mlcache.is_strong(text)') IS NOT NULL")
-    && select(connection, 'mlcache.is_strong($1)', key);
-}
+/** @param {Database} connection @param {string} key */
+const isStrong = (connection, key) => select(connection, 'mlcache.is_strong($1)', key);
 
 /**
  * An error of the rule's loader has a context. Only bytea refuses a value with 22023.

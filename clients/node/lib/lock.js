@@ -22,9 +22,9 @@ const QUEUED_MS = 4000; // how long a waiter stays in the wait-for graph without
 const MOMENT = 50; // ms that a holder's read waits for an exhausted pool
 const MOVE_PAUSE = 20; // ms between tries while the locks move in a cluster
 const DRIVER_TRIES = 1600; // ms for which a cluster of ioredis repeats a call meanwhile
-// Before 1.4, a free key is NULL for a version that the relay has not applied yet.
-const PRESENT = `(SELECT CASE WHEN extversion !~ '^1[.][0-3]$' THEN mlcache.fill_version() ELSE '' END
-FROM pg_extension WHERE extname = 'mlcache')`;
+// Is null where the extension would answer NULL for a free key that the relay is too late for.
+const PRESENT = `(SELECT mlcache.fill_version() FROM pg_extension
+WHERE extname = 'mlcache' AND extversion !~ '^1[.][0-3]$')`;
 
 class LockError extends Error {
   name = this.constructor.name;
@@ -79,6 +79,7 @@ class Floor {
     let known = this.#known;
     if (isLocked() || known.taken !== taken) {
       known = { taken, version: await this.#fromRedis() ?? await select(this.#gateway.database, PRESENT) };
+      if (!known.version) throw new LockError("the database's mlcache is too old for reads under a lock; upgrade it");
       this.#known = known;
     }
     const minVersion = (options.minVersion ?? '') >= known.version ? options.minVersion : known.version;
@@ -273,11 +274,9 @@ class Lock {
     }
   }
 
-  /** The tokens of sharers do not fence each other off. Version 1.0 has no such tokens. */
-  async #drawToken() {
-    const shared = this.mode === 'S'
-      && await select(this.#database, "to_regprocedure('mlcache.lock_token(boolean)')::text");
-    return select(this.#database, `mlcache.lock_token(${shared ? 'true' : ''})::text`);
+  /** The tokens of sharers do not fence each other off. */
+  #drawToken() {
+    return select(this.#database, `mlcache.lock_token(${this.mode === 'S' ? 'true' : ''})::text`);
   }
 
   /** Leaves nothing in others' way, without hiding the error that led here. */

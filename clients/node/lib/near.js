@@ -37,7 +37,6 @@ class Near {
   generation = 0;
   #namespace = '';
   #name = randomUUID();
-  #reports = true; // The library of 1.3 takes no reports.
   #closed = false;
   #servesUntil = 0;
   /** @type {Lines<Copy>} */
@@ -109,7 +108,6 @@ class Near {
   /** @param {Redis} link */
   async #followUntilGap(link) {
     this.#apply({});
-    this.#reports = true;
     let asked = performance.now();
     const start = await this.#position(link, '');
     if (!start.nonce || await this.#nonce(link, start.lastId) !== start.nonce) return;
@@ -145,15 +143,9 @@ class Near {
    * @param {Redis} link @param {string | null} lastId @returns {Promise<string>}
    */
   async #nonce(link, lastId) {
-    const report = this.#reports && lastId !== null ? [this.#name, lastId] : [];
-    try {
-      const state = await link.fcall('mlc_state', [], this.#namespace, ...report);
-      return Number(state[4]) === 1 ? state[3] : '';
-    } catch (error) {
-      if (report.length === 0 || !messageOf(error).includes('MLCARG')) throw error;
-      this.#reports = false;
-      return this.#nonce(link, null);
-    }
+    const report = lastId === null ? [] : [this.#name, lastId];
+    const state = await link.fcall('mlc_state', [], this.#namespace, ...report);
+    return Number(state[4]) === 1 ? state[3] : '';
   }
 
   /** @param {Redis} link @param {string | null} lastId */

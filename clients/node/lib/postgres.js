@@ -4,7 +4,7 @@ const { callLoader, currentLoan, isPool, mayBeInTransaction, withConnection } = 
 
 /** @import { Database, Loader } from './index' */
 /**
- * claim is how this database's name begins in Redis, or empty if that is not known.
+ * claim is how this database's name begins in Redis.
  * databaseNumbers are those of the databases of Redis that any server uses.
  * @typedef {{namespace: string, cluster: boolean, stream: boolean, claim: string,
  *   databaseNumbers: string[]}} Server
@@ -23,19 +23,13 @@ const SERVER = `
 SELECT coalesce(o ->> 'namespace', 'db' || d.oid) AS namespace,
        coalesce((o ->> 'cluster')::boolean, false) AS cluster,
        coalesce((o ->> 'stream')::int, 0) > 0 AS stream,
-       ${DATABASE_NUMBERS} AS database_numbers,
-       to_regprocedure('mlcache.claim_prefix()') IS NOT NULL AS has_prefix,
-       has_function_privilege('pg_control_system()', 'EXECUTE') AS has_control
+       ${DATABASE_NUMBERS} AS database_numbers
 FROM pg_foreign_server s JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, pg_database d,
      LATERAL (SELECT json_object_agg(option_name, option_value) AS o
               FROM pg_options_to_table(srvoptions)) options
 WHERE fdwname = 'mlcache' AND datname = current_database() AND o ->> 'kind' IS NULL
   AND srvname = coalesce($1::name, srvname)
 ORDER BY srvname LIMIT 1`;
-// For servers before 1.2. It does not tell a base backup from its original.
-const OLD_CLAIM_PREFIX = `(
-SELECT lpad(to_hex(system_identifier), 16, '0') || '-' || lpad(to_hex(oid::int8), 8, '0')
-FROM pg_control_system(), pg_database WHERE datname = current_database())`;
 const UNWRITTEN = 'pg_current_xact_id_if_assigned() IS NULL';
 const SEES_THE_PRESENT = `${UNWRITTEN} AND current_setting('transaction_isolation') ~ '^read '`;
 // Raises the error of mlcache.get() on a standby that has not replayed the version.
@@ -56,9 +50,8 @@ const lookUpServer = (database, name) => withConnection(database, async (connect
   const [row] = (await connection.query(SERVER, [name])).rows;
   if (!row && name) throw new Error(`${NO_SERVER} ${name}`);
   if (!row) return { namespace: '', cluster: false, stream: false, claim: '', databaseNumbers: [] };
-  const prefix = row.has_prefix ? 'mlcache.claim_prefix()' : row.has_control && OLD_CLAIM_PREFIX;
   const { namespace, cluster, stream, database_numbers: databaseNumbers } = row;
-  return { namespace, cluster, stream, databaseNumbers, claim: prefix ? await select(connection, prefix) : '' };
+  return { namespace, cluster, stream, databaseNumbers, claim: await select(connection, 'mlcache.claim_prefix()') };
 });
 
 /**

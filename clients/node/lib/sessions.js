@@ -109,7 +109,7 @@ class Sessions {
       if (!session.flags) await session.ask(readYourWrites);
       if (session.isMute) {
         if (readYourWrites) await wire.query(WAIT);
-        throw new Error('the session is not reported: the server is older than 1.3, or a pooler drops the reports');
+        throw new Error('the session is not reported: mlcache is not preloaded, or a pooler drops the reports');
       }
       if (this.#notifications < notifications) {
         for (const { version } of (await wire.query(PRESENT)).rows) this.raiseFloor(version, false);

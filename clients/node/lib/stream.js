@@ -37,7 +37,7 @@ const countThatFits = (entries) => Math.ceil(PAGE_BYTES / Math.max(1, ...entries
  */
 async function limitPage(redis, namespace, lastId, count) {
   if (count <= FIRST_PAGE) return count;
-  // An older library refuses the question, and 0 means any number.
+  // Events can be read without the library, or the privilege to call it. 0 means any number.
   const fitting = await redis.send(['fcall', 'mlc_state', 0, namespace || '-', lastId], STREAM).then(
     (state) => Number(state[5]), (error) => (isReply(error) ? 0 : Promise.reject(error)));
   return fitting ? Math.min(count, Math.max(FIRST_PAGE, fitting)) : count;

@@ -6,7 +6,6 @@ const { clearInterval, setInterval } = require('node:timers');
 const { DEFAULTS } = require('./options');
 
 const GIVEN_BACK = 1; // ms that are left of a lease that is given back
-const NEARLY_OVER = 1000; // ms that are left of a lease that may end before the next look
 const RENEW_EVERY = 1000; // ms
 
 /** May a load still fill when a lease of this length is overdue? @param {number} lease */
@@ -33,8 +32,7 @@ function keepAlive(gateway, server, key, token, reply, servesStale) {
       const [answer] = await gateway.fcall(server, 'mlc_get', [key], token, gateway.settings.lease, server.namespace, word);
       if (answer === 'refused') clearInterval(timer);
     } catch (error) {
-      if (error instanceof RangeError) clearInterval(timer); // from a server before 1.8
-      else gateway.monitor.warn('a lease was not renewed', error);
+      gateway.monitor.warn('a lease was not renewed', error);
     }
   }, RENEW_EVERY).unref();
   return () => clearInterval(timer);
@@ -52,9 +50,7 @@ class Waiting {
 
   /** Takes the ms of the answer 'busy', and sets the next pause. @param {number} left */
   goesOn(left) {
-    // A server of 1.7 gives a longer lease to the reader that joins an overdue load.
-    const isJoined = this.#left < NEARLY_OVER && left > DEFAULTS.lease;
-    if (Number(left) > this.#left && !isJoined) { // The load has stored nothing, and another has begun.
+    if (Number(left) > this.#left) { // The load has stored nothing, and another has begun.
       if (this.#isSecondLoad) return false;
       this.#isSecondLoad = true;
     }

@@ -17,9 +17,7 @@ LOCKED = "(SELECT %s::text FROM set_config('mlcache_client.locked', 'on', true))
 
 
 async def is_strong(io: Io, key: str) -> bool:
-    """Servers before 1.2 do not tell."""
-    return bool((await select(io, "SELECT to_regprocedure('mlcache.is_strong(text)')::text"))[0]
-                and (await select(io, "SELECT mlcache.is_strong(%s)", key))[0])
+    return bool((await select(io, "SELECT mlcache.is_strong(%s)", key))[0])
 
 
 async def get(io: Io, key: str, min_version: str | None) -> str | None:

@@ -10,7 +10,6 @@ from ._options import Options, ms
 from ._postgres import Server
 
 GIVEN_BACK = 1          # ms that are left of a lease that is given back
-NEARLY_OVER = 1000      # ms that are left of a lease that may end before the next look
 RENEW_EVERY = 1.0       # seconds
 
 
@@ -40,11 +39,8 @@ def keep_alive(gateway: Gateway, server: Server, key: str, token: str, reply: An
 
     async def renew() -> bool:
         word = "extend" if serves_stale and await serves_stale() else "renew"
-        try:
-            answer = await gateway.fcall(
-                server, "mlc_get", [key], token, ms(gateway.options.lease), server.namespace, word)
-        except ValueError:      # from a server before 1.8
-            return False
+        answer = await gateway.fcall(
+            server, "mlc_get", [key], token, ms(gateway.options.lease), server.namespace, word)
         return bool(answer[0] != "refused")
 
     try:
@@ -64,9 +60,7 @@ class Waiting:
 
     def goes_on(self, left: int) -> bool:
         """Takes the ms of the answer "busy", and sets the next pause."""
-        # A server of 1.7 gives a longer lease to the reader that joins an overdue load.
-        is_joined = self.left < NEARLY_OVER and left > ms(Options.lease)
-        if left > self.left and not is_joined:      # the load stored nothing, and another has begun
+        if left > self.left:      # the load stored nothing, and another has begun
             if self.is_second_load:
                 return False
             self.is_second_load = True

@@ -30,9 +30,9 @@ from ._requests import look_again
 QUEUED_MS = 4000        # how long a waiter stays in the wait-for graph without asking again
 MOMENT = 0.05           # seconds that a holder's read waits for an exhausted pool
 MOVE_PAUSE = 0.02       # seconds between tries while the locks move in a cluster
-# Before 1.4, a free key is NULL for a version that the relay has not applied yet.
-PRESENT = """SELECT CASE WHEN extversion !~ '^1[.][0-3]$' THEN mlcache.fill_version() ELSE '' END
-FROM pg_extension WHERE extname = 'mlcache'"""
+# Has no row where the extension would answer NULL for a free key that the relay is too late for.
+PRESENT = """SELECT mlcache.fill_version() FROM pg_extension
+WHERE extname = 'mlcache' AND extversion !~ '^1[.][0-3]$'"""
 DATABASE_NUMBERS = """SELECT array_agg(coalesce(
     substring(option, '(?:^url=rediss?://[^/]*/|[?&]db=)([0-9]{1,9})')::int, 0))
 FROM pg_foreign_server JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, unnest(srvoptions) option
@@ -112,9 +112,14 @@ class Floor:
             return given
         taken, (known_at, version) = Floor.last_taken, self.known
         if is_locked() or known_at is not taken:
-            version = await self._from_redis(server) or str((await select(self.io, PRESENT))[0])
+            version = await self._from_redis(server) or await self._from_postgres()
             self.known = taken, version
-        return Locked(max(given or "", version)) or None
+        return Locked(max(given or "", version))
+
+    async def _from_postgres(self) -> str:
+        if not (row := await select(self.io, PRESENT)):
+            raise LockError("the database's mlcache is too old for reads under a lock; upgrade it")
+        return str(row[0])
 
     async def _from_redis(self, server: Server | None) -> str | None:
         """Holders that each have a connection would wait for each other for a second one.
@@ -264,10 +269,9 @@ class BaseLock:
                         "sessions; choose the database with db=, not with select()", number)
 
     async def _draw_token(self) -> int:
-        """The tokens of sharers do not fence each other off.  Version 1.0 has no such tokens."""
-        shared = self._mode == "S" and (await select(
-            self._io, "SELECT to_regprocedure('mlcache.lock_token(boolean)')::text"))[0]
-        token, = await select(self._io, f"SELECT mlcache.lock_token({'true' if shared else ''})")
+        """The tokens of sharers do not fence each other off."""
+        shared = "true" if self._mode == "S" else ""
+        token, = await select(self._io, f"SELECT mlcache.lock_token({shared})")
         return int(token)
 
     async def _withdraw(self) -> None:

@@ -8,8 +8,6 @@ import os
 import secrets
 from typing import Any, NamedTuple, Sequence
 
-from redis.exceptions import ResponseError
-
 from . import _clock as time
 from ._io import REDIS_ERRORS, Io, log
 from ._lines import Line, Lines
@@ -46,7 +44,6 @@ class Near:
         self.stopped = False
         self.pid = os.getpid()
         self.name = secrets.token_hex(12)
-        self.reports = True             # the library of 1.3 takes no reports
         self.generation = 0             # counts how often the stream was taken up
         self.serves_until = 0.0
         self.lines = Lines[Copy](options.near_size)
@@ -94,7 +91,6 @@ class Near:
 
     async def _follow_until_gap(self) -> None:
         self._apply({})
-        self.reports = True
         asked = time.monotonic()
         nonce, before = await self._position("")
         last_id, read = before.last_id, before.added
@@ -127,14 +123,8 @@ class Near:
 
         Also reports the last event that was applied, or with "" that no copy is served.
         """
-        report = (self.name, last_id) if self.reports and last_id is not None else ()
-        try:
-            state = await self.io.redis("FCALL", "mlc_state", 0, self.namespace, *report)
-        except ResponseError as error:
-            if not report or "MLCARG" not in str(error):
-                raise
-            self.reports = False
-            return await self._nonce(None)
+        report = () if last_id is None else (self.name, last_id)
+        state = await self.io.redis("FCALL", "mlc_state", 0, self.namespace, *report)
         return str(state[3]) if state[4] == 1 else ""
 
     async def _position(self, last_id: str | None) -> tuple[str, Extent]:

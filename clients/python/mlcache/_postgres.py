@@ -10,19 +10,13 @@ from ._io import Io, Params
 SERVER = """
 SELECT coalesce(o ->> 'namespace', 'db' || d.oid) AS namespace,
        coalesce((o ->> 'cluster')::boolean, false) AS cluster,
-       coalesce((o ->> 'stream')::int, 0) > 0 AS stream,
-       to_regprocedure('mlcache.claim_prefix()') IS NOT NULL AS has_prefix,
-       has_function_privilege('pg_control_system()', 'EXECUTE') AS has_control
+       coalesce((o ->> 'stream')::int, 0) > 0 AS stream
 FROM pg_foreign_server s JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, pg_database d,
      LATERAL (SELECT json_object_agg(option_name, option_value) AS o
               FROM pg_options_to_table(srvoptions)) options
 WHERE fdwname = 'mlcache' AND datname = current_database() AND o ->> 'kind' IS NULL
   AND srvname = coalesce(%s::name, srvname)
 ORDER BY srvname LIMIT 1"""
-# For servers before 1.2.  It does not tell a base backup from its original.
-OLD_CLAIM_PREFIX = """
-SELECT lpad(to_hex(system_identifier), 16, '0') || '-' || lpad(to_hex(oid::int8), 8, '0')
-FROM pg_control_system(), pg_database WHERE datname = current_database()"""
 UNWRITTEN = "pg_current_xact_id_if_assigned() IS NULL"
 SEES_THE_PRESENT = f"{UNWRITTEN} AND current_setting('transaction_isolation') ~ '^read '"
 # Raises the error of mlcache.get() on a standby that has not replayed the version.
@@ -40,7 +34,7 @@ class Server(NamedTuple):
     namespace: str      # empty if the database has no server
     cluster: bool
     stream: bool
-    claim: str          # how this database's name begins in Redis; empty if that is not known
+    claim: str          # how this database's name begins in Redis
     generation: int     # of the near cache, when PostgreSQL was asked
 
 
@@ -113,8 +107,7 @@ async def look_up(io: Io, name: str | None, generation: int) -> Server:
         raise LookupError(f"this database has no mlcache server {name}")
     if not row:
         return Server("", False, False, "", generation)
-    query = "SELECT mlcache.claim_prefix()" if row[3] else OLD_CLAIM_PREFIX if row[4] else None
-    claim = (await select(io, query))[0] if query else ""
+    claim, = await select(io, "SELECT mlcache.claim_prefix()")
     return Server(row[0], row[1], row[2], claim, generation)
 
 

@@ -22,7 +22,7 @@ from ._refusals import Refusals
 from ._locks import is_locked
 from ._requests import look_again
 
-# Older releases do not have the setting, and would refuse it.
+# The statement of docs/protocol.md.  It does nothing on a server that lacks the setting.
 ASK = ("SELECT pg_catalog.set_config('mlcache.report', '{}{}', true)"
        " WHERE pg_catalog.current_setting('mlcache.report', true) IS NOT NULL")
 BASE = ("id", "role", "search_path", "session_authorization", "timezone")   # are in every key
@@ -188,7 +188,8 @@ class Session:
         self.is_mute, self.last = True, None
         self.tracker.tell_once(
             "a connection reads past the cache: PostgreSQL does not report its state. That needs"
-            " mlcache 1.3, and a pooler that passes on DateStyle and ParameterStatus.")
+            " mlcache in shared_preload_libraries, and a pooler that passes on DateStyle and"
+            " ParameterStatus.")
 
     def request(self) -> str:
         """The statement that asks for reports, if it is due."""

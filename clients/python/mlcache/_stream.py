@@ -39,7 +39,7 @@ async def limit_page(io: Io, namespace: str | None, last_id: str, count: int) ->
     if count <= FIRST_PAGE:
         return count
     state, = await io.pipeline(STREAM, [("FCALL", "mlc_state", 0, namespace or "-", last_id)])
-    # An older library refuses the question, and 0 means any number.
+    # Events can be read without the library, or the privilege to call it.  0 means any number.
     if isinstance(state, ResponseError) or not state[5]:
         return count
     return min(count, max(FIRST_PAGE, int(state[5])))

@@ -241,7 +241,7 @@ class Reads(Scenario):
         self.open(patience=None)
         lease = REDIS.fcall("mlc_get", 1, self.free, "slow", 600_000)
         self.cache.begin("by_query", self.free, "SELECT 'mine'")
-        time.sleep(1.2)     # longer than the patience of release 1.1
+        time.sleep(1.2)     # longer than the short patience of a reader on a standby
         REDIS.fcall("mlc_fill", 1, self.free, "slow", "theirs", 0, lease[1],
                     sql("SELECT mlcache.fill_version()"), 0)
         self.assertEqual(self.cache.answer(), "theirs")
@@ -367,22 +367,6 @@ class Reads(Scenario):
             read = worker.submit(self.cache.by_query, self.free, "SELECT 'mine'")
             until(lambda: begin_a_load() and read.done())
         self.assertEqual(read.result(), "mine")
-
-    def test_a_reader_waits_on_when_a_longer_lease_follows_an_overdue_one(self):
-        """These are the answers of a server of 1.7 during a slow load."""
-        self.open()
-        REDIS.fcall("mlc_get", 1, self.free, "first-lasting", 2)
-        ask = "mlc_get", 1, self.free, "second-lasting", 300_000
-        until(lambda: REDIS.fcall(*ask)[0] == "lease")
-        WIRE.commands.clear()
-        with ThreadPoolExecutor(1) as worker:
-            read = worker.submit(self.cache.by_query, self.free, "SELECT 'mine'")
-            until(lambda: WIRE.count(b"mlc_get") > 1)
-            REDIS.fcall("mlc_give_back", 1, self.free, "first-lasting")
-            WIRE.commands.clear()
-            until(lambda: WIRE.count(b"mlc_get") > 2 or read.done())
-            REDIS.fcall("mlc_give_back", 1, self.free, "second-lasting")
-        self.assertEqual([read.result(), REDIS.get(self.free)], ["mine"] * 2)
 
     def test_a_reader_that_joins_an_overdue_load_renews_its_lease(self):
         self.open(lease=None)
@@ -727,6 +711,17 @@ class Locks(Scenario):
         sql("SELECT mlcache.set(%s, '110')", self.free)
         self.fails("free key under a lock", self.cache.get, self.free)
         self.fails("free key under a lock", self.cache.many, [self.free, self.key])
+
+    def test_reads_under_a_lock_fail_where_a_free_key_could_seem_missing(self):
+        self.open()
+        self.take("a", self.key)
+        pretend = "UPDATE pg_extension SET extversion = %s WHERE extname = 'mlcache'"
+        self.addCleanup(sql, pretend, sql(
+            "SELECT extversion FROM pg_extension WHERE extname = 'mlcache'"))
+        sql(pretend, "1.3")
+        self.fails("too old for reads under a lock", self.cache.get, self.free)
+        sql(pretend, "1.10")
+        self.assertIsNone(self.cache.get(self.free))
 
     def test_sql_reads_under_a_clients_lock_are_current(self):
         self.open()
