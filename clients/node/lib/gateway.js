@@ -195,23 +195,21 @@ class Gateway {
    * @param {Server} server @param {string} key
    */
   async #checkClaim({ namespace, cluster, claim }, key) {
-    if (cluster) {
-      try {
-        const holds = await this.redis.sendToMaster(['fcall', 'mlc_holds', 0, namespace, claim], key);
-        return ['foreign', 'unarmed', ''][Number(holds) + 1];
-      } catch (error) {
-        if (isReply(error)) return ''; // release 1.0, or ACLs from before 1.2
-        // The driver mends its map of the slots only for commands that it routes itself.
-        await this.redis.fcall('mlc_peek', [key], namespace);
-        return 'unreachable';
-      }
+    if (!cluster) {
+      const [holder, system] = await this.redis.send(['hmget', `mlc:state:${namespace}`, 'holder', 'sysid']);
+      if (holder) return holder.startsWith(claim) ? '' : 'foreign';
+      if (!system) return 'unarmed';
+      // Redis was flushed while the relay was arming it, so only the library has the claim.
     }
-    const [holder, system] = await this.redis.send(
-      ['hmget', `mlc:state:${namespace}`, 'holder', 'sysid']);
-    if (holder) return holder.startsWith(claim) ? '' : 'foreign';
-    if (!system) return 'unarmed';
-    // Release 1.0 claims nothing.
-    return BigInt(system).toString(16).padStart(16, '0').startsWith(claim.slice(0, 16)) ? '' : 'foreign';
+    try {
+      const holds = await this.redis.sendToMaster(['fcall', 'mlc_holds', 0, namespace, claim], key);
+      return ['foreign', 'unarmed', ''][Number(holds) + 1];
+    } catch (error) {
+      // The driver mends its map of the slots only for commands that it routes itself.
+      await this.redis.fcall('mlc_peek', [key], namespace);
+      if (isReply(error)) throw error;
+      return 'unreachable';
+    }
   }
 
   /** @param {string} word */

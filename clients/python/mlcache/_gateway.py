@@ -128,25 +128,27 @@ class Gateway:
 
     async def _check_claim(self, server: Server, key: str) -> str:
         """A copy of a database has its original's namespace, but not its claim."""
-        if server.cluster:
-            try:
-                holds, = await self.io.pipeline(
-                    key, [("FCALL", "mlc_holds", 0, server.namespace, server.claim)])
-            except REDIS_ERRORS as error:
-                let_through(error)
-                # The driver mends its map of the slots only for commands that it routes itself.
-                await self.pipeline.send(peek(server, key))
-                return "unreachable"
-            if isinstance(holds, ResponseError):    # release 1.0, or ACLs from before 1.2
-                return ""
-            return {1: "", 0: "unarmed", -1: "foreign"}[holds]
-        holder, system = await self.io.redis(
-            "HMGET", "mlc:state:" + server.namespace, "holder", "sysid")
-        if holder:
-            return "" if holder.startswith(server.claim) else "foreign"
-        if system:      # release 1.0 claims nothing
-            return "" if f"{int(system):016x}".startswith(server.claim[:16]) else "foreign"
-        return "unarmed"
+        if not server.cluster:
+            holder, system = await self.io.redis(
+                "HMGET", "mlc:state:" + server.namespace, "holder", "sysid")
+            if holder:
+                return "" if holder.startswith(server.claim) else "foreign"
+            if not system:
+                return "unarmed"
+            # Redis was flushed while the relay was arming it, so only the library has the claim.
+        try:
+            holds, = await self.io.pipeline(
+                key, [("FCALL", "mlc_holds", 0, server.namespace, server.claim)])
+            if isinstance(holds, ResponseError):
+                raise holds
+        except REDIS_ERRORS as error:
+            let_through(error)
+            # The driver mends its map of the slots only for commands that it routes itself.
+            await self.pipeline.send(peek(server, key))
+            if isinstance(error, ResponseError):
+                raise
+            return "unreachable"
+        return {1: "", 0: "unarmed", -1: "foreign"}[holds]
 
     async def answered(self, word: str) -> None:
         self.away_until = 0

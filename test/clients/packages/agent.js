@@ -25,11 +25,11 @@ async function connect(address, username) {
   const node = typeof address === 'number' && { host: '127.0.0.1', port: address };
   if (process.argv[2] === 'ioredis') {
     const { Cluster, Redis } = require('ioredis');
-    return node ? new Cluster([node]) : new Redis(address, login);
+    return node ? new Cluster([node], { redisOptions: login }) : new Redis(address, login);
   }
   const { createClient, createCluster } = require('redis');
   const client = node
-    ? createCluster({ rootNodes: [{ socket: node }] })
+    ? createCluster({ rootNodes: [{ socket: node }], defaults: login })
     : createClient({ ...address.startsWith('redis://') ? { url: address } : { socket: { path: address } }, ...login });
   await client.connect();
   return client;

@@ -46,8 +46,9 @@ class Agent(logging.Filter):
                 row_factory=psycopg.rows.dict_row, **{"autocommit": True, **postgres}))
         driver = redis.asyncio if ASYNC else redis
         timeout = min(options.get("timeout", 30), 30)
+        login = {"username": user, "password": "secret"} if user else {}
         self.client = isinstance(address, int) and (
-            driver.RedisCluster("127.0.0.1", address, socket_timeout=timeout))
+            driver.RedisCluster("127.0.0.1", address, socket_timeout=timeout, **login))
         if isinstance(address, dict):
             sentinel = driver.Sentinel([("127.0.0.1", address["sentinel"])], socket_timeout=timeout)
             self.client = sentinel.master_for("main")

@@ -135,6 +135,21 @@ class InCluster(Anywhere):
             self.assertEqual(sql("SELECT count(*) FROM mlcache.lock_holders(%s)", self.key),
                              holders)
 
+    def test_a_user_who_may_not_check_the_claim_reads_from_the_database(self):
+        place = {DATABASE[self.client]: twin()}
+        self.open(pool=False)
+        self.fill(self.key, self.query)
+        self.cache.end()
+        ranges = redis.Redis("127.0.0.1", CLUSTER).execute_command("CLUSTER", "SLOTS")
+        for port in {node[1] for _, _, node in ranges}:
+            redis.Redis("127.0.0.1", port).execute_command(
+                "ACL SETUSER", "app", "on", ">secret", "~*", "+@all", "-fcall", "+fcall|mlc_get",
+                "+fcall|mlc_peek")
+        self.cache.open(CLUSTER, place, False, "app")
+        self.assertEqual(self.cache.by_query(self.key, "SELECT 'twin'"), "twin")
+        self.assertEqual(self.cache.stats()["reasons"], {"refused": 1})
+        self.assertIn("reading without Redis", str(self.cache.warnings()))
+
     def test_the_near_cache_is_off(self):
         self.open()
         self.all_read("old", near=True)
@@ -149,6 +164,19 @@ class Reads(Scenario):
         self.fill(self.key, self.query, tags=["search"])
         self.cache.hold(self.key, "SELECT")
         self.assertEqual(self.cache.warnings(), [])
+
+    def test_a_state_without_its_holder_serves_only_its_own_database(self):
+        """A flush between the relay's claim and its arming leaves such a state."""
+        state = "mlc:state:" + sql("SELECT mlcache.lock_namespace()")
+        place = {DATABASE[self.client]: twin()}
+        self.open(pool=False)
+        self.addCleanup(REDIS.hset, state, "holder", REDIS.hget(state, "holder"))
+        REDIS.hdel(state, "holder")
+        self.fill(self.key, self.query)
+        self.cache.end()
+        self.cache.open(WIRE.path, place, False, None)
+        self.assertEqual(self.cache.by_query(self.key, "SELECT 'twin'"), "twin")
+        self.assertEqual(self.cache.stats()["reasons"], {"foreign": 1})
 
     def test_a_reader_needs_only_read_rights_and_hits_come_from_redis(self):
         role = "reader " + self.client
