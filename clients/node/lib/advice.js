@@ -1,5 +1,5 @@
 'use strict';
-// Tells a program that was written for an earlier release what to add.
+// Tells the programmer of an option that the program should set.
 
 const told = new Set();
 

@@ -3,16 +3,12 @@
 //
 // A look holds until the work next talks to the database, and for nearSilence at most. No other
 // wait is noticed, which is why the programmer must choose a snapshot.
-const { advise } = require('./advice');
 const { OwnStorage } = require('./context');
-const { checkNames } = require('./options');
+const { checkBoolean, checkNames } = require('./options');
 
 /** @import { Middleware, RequestOptions } from './index' */
 /** @typedef {{until: number, applied: string}} Look */
 /** @typedef {{isSnapshot: boolean, isOpen: boolean, elsewhere: number, looks: Map<object, Promise<Look | null>>}} Span */
-
-const UNCHOSEN = 'each hit in a request now asks Redis. Add { snapshot: true } for hits from the process,'
-  + ' or { snapshot: false } to keep it so; see docs/requests.md';
 
 /** @type {OwnStorage<Span>} */
 const spans = new OwnStorage();
@@ -37,8 +33,7 @@ function lookAgain(span = currentSpan()) {
 /** @param {RequestOptions} options */
 function isChosen(options) {
   checkNames(options, ['snapshot']);
-  if (options.snapshot === undefined) advise(UNCHOSEN);
-  else if (typeof options.snapshot !== 'boolean') throw new TypeError(`snapshot must be true or false, not ${options.snapshot}`);
+  if (options.snapshot !== undefined) checkBoolean('snapshot', options.snapshot);
   return options.snapshot === true;
 }
 

@@ -1,4 +1,4 @@
-"""Tells a program that was written for an earlier release what to add."""
+"""Tells the programmer of an option that the program should set."""
 import functools
 import inspect
 import warnings

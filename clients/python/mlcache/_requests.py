@@ -7,11 +7,7 @@ import contextlib
 from contextvars import ContextVar
 from typing import Any, Awaitable, Callable, Iterator, NamedTuple
 
-from ._advice import advise
-
 READING = ("GET", "HEAD")
-UNCHOSEN = ("each hit in a request of mlcache now asks Redis.  Add snapshot=True for hits from the"
-            " process, or snapshot=False to keep it so; see docs/requests.md")
 
 
 class Look(NamedTuple):
@@ -47,22 +43,20 @@ def look_again() -> None:
         Span.elsewhere = object()
 
 
-def _chosen(snapshot: bool | None) -> bool:
-    if snapshot is None:
-        advise(UNCHOSEN)
-    elif not isinstance(snapshot, bool):    # "false" from the environment would be true
+def _checked(snapshot: bool) -> bool:
+    if not isinstance(snapshot, bool):      # "false" from the environment would be true
         raise TypeError(f"snapshot must be True or False, not {snapshot!r}")
-    return bool(snapshot)
+    return snapshot
 
 
 @contextlib.contextmanager
-def request(*, snapshot: bool | None = None) -> Iterator[None]:
+def request(*, snapshot: bool = False) -> Iterator[None]:
     """With snapshot, this block may see the cache as it was at its first read.
 
     That lasts until it next talks to the database, and for a second at most.  Without snapshot
     each hit asks Redis, also inside another request.
     """
-    span = Span(_chosen(snapshot))
+    span = Span(_checked(snapshot))
     before = _span.set(span)
     try:
         yield
@@ -76,8 +70,8 @@ def request(*, snapshot: bool | None = None) -> Iterator[None]:
 class WSGIMiddleware:
     """With snapshot, gives one to each GET and HEAD of a WSGI application."""
 
-    def __init__(self, app: Callable[[Any, Any], Any], *, snapshot: bool | None = None) -> None:
-        self.app, self.snapshot = app, _chosen(snapshot)
+    def __init__(self, app: Callable[[Any, Any], Any], *, snapshot: bool = False) -> None:
+        self.app, self.snapshot = app, _checked(snapshot)
 
     def __call__(self, environ: Any, start_response: Any) -> Any:
         with request(snapshot=self.snapshot and environ.get("REQUEST_METHOD") in READING):
@@ -88,8 +82,8 @@ class ASGIMiddleware:
     """With snapshot, gives one to each GET and HEAD of an ASGI application."""
 
     def __init__(self, app: Callable[[Any, Any, Any], Awaitable[None]], *,
-                 snapshot: bool | None = None) -> None:
-        self.app, self.snapshot = app, _chosen(snapshot)
+                 snapshot: bool = False) -> None:
+        self.app, self.snapshot = app, _checked(snapshot)
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         with request(snapshot=self.snapshot and scope.get("method") in READING):

@@ -10,7 +10,6 @@ import logging
 import os
 import pickle
 import types
-import warnings
 from concurrent.futures import ThreadPoolExecutor
 
 from asgiref.local import Local
@@ -523,15 +522,6 @@ class Keys(Case):
             until(lambda: view(RequestFactory().get("/")) and "verified" in stats()["reasons"])
             os.environ["TENANT"] = "b"
             self.assertRaises(Mismatch, view, RequestFactory().get("/"))
-
-    def test_a_site_with_hits_is_told_once_to_choose_a_snapshot(self):
-        unchosen = {name: value for name, value in settings.MLCACHE.items() if name != "SNAPSHOT"}
-        for choice, times in ({"SNAPSHOT": True}, 0), ({"SNAPSHOT": False}, 0), ({}, 1):
-            with override_settings(MLCACHE=unchosen | choice), warnings.catch_warnings(
-                    record=True, action="always") as said:
-                until(lambda: Client().get("/plain") and stats()["hits"] > 3)
-            self.assertEqual([each.category for each in said if "SNAPSHOT" in str(each.message)],
-                             [FutureWarning] * times)
 
     def test_with_an_empty_vary_the_request_still_counts(self):
         @method_decorator(cache_view(vary=()), name="dispatch")

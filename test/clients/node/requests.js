@@ -97,12 +97,10 @@ test('a request sees its own commits, and nothing older than a row that it was s
 });
 
 test('each hit asks Redis unless a snapshot is chosen, and no socket is patched', async () => {
-  const [app, warned] = [nearApplication(), []];
-  process.on('warning', ({ message }) => warned.push(message));
+  const app = nearApplication();
   await app.near(() => app.name(1), 'shoe');
   for (let i = 0; i < 2; i++) await app.snapshot(() => app.cache.request(() => app.name(1)));
   assert.deepEqual(app.outcomes.slice(-2), ['redis', 'redis']);
-  assert.equal(warned.filter((message) => /snapshot: true/.test(message)).length, 1);
   assert(!Object.hasOwn(Socket.prototype, 'write'));
   assert.throws(() => app.cache.middleware({ snapshot: 'false' }), TypeError);
 });

@@ -134,7 +134,7 @@ class Requests(Case):
             self.read(), self.read()
 
         self.near(self.read, "shoe")
-        with self.assertWarnsRegex(FutureWarning, "snapshot=True"), self.outcomes(redis=4):
+        with self.outcomes(redis=4):
             mlcache.request()(app)()
             mlcache.WSGIMiddleware(app)({"REQUEST_METHOD": "GET"}, None)
         for method, outcome in ("HEAD", "near"), ("POST", "redis"), ("DELETE", "redis"):

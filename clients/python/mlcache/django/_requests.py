@@ -4,21 +4,13 @@ from typing import Any, ContextManager
 
 from django.core.handlers.base import BaseHandler
 
-from .._advice import advise
 from .._requests import READING, request
-from ._caches import stats
 from ._gateways import conclude
 from ._settings import current
 
-UNCHOSEN = ('each hit of mlcache asks Redis.  Add "SNAPSHOT": True to MLCACHE for hits from the'
-            ' process in GET and HEAD, or "SNAPSHOT": False to keep it so; see docs/requests.md')
-
 
 def _around(http: Any) -> ContextManager[None]:
-    given = current()
-    if given.snapshot is None and stats()["hits"]:
-        advise(UNCHOSEN)
-    return request(snapshot=bool(given.snapshot) and http.method in READING)
+    return request(snapshot=current().snapshot and http.method in READING)
 
 
 @functools.cache
