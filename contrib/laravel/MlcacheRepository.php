@@ -333,7 +333,7 @@ class MlcacheStore extends RedisStore
         return $name === null;
     }
 
-    // The store of 1.5 misses a compressed value, and shares all others.
+    // The first key tells mlcache that the value is no row, so a compressed value has that key too.
     private function wrap(mixed $value): string
     {
         $client = $this->connection()->client();

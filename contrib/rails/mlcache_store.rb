@@ -14,7 +14,7 @@ require 'securerandom'
 # behave as in RedisCacheStore.
 class MlcacheStore < ActiveSupport::Cache::RedisCacheStore
   RuleKey = Class.new(String)
-  # The brackets tell it from an entry of the store of 1.5, so that each misses the other's.
+  # Entries that the store of 1.5 has left in Redis have no brackets and another content, so they are misses.
   WRAPPER = /\A\{"mlcache:opaque":\["(.*)"\]\}\z/n
   # "lo" is nil if Redis has given none.  "loaded" says that the primary has been read since.
   Lease = Struct.new(:token, :lo, :loaded)

@@ -1,5 +1,5 @@
 'use strict';
-// Infers the keys of functions that have no vary, as releases 1.2 and 1.3 did.
+// Infers the keys of functions that have no vary.
 //
 // Only such programs load this folder, and only it patches Node. It learns no new pattern: where
 // it loses sight of a call, nothing is shared.

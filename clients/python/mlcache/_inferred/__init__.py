@@ -1,4 +1,4 @@
-"""Infers the keys of functions and views that have no vary, as releases 1.2 and 1.3 did.
+"""Infers the keys of functions and views that have no vary.
 
 Only such programs import this folder, and only it patches the standard library.  It learns no
 new pattern: where it loses sight of a call, nothing is stored.
