@@ -517,6 +517,17 @@ class NearCache(Scenario):
     def test_a_deleted_stream_empties_it(self):
         self.miss_events("DEL", "mlc:events")
 
+    def test_so_does_a_flushed_redis(self):
+        self.miss_events("FLUSHALL")
+
+    def test_it_follows_absent_rows_and_truncation(self):
+        self.open_near()
+        for change, is_there in (("TRUNCATE product", False),
+                                 (f"INSERT INTO product VALUES ({self.number}, 'new')", True)):
+            applied(change)
+            until(lambda: bool(self.cache.get(self.key, near=True)) == is_there)
+            self.keep_near(self.readers()[1])
+
     def miss_a_deleted_event(self, later_events):
         """Older events stay, so that the stream does not look trimmed."""
         applied("SELECT mlcache.delete('older')")
