@@ -17,6 +17,7 @@ from typing import Any, Callable, Iterable, TypeVar
 import mlcache
 import psycopg2
 import redis
+from mlctest import until
 
 SLOTS = 16384
 ROWS = 1000
@@ -30,14 +31,6 @@ SETTLE = 0.03       # seconds in which the publications after a commit arrive
 
 Cost = tuple[float, ...]    # commands, round trips, microseconds of CPU
 Reading = TypeVar("Reading")
-
-
-def until(condition: Callable[[], object]) -> None:
-    end = time.monotonic() + 60
-    while not condition():
-        if time.monotonic() > end:
-            raise TimeoutError("the servers did not get ready")
-        time.sleep(0.02)
 
 
 class Setup:

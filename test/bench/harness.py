@@ -20,6 +20,7 @@ from collections.abc import Iterator
 
 import psycopg2
 import redis
+from mlctest import until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 BINDIR = os.environ['MLC_PG_BINDIR']
@@ -196,12 +197,9 @@ def starts(count: int, db: Database, *others: Database) -> Iterator[int]:
         yield number
 
 
-def wait_for(condition, timeout=60, pause=0.005):
-    end = time.monotonic() + timeout
-    while not condition():
-        if time.monotonic() > end:
-            raise TimeoutError
-        time.sleep(pause)
+def wait_for(condition, timeout=None, pause=0.005):
+    """The pause does not grow, since some of these waits are measured."""
+    until(condition, patience=timeout, pause=pause, longest_pause=pause)
 
 
 def stat_fields(pid):

@@ -25,7 +25,7 @@ near = redis_client(f'{WORK}/cache/redis.sock')
 
 def seconds_until(condition: Callable[[], object]) -> float:
     began = time.monotonic()
-    with suppress(TimeoutError):
+    with suppress(AssertionError):
         wait_for(condition, GIVE_UP)
     return time.monotonic() - began
 

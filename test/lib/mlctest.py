@@ -13,13 +13,17 @@ from typing import Any, Callable, NoReturn, TypeVar
 T = TypeVar("T")
 
 PATIENCE = int(os.environ["MLC_PATIENCE"])      # seconds
-TIMEOUTS = os.environ["MLC_TIMEOUTS"]           # options of CREATE SERVER
+TIMEOUTS = os.environ.get("MLC_TIMEOUTS", "")   # options of CREATE SERVER; benchmarks have none
 LONG = bool(os.environ.get("MLC_LONG"))
 
 
 def until(condition: Callable[[], T], what: str = "", patience: float | None = None,
-          despite: tuple[type[Exception], ...] = (), pause: float = 0.005) -> T:
-    """Returns the first true value of the condition.  Errors in `despite` count as false."""
+          despite: tuple[type[Exception], ...] = (), pause: float = 0.005,
+          longest_pause: float = 0.1) -> T:
+    """Returns the first true value of the condition.  Errors in `despite` count as false.
+
+    The pause between two looks grows from `pause` to `longest_pause`.  Times are in seconds.
+    """
     give_up = time.monotonic() + (patience or PATIENCE)
     while True:
         last: object
@@ -32,7 +36,7 @@ def until(condition: Callable[[], T], what: str = "", patience: float | None = N
         if time.monotonic() > give_up:
             raise AssertionError(f"waited in vain for {what or 'a condition'}: {last!r}")
         time.sleep(pause)
-        pause = min(pause * 1.1, 0.1)
+        pause = min(pause * 1.1, longest_pause)
 
 
 def quiesce(sql: Callable[[str], object]) -> None:

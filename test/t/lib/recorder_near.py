@@ -3,13 +3,12 @@
 The arguments are the connection string and the socket of Redis.
 """
 import sys
-import time
 
 import psycopg2
 import redis
 
 import mlcache
-from mlctest import PATIENCE
+from mlctest import PATIENCE, until
 
 database = psycopg2.connect(sys.argv[1])
 database.autocommit = True
@@ -32,13 +31,6 @@ def load(_connection):
 
 def read():
     return cache.get_or_load(key, load, near=True)
-
-
-def until(condition):
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def is_near():
