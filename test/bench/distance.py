@@ -2,24 +2,22 @@
 
 All that is sent to FAR-SOCKET reaches SOCKET so many ms later.  It runs until it is ended.
 """
-import contextlib
-import select
-import socket
-import socketserver
 import sys
 import time
 
+from mlcproxy import Link, Proxy
 
-class Carrier(socketserver.BaseRequestHandler):
-    def handle(self):
-        client, delay = self.request, float(sys.argv[1]) / 1000
-        with socket.socket(socket.AF_UNIX) as server, contextlib.suppress(ConnectionError):
-            server.connect(sys.argv[2])
-            while data := (source := select.select([client, server], [], [])[0][0]).recv(1 << 20):
-                due = time.perf_counter() + delay
-                while source is client and time.perf_counter() < due:   # a sleep would overshoot
-                    pass
-                (server if source is client else client).sendall(data)
+DELAY = float(sys.argv[1]) / 1000
 
 
-socketserver.ThreadingUnixStreamServer(sys.argv[3], Carrier).serve_forever()
+class Distance(Proxy):
+    read_size = 1 << 20     # each piece of a request is delayed
+
+    def to_server(self, link: Link, data: bytes) -> None:
+        due = time.perf_counter() + DELAY
+        while time.perf_counter() < due:    # a sleep would overshoot
+            pass
+        link.server.sendall(data)
+
+
+Distance(sys.argv[3], sys.argv[2]).thread.join()

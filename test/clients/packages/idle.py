@@ -3,13 +3,11 @@ import asyncio
 import contextlib
 import gc
 import json
-import select
 import signal
 import socket
 import struct
 import subprocess
 import sys
-import threading
 import time
 import types
 import unittest
@@ -21,6 +19,7 @@ import psycopg_pool
 import redis
 import uvloop
 from mlcache._io import PURPOSE
+from mlcproxy import Link, Proxy
 from mlctest import PATIENCE, TIMEOUTS, main, quiesce, until
 from rig import HERE, Agent, Failed, sql
 from scenarios import CLIENTS, TIMES
@@ -38,14 +37,17 @@ class Balancer:
 
     def __init__(self, *servers: sentinel.Server) -> None:
         self.ports: dict[int, int] = {}
-        self.flows: set[socket.socket] = set()
+        self.gates: list[Gate] = []
         self.forgotten: dict[socket.socket, str] = {}
         self.dropped: list[bytes] = []      # packets that have met silence
         self.fatal = b""        # the answer to the next command with this word meets a reset
         for server in servers:
             self.ports[server.port] = port = sentinel.free_port()
-            listener = socket.create_server(("127.0.0.1", port))
-            threading.Thread(target=self._accept, args=[listener, server.port], daemon=True).start()
+            self.gates.append(Gate(self, port, server.port))
+
+    @property
+    def flows(self) -> set[socket.socket]:
+        return set().union(*(gate.sockets for gate in self.gates))
 
     def forget(self, how: str) -> None:
         """What each connection carries next meets a "reset", or else "silence"."""
@@ -61,33 +63,38 @@ class Balancer:
                 client.shutdown(socket.SHUT_RD)
         until(lambda: not flows & self.flows, "the resets")
 
-    def _accept(self, listener: socket.socket, port: int) -> None:
-        while True:
-            client = listener.accept()[0]
-            self.flows.add(client)
-            threading.Thread(target=self._carry, args=[client, port], daemon=True).start()
+    def passes(self, link: Link, data: bytes) -> bool:
+        how = self.forgotten.get(link.client)
+        if how == "reset":
+            raise ConnectionResetError
+        if how:
+            self.dropped.append(data)
+        return not how
 
-    def _carry(self, client: socket.socket, port: int) -> None:
-        with (client, contextlib.suppress(OSError),
-              socket.create_connection(("127.0.0.1", port)) as server):
-            while data := (source := select.select([client, server], [], [])[0][0]).recv(65536):
-                if client in self.forgotten:
-                    if self.forgotten[client] == "reset":
-                        break
-                    self.dropped.append(data)
-                elif source is client:
-                    server.sendall(data)
-                    if self.fatal and self.fatal in data:
-                        self.fatal, self.forgotten[client] = b"", "reset"
-                else:
-                    client.sendall(self._with_own_ports(data))
-        self.flows.remove(client)
-
-    def _with_own_ports(self, data: bytes) -> bytes:
+    def with_own_ports(self, data: bytes) -> bytes:
         for real, own in self.ports.items():
             for form in b":%d\r\n", b"\n%d\r\n":
                 data = data.replace(form % real, form % own)
         return data
+
+
+class Gate(Proxy):
+    """The balancer's port for one server."""
+
+    def __init__(self, balancer: Balancer, own: int, real: int) -> None:
+        self.balancer = balancer
+        super().__init__(("127.0.0.1", own), ("127.0.0.1", real))
+
+    def to_server(self, link: Link, data: bytes) -> None:
+        balancer = self.balancer
+        if balancer.passes(link, data):
+            link.server.sendall(data)
+            if balancer.fatal and balancer.fatal in data:
+                balancer.fatal, balancer.forgotten[link.client] = b"", "reset"
+
+    def to_client(self, link: Link, data: bytes) -> None:
+        if self.balancer.passes(link, data):
+            link.client.sendall(self.balancer.with_own_ports(data))
 
 
 def open_database(name: str, options: str) -> psycopg.Connection:

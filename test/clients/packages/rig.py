@@ -12,6 +12,7 @@ import time
 
 import psycopg
 import redis
+from mlcproxy import Proxy
 from mlctest import PATIENCE, TIMEOUTS, quiesce, until
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -90,20 +91,15 @@ class Agent:
         assert self.process.returncode == 0
 
 
-class Wire:
+class Wire(Proxy):
     """A way to the real Redis on which commands or their replies can be held up."""
 
     def __init__(self):
         self.path = os.path.join(os.environ["MLC_WORK"], f"wire.{os.getpid()}")
-        self.listener = socket.socket(socket.AF_UNIX)
-        self.listener.bind(self.path)
-        self.listener.listen()
-        self.target = os.environ["MLC_REDIS_SOCKET"]      # of new connections
-        self.sockets = set()
         self.commands = []
         self.hold = self.loss = None
         self.rate = None        # in bytes a second
-        threading.Thread(target=self._accept, daemon=True).start()
+        super().__init__(self.path, os.environ["MLC_REDIS_SOCKET"])
 
     def count(self, word):
         return sum(word in command for command in self.commands)
@@ -143,35 +139,35 @@ class Wire:
         finally:
             os.rename(self.path + ".away", self.path)
 
-    def _accept(self):
-        while True:
-            client = self.listener.accept()[0]
-            self.sockets.add(client)
-            threading.Thread(target=self._carry, args=[client], daemon=True).start()
+    def to_server(self, link, data):
+        link.kept = command = data.lower()
+        self.commands.append(command)
+        if hold := self.hold:
+            word, reply, split, came, go = hold
+            if word in command and not reply:
+                if split and command.rindex(b"*", 0, command.index(word)):
+                    link.server.sendall(data[:command.index(word)])
+                    data = data[command.index(word):]
+                    select.select([link.server], [], [])
+                came.set()
+                go.wait()
+        self._send(link.server, data)
 
-    def _carry(self, client):
-        command = b""
-        with client, socket.socket(socket.AF_UNIX) as server, contextlib.suppress(OSError):
-            server.connect(self.target)
-            while data := (source := select.select([client, server], [], [])[0][0]).recv(65536):
-                if source is client:
-                    self.commands.append(command := data.lower())
-                elif (loss := self.loss) and loss[0] in data:
-                    loss[1].set()
-                    continue
-                if hold := self.hold:
-                    word, reply, split, came, go = hold
-                    if word in command and reply == (source is server):
-                        if split and command.rindex(b"*", 0, command.index(word)):
-                            server.sendall(data[:command.index(word)])
-                            data = data[command.index(word):]
-                            select.select([server], [], [])
-                        came.set()
-                        while not go.wait(0.005):
-                            # Later commands pass a reply that is held up.
-                            if reply and select.select([client], [], [], 0)[0]:
-                                server.sendall(client.recv(65536))
-                if rate := self.rate:
-                    time.sleep(len(data) / rate)
-                (server if source is client else client).sendall(data)
-        self.sockets.remove(client)
+    def to_client(self, link, data):
+        if (loss := self.loss) and loss[0] in data:
+            loss[1].set()
+            return
+        if hold := self.hold:
+            word, reply, _, came, go = hold
+            if word in link.kept and reply:
+                came.set()
+                while not go.wait(0.005):
+                    # Later commands pass a reply that is held up.
+                    if select.select([link.client], [], [], 0)[0]:
+                        link.server.sendall(link.client.recv(65536))
+        self._send(link.client, data)
+
+    def _send(self, sink, data):
+        if rate := self.rate:
+            time.sleep(len(data) / rate)
+        sink.sendall(data)

@@ -3,13 +3,11 @@
 It listens on DIRECTORY/gate.  While the file hold-KEY is there, a removal of that key waits, with
 all that follows it on its connection.  The file seen-KEY says that such a removal has been sent.
 """
-import contextlib
 import re
-import select
-import socket
-import socketserver
 import sys
 from pathlib import Path
+
+from mlcproxy import Link, Proxy
 
 DIRECTORY = Path(sys.argv[1])
 UNLINK = re.compile(rb"(?:UNLINK|mlc_unlink_and_publish\r\n\$\d+\r\n\d+)\r\n\$\d+\r\n([\w:]+)\r\n")
@@ -26,23 +24,17 @@ def passable(data: bytes) -> int:
     return length
 
 
-class Gate(socketserver.BaseRequestHandler):
-    def handle(self) -> None:
-        held = b""
-        with socket.socket(socket.AF_UNIX) as redis, contextlib.suppress(ConnectionError):
-            redis.connect(sys.argv[2])
-            while True:
-                for source in select.select([self.request, redis], [], [], 0.02)[0]:
-                    data = source.recv(1 << 20)
-                    if not data:
-                        return
-                    if source is redis:
-                        self.request.sendall(data)
-                    else:
-                        held += data
-                length = passable(held)
-                redis.sendall(held[:length])
-                held = held[length:]
+class Gate(Proxy):
+    patience, read_size = 0.02, 1 << 20
+
+    def to_server(self, link: Link, data: bytes) -> None:
+        waiting = link.kept + data
+        length = passable(waiting)
+        link.server.sendall(waiting[:length])
+        link.kept = waiting[length:]
+
+    def on_silence(self, link: Link) -> None:
+        self.to_server(link, b"")
 
 
-socketserver.ThreadingUnixStreamServer(str(DIRECTORY / "gate"), Gate).serve_forever()
+Gate(str(DIRECTORY / "gate"), sys.argv[2]).thread.join()
