@@ -20,6 +20,10 @@ LANGUAGE C AS 'mlcache', 'mlc_sql_ask_primary';
 CREATE FUNCTION sidecar.primary_rows(query text) RETURNS json
 RETURN sidecar.ask_primary('main', format('SELECT coalesce(json_agg(found), ''[]'') FROM (%s) found', query))::json;
 
+-- The text of a file of rules, decoded as deploy_rules() does it.
+CREATE FUNCTION sidecar.decode_file(bytes bytea) RETURNS text STRICT
+LANGUAGE C AS 'mlcache', 'mlc_sql_decode_file';
+
 -- What the file calls a rule: a line, or in JSON an entry.
 CREATE FUNCTION sidecar.unit() RETURNS text
 RETURN :'unit';

@@ -13,17 +13,13 @@ RETURN concat('entry ', number, ' (' || quote_literal(coalesce(item ->> 'key', i
 CREATE FUNCTION sidecar.parse_json(path text) RETURNS json
 LANGUAGE plpgsql AS $$
 DECLARE
-    file text;
+    file text := sidecar.decode_file(pg_read_binary_file(path));
     detail text;
     context text;
 BEGIN
-    file := ltrim(convert_from(pg_read_binary_file(path), 'UTF8'), E'\uFEFF');
     PERFORM file::jsonb;
     RETURN file::json;
 EXCEPTION
-    WHEN character_not_in_repertoire THEN
-        RAISE 'the file of rules is neither UTF-8 nor UTF-16 with a byte order mark: %', SQLERRM
-        USING HINT = 'Save it as UTF-8.';
     WHEN data_exception THEN
         GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, context = PG_EXCEPTION_CONTEXT;
         RAISE 'the file of rules is not valid JSON. % See %', detail, translate(split_part(context, E'\n', 1), E'\r', '')

@@ -70,7 +70,7 @@ BEGIN
     VALUES (line_number, format('%I.%I', name[1]::name, name[2]::name), name[1], rest[1], rest[2] IS NOT NULL);
 END $$;
 
--- The file is split as Latin-1, so that bytes outside UTF-8 cost only their line, and nothing in a line of comment.
+-- Where files have been joined, a later line may begin with a byte order mark too.
 CREATE PROCEDURE sidecar.read_file(path text)
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -79,17 +79,16 @@ DECLARE
 BEGIN
     FOR each IN
         SELECT n::int, line
-        FROM regexp_split_to_table(convert_from(pg_read_binary_file(path), 'LATIN1'), '\r\n|\r|\n') WITH ORDINALITY file(raw, n),
-             regexp_replace(raw, '^(\u00EF\u00BB\u00BF)?\s*|\s+$', '', 'g') line
+        FROM regexp_split_to_table(sidecar.decode_file(pg_read_binary_file(path)), '\r\n|\r|\n') WITH ORDINALITY file(raw, n),
+             regexp_replace(raw, '^\uFEFF?\s*|\s+$', '', 'g') line
         WHERE line !~ '^(#|$)'
     LOOP
         CALL sidecar.speak_of(each.n);
         BEGIN
-            CALL sidecar.read_line(each.n, convert_from(convert_to(each.line, 'LATIN1'), 'UTF8'));
+            CALL sidecar.read_line(each.n, each.line);
         EXCEPTION WHEN OTHERS THEN
             GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
             INSERT INTO sidecar.line (number, problem) VALUES (each.n, SQLERRM || '. ' || CASE SQLSTATE
-                WHEN '22021' THEN 'Save the file as UTF-8.'
                 WHEN '22023' THEN 'Begin with table or schema.table, and put double quotes around an unusual name.'
                 ELSE hint END);
         END;

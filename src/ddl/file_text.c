@@ -1,7 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/file_text.c
- *	  From a file of rules, as an editor has saved it, to JSON.
+ *	  From a file of rules, as an editor has saved it, to text and to JSON.
+ *
+ * This is the only decoder of such files; the sidecar calls it too.  It does not guess: a file
+ * is UTF-8, unless its byte order mark says that it is UTF-16.
  *
  * A text reaches us converted from the client's encoding, which need not be the file's, and
  * ends at the first zero byte.  So the file's bytes may come in base64 instead.  An array in JSON
@@ -11,11 +14,12 @@
  */
 #include "postgres.h"
 
+#include <iconv.h>
+
 #include "base/subxact.h"
 #include "catalog/pg_type.h"
 #include "ddl/file_text.h"
 #include "executor/spi.h"
-#include "lib/stringinfo.h"
 #include "mb/pg_wchar.h"
 #include "utils/builtins.h"
 
@@ -40,77 +44,55 @@ without_bom(const char *text)
 	return text;
 }
 
-/* The encoding is wrong at this offset of the file, which has been converted to UTF-8 up to there. */
+/* The file has been converted to UTF-8 up to this offset, where its first wrong character is. */
 static void
-refuse_encoding(const char *utf8, int offset)
+refuse_encoding(const char *utf8, int offset, bool is_nul)
 {
 	int			line = 1;
 
 	for (int i = 0; i < offset; i++)
-		line += utf8[i] == '\n';
+		line += utf8[i] == '\n' || (utf8[i] == '\r' && utf8[i + 1] != '\n');
 	ereport(ERROR,
 			(errcode(ERRCODE_CHARACTER_NOT_IN_REPERTOIRE),
-			 errmsg("the encoding of the file of rules is neither UTF-8 nor UTF-16, in line %d", line),
-			 errhint("Save the file as UTF-8, without NUL characters.")));
+			 errmsg("the file of rules is neither UTF-8 nor UTF-16 with a byte order mark, in line %d", line),
+			 is_nul ?
+			 errdetail("The line has a NUL character. The file may be UTF-16 without the mark, or UTF-32.") :
+			 errdetail("The line has invalid bytes. The file may be in a Windows code page, or damaged."),
+			 errhint("Save the file as UTF-8.")));
 }
 
-/* Returns the text in the database's encoding. */
-static char *
-from_utf8(const char *utf8, int len)
+char *
+mlc_file_text_decode(const bytea *file)
 {
-	int			valid = pg_encoding_verifymbstr(PG_UTF8, utf8, len);
+	char	   *in = VARDATA_ANY(file);
+	size_t		in_left = VARSIZE_ANY_EXHDR(file);
+	bool		has_utf16_bom = in_left >= 2 && (memcmp(in, "\xff\xfe", 2) == 0 || memcmp(in, "\xfe\xff", 2) == 0);
+	size_t		out_left = 2 * in_left;
+	char	   *utf8 = palloc0(out_left + 1);
+	char	   *out = utf8;
+	iconv_t		converter = iconv_open("UTF-8", has_utf16_bom ? "UTF-16" : "UTF-8");
 	const char *text;
+	int			valid;
 
-	if (valid < len)
-		refuse_encoding(utf8, valid);
-	text = without_bom(pnstrdup(utf8, len));
+	if ((intptr_t) converter == -1)
+		ereport(ERROR, (errcode(ERRCODE_SYSTEM_ERROR), errmsg("could not open iconv for the file of rules: %m")));
+	(void) iconv(converter, &in, &in_left, &out, &out_left);
+	(void) iconv_close(converter);
+
+	/* iconv stops at invalid bytes, but passes on a NUL. */
+	valid = pg_encoding_verifymbstr(PG_UTF8, utf8, (int) (out - utf8));
+	if (utf8 + valid < out || in_left > 0)
+		refuse_encoding(utf8, valid, utf8 + valid < out && utf8[valid] == '\0');
+	text = without_bom(utf8);
 	return pg_any_to_server(text, (int) strlen(text), PG_UTF8);
 }
 
-static pg_wchar
-utf16_unit(const unsigned char *bytes, bool big_endian)
-{
-	return big_endian ? (bytes[0] << 8) | bytes[1] : (bytes[1] << 8) | bytes[0];
-}
-
-/* Half a surrogate pair becomes invalid UTF-8, and is refused as that. */
-static char *
-from_utf16(const unsigned char *bytes, int len, bool big_endian)
-{
-	StringInfo	utf8 = makeStringInfo();
-
-	for (int i = 0; i + 1 < len; i += 2)
-	{
-		pg_wchar	code = utf16_unit(bytes + i, big_endian);
-		pg_wchar	next = i + 3 < len ? utf16_unit(bytes + i + 2, big_endian) : 0;
-		unsigned char character[MAX_MULTIBYTE_CHAR_LEN];
-
-		if (is_utf16_surrogate_first(code) && is_utf16_surrogate_second(next))
-		{
-			code = surrogate_pair_to_codepoint(code, next);
-			i += 2;
-		}
-		(void) unicode_to_utf8(code, character);
-		appendBinaryStringInfo(utf8, (char *) character, pg_utf_mblen(character));
-	}
-	if (len % 2 != 0)
-		refuse_encoding(utf8->data, utf8->len);
-	return from_utf8(utf8->data, utf8->len);
-}
-
-/* JSON begins with a character of ASCII, so UTF-16 shows even without a byte order mark (RFC 4627, section 3). */
 static char *
 from_base64(const char *base64)
 {
-	bytea	   *file = DatumGetByteaPP(DirectFunctionCall2(binary_decode, CStringGetTextDatum(base64), CStringGetTextDatum("base64")));
-	const unsigned char *bytes = (const unsigned char *) VARDATA_ANY(file);
-	int			len = (int) VARSIZE_ANY_EXHDR(file);
+	Datum		bytes = DirectFunctionCall2(binary_decode, CStringGetTextDatum(base64), CStringGetTextDatum("base64"));
 
-	if (len >= 2 && (bytes[0] == 0 || utf16_unit(bytes, true) == 0xFEFF))
-		return from_utf16(bytes, len, true);
-	if (len >= 2 && (bytes[1] == 0 || utf16_unit(bytes, false) == 0xFEFF))
-		return from_utf16(bytes, len, false);
-	return from_utf8((const char *) bytes, len);
+	return mlc_file_text_decode(DatumGetByteaPP(bytes));
 }
 
 static void
@@ -121,17 +103,30 @@ convert_to_client(void *arg)
 	*text = pg_server_to_client(*text, (int) strlen(*text));
 }
 
-/* A client with an encoding such as WIN1252 passes on the bytes of a file in UTF-8 as if each were a letter. */
+/*
+ * A client with an encoding such as WIN1252 passes on the bytes of a file in UTF-8 as if each were a
+ * letter.  PostgreSQL sees nothing wrong in that, and the rules would be for other keys.
+ */
+static void
+check_client_encoding(const char *text)
+{
+	const char *sent = text;
+
+	if (pg_encoding_max_length(pg_get_client_encoding()) > 1 || mlc_subxact_try(convert_to_client, &sent) != NULL)
+		return;
+	if (pg_verify_mbstr(PG_UTF8, sent, (int) strlen(sent), true) &&
+		strcmp(sent, pg_server_to_any(text, (int) strlen(text), PG_UTF8)) != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_CHARACTER_NOT_IN_REPERTOIRE),
+				 errmsg("the rules seem to be UTF-8, but the client's encoding is %s", pg_get_client_encoding_name()),
+				 errhint("SET client_encoding = 'UTF8', or pass the file in base64.")));
+}
+
 static const char *
 from_text(const char *text)
 {
-	const char *sent = text;
-	int			len;
-
-	if (pg_encoding_max_length(pg_get_client_encoding()) > 1 || mlc_subxact_try(convert_to_client, &sent) != NULL)
-		return without_bom(text);
-	len = (int) strlen(sent);
-	return pg_encoding_verifymbstr(PG_UTF8, sent, len) == len ? from_utf8(sent, len) : text;
+	check_client_encoding(text);
+	return without_bom(text);
 }
 
 /* ---- JSON ---- */
@@ -170,4 +165,15 @@ mlc_file_text_parse(const char *file)
 	if (JB_ROOT_IS_ARRAY(json) && !JB_ROOT_IS_SCALAR(json))
 		check_fields_are_distinct(text);
 	return json;
+}
+
+Jsonb *
+mlc_file_text_parse_jsonb(Jsonb *rules)
+{
+	JsonbValue	scalar;
+
+	if (JsonbExtractScalar(&rules->root, &scalar) && scalar.type == jbvString)
+		return mlc_file_text_parse(pnstrdup(scalar.val.string.val, scalar.val.string.len));
+	check_client_encoding(JsonbToCString(NULL, &rules->root, (int) VARSIZE(rules)));
+	return rules;
 }

@@ -1,10 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * sql/deploy.c
- *	  SQL: apply_rules, deploy_rules.
+ *	  SQL: apply_rules, deploy_rules, and the sidecar's decode_file.
  *
- * Both take the steps of a plan (ddl/deploy_plan.h) by calling attach() and its kin.  They call
- * them through SQL, so whoever has been denied one of them is denied it here too.
+ * Both deploys take the steps of a plan (ddl/deploy_plan.h) by calling attach() and its kin.  They
+ * call them through SQL, so whoever has been denied one of them is denied it here too.
  *
  * Locks: deploys take turns, and plan after the wait.  A rule that stays as it is blocks nobody.
  * apply_rules() keeps its turn until the transaction ends, and all its steps give way together
@@ -42,6 +42,7 @@
 #include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_apply_rules);
+PG_FUNCTION_INFO_V1(mlc_sql_decode_file);
 PG_FUNCTION_INFO_V1(mlc_sql_deploy_rules);
 
 static const char *const change_names[] = {"keep", "extra", "attach", "alter", "detach"};
@@ -270,7 +271,7 @@ mlc_sql_apply_rules(PG_FUNCTION_ARGS)
 
 	if (PG_ARGISNULL(1) || PG_ARGISNULL(2))
 		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("prune and dry_run must not be null")));
-	deploy.file = PG_ARGISNULL(0) ? NULL : PG_GETARG_JSONB_P(0);
+	deploy.file = PG_ARGISNULL(0) ? NULL : mlc_file_text_parse_jsonb(PG_GETARG_JSONB_P(0));
 	deploy.prune = PG_GETARG_BOOL(1);
 	if (PG_GETARG_BOOL(2))
 		deploy.steps = mlc_deploy_plan(deploy.file, deploy.prune, false);
@@ -438,4 +439,13 @@ mlc_sql_deploy_rules(PG_FUNCTION_ARGS)
 	(void) LockRelease(&turn, ExclusiveLock, true);
 	SPI_finish();
 	PG_RETURN_VOID();
+}
+
+/* ---- the sidecar ---- */
+
+/* sidecar.decode_file(bytes) returns the text of a file of rules.  The sidecar declares it, and the extension does not. */
+Datum
+mlc_sql_decode_file(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_TEXT_P(cstring_to_text(mlc_file_text_decode(PG_GETARG_BYTEA_PP(0))));
 }

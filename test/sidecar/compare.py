@@ -14,6 +14,7 @@ import urllib.parse
 
 from mlctest import PATIENCE, main, until
 from world import PASSWORD, SCRIPT, WORK, Pooler, Primary, cache, execute, numbers
+from world import readable_forms, unreadable_forms
 
 GUIDE = pathlib.Path("audit.md").read_text("utf-8")
 EXAMPLE = re.search(r"```text\n(line 1: .*?)```", GUIDE, re.S)[1]
@@ -58,7 +59,7 @@ def compare(rules, *decoder, server=None, url=None, stream="stdout"):
     """Returns the exit status, and the report or else the messages."""
     server, file = server or primary, WORK / f"rules{next(numbers)}"
     url = url or f"postgres://reader@/shop?host={server.dir}&port={server.port}"
-    file.write_text(rules)
+    file.write_bytes(rules.encode() if isinstance(rules, str) else rules)
     done = subprocess.run(
         [SCRIPT, "compare", file, *decoder],
         env={
@@ -120,12 +121,24 @@ class Compare(unittest.TestCase):
             (json.dumps([table, {"relation": "product"}]), 'not compared: it has no "key"'),
             (json.dumps([table])[:-1], "not valid JSON"),
             ('[\n{"key": "a\\u0000"}]', "line 2"),
-            ('[\n{"key": "a\0"}]', "line 2 of the file of rules has a NUL"),
-            ("# rules\r\n\r\nproduct a\0:{id}", "line 3 of the file of rules has a NUL"),
+            ("# rules\r\n\r\nproduct a\0:{id}", "with a byte order mark, in line 3"),
         ]:
             status, report = compare(file)
             self.assertEqual(status, 2)
             self.assertIn(words, report)
+
+    def test_files_as_people_save_them(self):
+        """test/measure takes a file of lines through the same forms."""
+        self.plant("café/{id}")
+        text = '[{"relation": "product",\n "key": "café/{id}"}]\n'
+        clean = compare(text)
+        self.assertIn("200 keys: 198 ", clean[1])
+        for name, content in readable_forms(text):
+            self.assertEqual(compare(content), clean, name)
+        for name, content, refusal in unreadable_forms(text):
+            status, report = compare(content)
+            self.assertEqual(status, 2, name)
+            self.assertRegex(report, refusal, name)
 
     def test_invisible_character(self):
         entry = {"relation": "product", "key": "shop:product/{id}\u00a0"}

@@ -2,9 +2,9 @@
 import json
 import re
 
-from copies import GUIDE, GUIDES_FILE, GUIDES_RULES, SHOP, Case, query, rule, start_primary
+from copies import GUIDE, GUIDES_RULES, SHOP, Case, query, rule, start_primary
 from mlctest import PATIENCE, main, until
-from world import cache, fill
+from world import cache, fill, readable_forms, unreadable_forms
 
 BOOK, CATEGORY = "shop:book/1", "shop:category/8"
 BOOKS, CATEGORIES = rule("book", "shop:book/{id}"), rule("category", "shop:category/{id}")
@@ -112,8 +112,7 @@ class File(Case):
         for file, cause in [
             (f'[{good},\r\n{{"relation": "book",}}]', "not valid JSON.*line 2"),
             (f"// rules\n[{good}]", "not valid JSON.*line 1"),
-            (f"[{good}]".encode("utf-16-le"), "neither UTF-8 nor UTF-16"),
-            (f'[{good}, "é"]'.encode("latin-1"), "neither UTF-8 nor UTF-16"),
+            *[form[1:] for form in unreadable_forms(f'[{good},\n"é"]')],
             (good, "not a JSON array"),
             ("[]", "has no rule"),
             (json.dumps([query("k", "TABLE book", search_path='"$user", public')]), "of .user"),
@@ -134,12 +133,15 @@ class File(Case):
         until(lambda: not cache.exists("shop:book/2"), "the rule of the previous file")
         self.assertEqual(cache.exists(BOOK, CATEGORY, "shop:other/1"), 3)
 
-    def test_a_file_as_windows_saves_it(self):
-        windows = GUIDES_FILE.replace("\n", "\r\n")
-        self.follow(windows.encode("utf-8-sig"))
-        with self.deleting("", f"{BOOK} shop:book_page/1"):
-            self.sidecar.stop()
-            self.sidecar.start(windows.encode("utf-16"))
+    def test_files_as_people_save_them(self):
+        """Each gives the rule of the clean file, so none purges it."""
+        text = "[\n" + json.dumps(rule("book", "café/{id}"), ensure_ascii=False) + "\n]\n"
+        self.follow(text)
+        for name, content in readable_forms(text):
+            with self.subTest(name), self.deleting("", "café/1"):
+                self.sidecar.stop()
+                self.sidecar.start(content)
+        self.deletes("UPDATE book SET cost = 1", "café/1")
 
     def test_a_new_file_purges_what_it_changes(self):
         self.follow([BOOKS, CATEGORIES])

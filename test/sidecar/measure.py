@@ -11,6 +11,7 @@ import urllib.parse
 
 from mlctest import PATIENCE, main, until
 from world import PASSWORD, SCRIPT, WORK, Primary, cache, numbers
+from world import readable_forms, unreadable_forms
 
 TOP = os.environ["MLC_TOP"]
 MEASURE = f"{TOP}/test/measure"
@@ -121,8 +122,7 @@ class Measure(unittest.TestCase):
 
     def test_bad_arguments(self):
         self.refuses("cannot read the file of rules", rules=str(WORK))
-        for content in b"", b"\xef\xbb\xbf \r\n", "\r\n".encode("utf-16"):
-            self.refuses("has no rule", rules=file_with(content))
+        self.refuses("has no rule", rules=file_with(""))
         self.refuses("the decoder absent is not a program", decoder=["absent", "--decode"])
 
     def test_bad_variables(self):
@@ -204,7 +204,8 @@ class Measure(unittest.TestCase):
         self.assertIn("--no-password", processes)
         self.assertNotIn(mark, processes)
 
-    def test_kept_build_needs_no_check(self):
+    def keep_build(self):
+        """Returns an MLC_CACHE whose build is the installed sidecar."""
         kept = WORK / "cache/measure"
         kept.mkdir(parents=True)
         self.addCleanup(shutil.rmtree, kept)
@@ -217,8 +218,26 @@ class Measure(unittest.TestCase):
         )
         kept.chmod(0o555)
         self.addCleanup(kept.chmod, 0o755)
-        status, output = run([MEASURE], MLC_CACHE=str(kept.parent), primary_password="hush")
+        return str(kept.parent)
+
+    def test_kept_build_needs_no_check(self):
+        status, output = run([MEASURE], MLC_CACHE=self.keep_build(), primary_password="hush")
         self.assertEqual((status, "not compared: " in output), (2, True), output)
+
+    def test_files_as_people_save_them(self):
+        kept = self.keep_build()
+        cache.set("café:1", '{"id": 1, "price": 2}')
+        self.addCleanup(cache.delete, "café:1")
+        text = "# table and template\nproduct café:{id}\n"
+        for name, content in readable_forms(text):
+            status, output = run([MEASURE], file_with(content), MLC_CACHE=kept)
+            self.assertEqual(status, 0, output)
+            self.assertRegex(output, "line 2: public.product café:{id}\n  1 key", name)
+        blank = "blank", "\r\n".encode("utf-16"), "has no rule"
+        for name, content, refusal in *unreadable_forms(text), blank:
+            status, output = run([MEASURE], file_with(content), MLC_CACHE=kept)
+            self.assertEqual(status, 2, name)
+            self.assertRegex(output, refusal, name)
 
 
 main()

@@ -12,7 +12,7 @@ import urllib.parse
 from copies import GUIDES_FILE, sidecars_major
 from mlctest import LONG, PATIENCE, main, until
 from world import PASSWORD, WORK, Network, OddNetwork, Pooler, Primary, Sidecar
-from world import cache, execute, fill
+from world import cache, execute, fill, readable_forms, unreadable_forms
 
 RULES = re.search(r"```text\n(# table.*?)```", pathlib.Path("sidecar.md").read_text("utf-8"), re.S)[
     1
@@ -112,14 +112,12 @@ class Start(unittest.TestCase):
 
     def test_lines_as_people_type_them(self):
         lines = [
-            # These mean what they meant in 1.6.
             ("product a#{id}", "a#{id}", None),
             ("product 'it's {id}'", "it's {id}", None),
             ('product "b # {id}" confirmed', "b # {id}", None),
             ("product c:{id};", "c:{id};", "the ; at the end"),
             ("product \u201cd:{id}\u201d", "\u201cd:{id}\u201d", "the quotes in"),
             ("product e:{id}\u00a0", "e:{id}\u00a0", "invisible"),
-            # These did not.
             ("\tProduct\tf:{id}\t# it's a note ", "f:{id}", None),
             ("product 'g {id}' Confirmed #note", "g {id}", None),
             ('product "h#{id}" # was "h{id}"', "h#{id}", "ends at the quote"),
@@ -129,24 +127,34 @@ class Start(unittest.TestCase):
             ("product \u201ck {id}\u201d", None, "straight quotes"),
             ("a-b l:{id}", None, "double quotes"),
         ]
-        text = "\r".join(line for line, _, _ in lines)
-        contents = [text.encode() + b"\n# caf\xe9\nproduct \xe9", text.encode("utf-16")]
-        for content in contents if LONG else contents[:1]:
-            sidecar = self.start(primary, content)
-            until((sidecar.dir / "sidecar-data/started").exists, "the first round")
-            self.assertEqual(
-                sidecar.sql("SELECT array_agg(key ORDER BY id) FROM mlcache.rules"),
-                [template for _, template, _ in lines if template],
-            )
-            self.assertEqual(
-                sidecar.sql("SELECT array_agg(number) FROM sidecar.line WHERE is_confirmed"), [3, 8]
-            )
-            log = sidecar.log.read_text()
-            for number, (_, _, words) in enumerate(lines, 1):
-                if words:
-                    self.assertRegex(log, f"line {number}: .*{words}")
-            self.assertEqual("line 16: invalid byte" in log, content.endswith(b"\xe9"))
-            sidecar.stop()
+        sidecar = self.start(primary, "\r".join(line for line, _, _ in lines))
+        until((sidecar.dir / "sidecar-data/started").exists, "the first round")
+        self.assertEqual(
+            sidecar.sql("SELECT array_agg(key ORDER BY id) FROM mlcache.rules"),
+            [template for _, template, _ in lines if template],
+        )
+        self.assertEqual(
+            sidecar.sql("SELECT array_agg(number) FROM sidecar.line WHERE is_confirmed"), [3, 8]
+        )
+        log = sidecar.log.read_text()
+        for number, (_, _, words) in enumerate(lines, 1):
+            if words:
+                self.assertRegex(log, f"line {number}: .*{words}")
+
+    def test_files_as_people_save_them(self):
+        text = "# table and template\nproduct café:{id}\n"
+        for name, content in readable_forms(text):
+            with self.subTest(name):
+                sidecar = self.start(primary, content)
+                until((sidecar.dir / "sidecar-data/started").exists, "the first round")
+                templates = sidecar.sql("SELECT array_agg(template) FROM sidecar.line")
+                self.assertEqual(templates, ["café:{id}"])
+                sidecar.stop()
+        for name, content, refusal in unreadable_forms(text):
+            with self.subTest(name):
+                sidecar = self.start(primary, content)
+                self.assertEqual(sidecar.process.wait(PATIENCE), 1)
+                self.assertRegex(sidecar.log.read_text(), refusal)
 
     def test_urls_as_people_type_them(self):
         cache.execute_command("ACL", "SETUSER", "raw", "on", ">hush%ab", "~*", "&*", "+@all")

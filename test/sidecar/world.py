@@ -43,6 +43,23 @@ def fill(*keys):
     cache.mset(dict.fromkeys(keys, "old"))
 
 
+def readable_forms(text):
+    """The name and the bytes of each form in which people save a file, and that is read."""
+    windows = "\ufeff" + text.replace("\n", "\r\n")
+    return [(name, windows.encode(name)) for name in ("utf-8", "utf-16-le", "utf-16-be")]
+
+
+def unreadable_forms(text):
+    """The name, the bytes and the pattern of the refusal.  Only line 2 goes beyond ASCII."""
+    return [
+        (name, text.encode(name), f"neither UTF-8 nor UTF-16 .*, in line {line}\n"
+                                  f".*DETAIL: .*{cause}.*\n.*HINT: +Save the file as UTF-8")
+        for name, line, cause in [("cp1252", 2, "Windows code page"),
+                                  ("utf-16-le", 1, "UTF-16 without the mark"),
+                                  ("utf-16-be", 1, "UTF-16 without the mark")]
+    ]
+
+
 class Server:
     def connect(self, **options):
         connection = psycopg2.connect(

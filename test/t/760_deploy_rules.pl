@@ -80,25 +80,64 @@ for ([ 'nope', { %table, key => 'x:{nope}' } ],
 
 # ---------- files as people save them ----------
 
-my $text = qq([{"relation": "a",\r\n "key": "caf\x{e9}\x{1f600}:{id}"}]\r\n);
+my $text = qq([{"relation": "a",\n "key": "caf\x{e9}\x{1f600}:{id}"}]\n);
 my $key = encode('UTF-8', "caf\x{e9}\x{1f600}:{id}");
+my $windows = $text =~ s/\n/\r\n/gr;
+my %ways = (
+	deploy_rules => sub { call($_[0], 'prune') },
+	apply_rules => sub { "SELECT mlcache.apply_rules(to_jsonb(\$json\$$_[0]\$json\$::text), prune => true)" });
 
-for my $encoding (qw(UTF-8 UTF-16LE UTF-16BE))
+sub saved
 {
-	for my $mark ('', "\x{feff}")
-	{
-		$app->run(call('[]', 'prune'));
-		$app->run(call(encode_base64(encode($encoding, $mark . $text))));
-		is($t->sql("SELECT count(*) FROM mlcache.rules WHERE key = convert_from('$key', 'UTF8')"), 1, "$encoding, with a mark of " . length $mark);
-	}
-}
-like($app->error_of(call($_->[0], 'prune')), qr/$_->[1]/, "refused: $_->[1]")
-  for [ '', 'empty' ], [ '{}', 'JSON array' ], [ encode_base64(encode('cp1252', $text)), 'neither UTF-8 nor UTF-16, in line 2' ],
-  [ encode_base64(encode('UTF-32', $text)), 'neither UTF-8 nor UTF-16' ],
-  [ '[1, {"relation": "a", "key": "a:{id}", "relation": "b", "key": "b:{id}"}]', 'entry 2 has the field "key" twice' ],
-  [ '[{"relation": "a", "key": "a:{id}", "merge": {"n": "sum", "n": "last"}}]', 'field "n" twice' ];
+	my ($encoding, $content) = @_;
 
-like($t->messages(call(encode_base64(qq([\n{"key": "a$_"}])))), qr/ERROR: .*line 2/s, 'the refusal of a NUL names its line') for "\0", '\u0000';
+	return encode_base64(encode($encoding, $content));
+}
+
+my @readable = (
+	[ 'a text', encode('UTF-8', $text) ],
+	[ 'a text with a mark', encode('UTF-8', "\x{feff}$windows") ],
+	[ 'UTF-8', saved('UTF-8', $text) ],
+	[ 'UTF-8 with a mark', saved('UTF-8', "\x{feff}$windows") ],
+	[ 'UTF-8 with two marks', saved('UTF-8', "\x{feff}\x{feff}$text") ],
+	[ 'UTF-16LE with a mark', saved('UTF-16LE', "\x{feff}$windows") ],
+	[ 'UTF-16BE with a mark', saved('UTF-16BE', "\x{feff}$text") ],
+	[ 'base64 with CRLF', saved('UTF-8', $text) =~ s/\n/\r\n/gr ]);
+my ($has_nul, $is_invalid) = ('DETAIL: .*UTF-16 without the mark, or UTF-32', 'DETAIL: .*Windows code page, or damaged');
+my @unreadable = (
+	[ 'a code page', saved('cp1252', $windows), 2, $is_invalid ],
+	[ 'a code page with CR', saved('MacRoman', $text =~ s/\n/\r/gr), 2, $is_invalid ],
+	[ 'UTF-16LE without a mark', saved('UTF-16LE', $windows), 1, $has_nul ],
+	[ 'UTF-16BE without a mark', saved('UTF-16BE', $text), 1, $has_nul ],
+	[ 'UTF-32LE', saved('UTF-32LE', "\x{feff}$text"), 1, $has_nul ],
+	[ 'UTF-32BE', saved('UTF-32BE', "\x{feff}$text"), 1, $has_nul ],
+	[ 'a NUL', saved('UTF-8', "$text\0"), 3, $has_nul ],
+	[ 'UTF-16 with a byte more', encode_base64(encode('UTF-16', $text) . "\n"), 3, $is_invalid ],
+	[ 'half a surrogate pair', encode_base64(encode('UTF-16', $text) =~ s/\xde\x00//r), 2, $is_invalid ],
+	[ 'a character beyond Unicode', encode_base64(qq([\n"\xf4\x90\x80\x80"])), 2, $is_invalid ]);
+
+for my $way (sort keys %ways)
+{
+	for (@readable)
+	{
+		my ($form, $file) = @$_;
+
+		$app->run($_) for call('[]', 'prune'), $ways{$way}->($file);
+		is($t->sql("SELECT count(*) FROM mlcache.rules WHERE key = convert_from('$key', 'UTF8')"), 1, "$way reads $form");
+	}
+	for (@unreadable)
+	{
+		my ($form, $file, $line, $cause) = @$_;
+
+		like($t->messages($ways{$way}->($file)),
+			qr/ERROR: .*neither UTF-8 nor UTF-16 with a byte order mark, in line $line\n$cause.*\nHINT: +Save the file as UTF-8/, "$way refuses $form");
+	}
+	like($app->error_of($ways{$way}->($_->[0])), qr/$_->[1]/, "$way refuses: $_->[1]")
+	  for [ '', 'empty' ], [ saved('UTF-16', "\r\n"), 'empty' ], [ '{}', 'JSON array' ],
+	  [ '[1, {"relation": "a", "key": "a:{id}", "relation": "b", "key": "b:{id}"}]', 'entry 2 has the field "key" twice' ],
+	  [ '[{"relation": "a", "key": "a:{id}", "merge": {"n": "sum", "n": "last"}}]', 'field "n" twice' ];
+}
+like($t->messages(call(encode_base64('[' . "\n" . '{"key": "a\u0000"}]'))), qr/ERROR: .*line 2/s, 'the refusal of an escaped NUL names its line');
 
 for ([ "\x{a0}", 'delete' ], [ "\x{202f}", 'invalidate' ], [ "\x{200b}", 'delete' ])
 {
@@ -109,14 +148,27 @@ for ([ "\x{a0}", 'delete' ], [ "\x{202f}", 'invalidate' ], [ "\x{200b}", 'delete
 }
 unlike($t->messages(deploy([ { relation => 'a', key => "voil\x{e0} {id}" } ], 'prune')), qr/WARNING/, '...and a plain blank gets none');
 
+# The client says that it sends LATIN1.  A database in SQL_ASCII converts nothing, so UTF-8 stays whole there.
+$ways{'apply_rules with an array'} = sub { "SELECT mlcache.apply_rules(\$json\$$_[0]\$json\$, prune => true)" };
 for my $encoding (qw(LATIN1 SQL_ASCII UTF8))
 {
 	$t->sql("CREATE DATABASE other ENCODING '$encoding' LOCALE 'C' TEMPLATE template0");
 	my $session = MlcJob->new($t, 'other');
-	my $file = encode('UTF-8', qq(\x{feff}[{"relation": "a", "key": "caf\x{e9}:{id}"}]));
+	my $file = qq([{"relation": "a", "key": "caf\x{e9}:{id}"}]);
+	my $outcome = sub {
+		$session->run(call('[]', 'prune'));
+		return $session->error_of($_[0]) || $session->run("SELECT convert_to(key, 'UTF8') FROM mlcache.rules");
+	};
+	my $whole = '\x636166c3a93a7b69647d';
 
-	$session->run($_) for 'CREATE EXTENSION mlcache; CREATE TABLE a (id int PRIMARY KEY); SET client_encoding = LATIN1', call($file);
-	is($session->run("SELECT convert_to(key, 'UTF8') FROM mlcache.rules"), '\x636166c3a93a7b69647d', "UTF-8 from a client in LATIN1, into $encoding");
+	$session->run('CREATE EXTENSION mlcache; CREATE TABLE a (id int PRIMARY KEY); SET client_encoding = LATIN1');
+	is($outcome->(call(saved('UTF-8', "\x{feff}$file"))), $whole, "base64 from a client in LATIN1, into $encoding");
+	for my $way (sort keys %ways)
+	{
+		is($outcome->($ways{$way}->(encode('UTF-8', $file))),
+			$encoding eq 'SQL_ASCII' ? $whole : "the rules seem to be UTF-8, but the client's encoding is LATIN1", "...UTF-8 to $way");
+		is($outcome->($ways{$way}->(encode('latin1', $file))), $whole, "...LATIN1 to $way") if $encoding ne 'SQL_ASCII';
+	}
 	$session->terminate;
 	$t->sql_patiently('DROP DATABASE other');
 }
