@@ -21,16 +21,6 @@ GRANT ALL ON FUNCTION :attach TO mlctest_owner;
 SET ROLE mlctest_owner;
 SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "s": "last"}');
 
--- Scripts for 1.0 may name functions that had one form without their arguments.
-RESET ROLE;
-\set granted 'SELECT proname, pronargs FROM pg_proc, aclexplode(proacl) WHERE grantee = ''mlctest_app''::regrole ORDER BY 1, 2'
-GRANT EXECUTE ON FUNCTION mlcache.attach, mlcache.lock_token, mlcache.lock_release TO mlctest_app;
-REVOKE EXECUTE ON FUNCTION mlcache.lock_token(boolean) FROM mlctest_app;
-:granted;
-REVOKE ALL ON ROUTINE mlcache.attach, mlcache.lock_token, mlcache.lock_release FROM mlctest_app;
-:granted;
-GRANT EXECUTE ON FUNCTION abs TO mlctest_app;
-
 -- Privileges, column by column.
 SET ROLE mlctest_app;
 SELECT mlcache.merge('t:1', '{"s": "x"}');

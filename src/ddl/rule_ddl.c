@@ -41,7 +41,6 @@
 #include "ddl/depend.h"
 #include "ddl/document_ddl.h"
 #include "ddl/firing.h"
-#include "ddl/grant.h"
 #include "ddl/holder.h"
 #include "ddl/locks.h"
 #include "ddl/obstacles.h"
@@ -203,8 +202,6 @@ mlc_rule_ddl_before(MlcStatement *statement, PlannedStmt *pstmt)
 		mlc_carrier_before_trigger((CreateEventTrigStmt *) node);
 	else if (IsA(node, AlterExtensionStmt) && strcmp(((AlterExtensionStmt *) node)->extname, "mlcache") == 0)
 		before_update();
-	else if (IsA(node, GrantStmt))
-		pstmt = mlc_grant_spell_out(pstmt);
 	else if (IsA(node, CreateFunctionStmt) && is_restored_holder((CreateFunctionStmt *) node))
 	{
 		mlc_holder_lock();
