@@ -1,12 +1,5 @@
 -- Event triggers.  They come late, so that they do not fire for the files before.
 
-CREATE FUNCTION mlcache.after_ddl(relation oid, purge boolean) RETURNS void
-AS 'MODULE_PATHNAME', 'mlc_after_ddl'
-LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION mlcache.after_ddl(oid, boolean)
-IS 'internal: checks, and purges if asked to, the rules of a table that DDL has made or changed';
-REVOKE ALL ON FUNCTION mlcache.after_ddl(oid, boolean) FROM PUBLIC;
-
 CREATE FUNCTION mlcache.on_ddl() RETURNS event_trigger
 AS 'MODULE_PATHNAME', 'mlc_on_ddl'
 LANGUAGE C SECURITY DEFINER

@@ -112,7 +112,6 @@ CREATE TABLE own (id int PRIMARY KEY, v int);
 SELECT mlcache.attach('own', key => 'own:{id}');
 ALTER TABLE own ADD w int;
 ALTER TABLE own DROP id;
-SELECT mlcache.after_ddl('own'::regclass, true);
 RESET ROLE;
 SELECT * FROM events();
 SET ROLE mlctest_user;

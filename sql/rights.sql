@@ -23,7 +23,6 @@ SELECT count(*) FROM mlcache.stat_get_rules();
 SELECT mlcache.pause('redis');
 SELECT mlcache.resume('redis');
 SELECT mlcache.reset_stats();
-SELECT mlcache.after_ddl('t'::regclass, true);
 SELECT mlcache.on_ddl();
 SELECT mlcache.fault_lock('x');
 SET mlcache.fault_points = 'x=error';

@@ -85,6 +85,7 @@
 #include "read/rewrite.h"
 #include "rule/disguise.h"
 #include "rule/inval.h"
+#include "rule/objects.h"
 #include "rule/render.h"
 #include "rule/rule.h"
 #include "rule/subscription.h"
@@ -698,6 +699,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int subid, void *a
 	if (access == OAT_FUNCTION_EXECUTE)
 	{
 		mlc_disguise_check_call(object);
+		if (object >= FirstNormalObjectId)
+			mlc_objects_check_call(object);
 		if (mlc_plan_notes_planning && object >= FirstNormalObjectId)
 			mlc_plan_notes_call(object);
 		if (mlc_observations())

@@ -17,11 +17,9 @@
 
 #include "audit/report.h"
 #include "base/finding.h"
-#include "catalog/namespace.h"
 #include "executor/spi.h"
 #include "lib/stringinfo.h"
 #include "utils/builtins.h"
-#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
 #define MARK "@DATA@"			/* where the document goes */
@@ -43,21 +41,15 @@ static const char query[] =
 "  FROM mlcache.stat_rules s LEFT JOIN mlcache.rules r USING (id)"
 "  ORDER BY s.hits_l1 + s.hits_l2 + s.misses DESC, s.id LIMIT 100) r) AS rules,"
 " (SELECT json_agg(l) FROM mlcache.stat_l1 l) AS l1,"
-" (SELECT json_agg(c) FROM mlcache.consistency c) AS consistency";
-
-/* Before ALTER EXTENSION UPDATE these views are missing. */
-static const char of_results[] =
-", (SELECT to_json(t) FROM mlcache.stat_result_totals t WHERE active) AS results,"
+" (SELECT json_agg(c) FROM mlcache.consistency c) AS consistency,"
+" (SELECT to_json(t) FROM mlcache.stat_result_totals t WHERE active) AS results,"
 " (SELECT json_agg(p) FROM mlcache.result_payoff p WHERE reason IS NOT NULL) AS misses,"
 " (SELECT json_agg(json_build_array(round(extract(epoch FROM at), 3), seconds, hits, misses, saved_ms, spent_ms))"
-"  FROM mlcache.stat_result_history) AS result_history";
+"  FROM mlcache.stat_result_history) AS result_history,"
+" (SELECT to_json(v) FROM mlcache.stat_result_verify v WHERE runs > 0) AS verify,"
 
-static const char of_verify[] =
-", (SELECT to_json(v) FROM mlcache.stat_result_verify v WHERE runs > 0) AS verify";
-
-/* A server that is down would keep it waiting. */
-static const char of_coverage[] =
-", (SELECT json_agg(g) FROM (SELECT c.server, status, relation, template, sum(keys) AS keys, bool_and(complete) AS complete"
+/* A server that is down would keep coverage() waiting. */
+" (SELECT json_agg(g) FROM (SELECT c.server, status, relation, template, sum(keys) AS keys, bool_and(complete) AS complete"
 "  FROM (SELECT server FROM mlcache.stat_servers WHERE state = 'armed' OFFSET 0) s, mlcache.coverage(ARRAY[s.server], '1 s') c"
 "  GROUP BY 1, 2, 3, 4 ORDER BY 1, 2, 5 DESC) g) AS coverage,"
 " (SELECT json_agg(q) FROM (SELECT view, string_agg(DISTINCT relation::text, ', ') AS tables, bool_and(reach = 'all') AS deletes_all"
@@ -93,17 +85,12 @@ static char *
 document(void)
 {
 	MemoryContext context = CurrentMemoryContext;
-	bool		has_results = OidIsValid(get_relname_relid("result_payoff", get_namespace_oid("mlcache", false)));
-	bool		has_verify = OidIsValid(get_relname_relid("stat_result_verify", get_namespace_oid("mlcache", false)));
-	bool		has_coverage = OidIsValid(get_relname_relid("attached_table", get_namespace_oid("mlcache", false)));
 	char	   *json;
 	char	   *copy;
 
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "could not connect to SPI");
-	if (SPI_execute(psprintf("%s%s%s%s%s) d", query, of_findings(), has_results ? of_results : "", has_verify ? of_verify : "",
-							 has_coverage ? of_coverage : ""),
-					true, 1) != SPI_OK_SELECT || SPI_processed != 1)
+	if (SPI_execute(psprintf("%s%s) d", query, of_findings()), true, 1) != SPI_OK_SELECT || SPI_processed != 1)
 		elog(ERROR, "could not gather the report");
 	json = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);
 	copy = MemoryContextStrdup(context, json);

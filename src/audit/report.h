@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-/* The page without its data: generated from report.html by the Makefile. */
+/* The page without its data, which is the text of report.html. */
 extern const char mlc_report_text[];
 
 /*

@@ -18,6 +18,9 @@
 #endif
 
 /* What health() and the monitor look for. */
+MLC_FINDING(OUTDATED, "extension not updated", RELAY, CRITICAL, NO_ALERT, 0,
+			"The SQL objects are too old for the library, so calls fail, and no changes reach Redis. "
+			"[Update the extension](../run/upgrade.md#upgrade-mlcache).")
 MLC_FINDING(RELAY, "relay down", RELAY, CRITICAL, ALERT, 0,
 			"No changes reach Redis. Check that you have enough [workers and "
 			"slots](operations.md#worker-processes-and-slots).")
@@ -331,6 +334,6 @@ MLC_FINDING(DELETED_EARLY, "deleted early", RULES, WARNING, ALERT, 60,
 			"Deletions that [wait for a standby or an older transaction](guarantees.md#the-action-delete) have "
 			"filled `mlcache.relay_work_mem` or kept half of the WAL that the slot may keep, and were sent early. "
 			"The finding also appears if such deletions may have been lost, "
-			"in the upgrade from 1.9 or with the last writes of a Redis that has crashed or failed over.")
+			"with the last writes of a Redis that has crashed or failed over.")
 
 #undef MLC_FINDING

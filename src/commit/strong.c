@@ -248,8 +248,7 @@ report(MlcStrongServer *server, const char *wrong)
 				(errcode(sqlstate),
 				 errmsg("could not put changed keys under quarantine"),
 				 errdetail("%s", wrong),
-				 errhint("Under a strong rule, a commit must first invalidate its keys in Redis. To go on without the cache: %s",
-						 mlc_disabled_advice())));
+				 errhint("Under a strong rule, a commit must first invalidate its keys in Redis. To go on without the cache: SELECT mlcache.disable();")));
 }
 
 /*

@@ -30,6 +30,7 @@
 #include "miscadmin.h"
 #include "read/free.h"
 #include "rule/disabled.h"
+#include "rule/objects.h"
 #include "rule/succession.h"
 #include "utils/memutils.h"
 
@@ -338,10 +339,13 @@ quarantine(bool prepare)
 		if (strong[n].all || strong[n].nkeys > 0)
 			n++;
 	}
-	if (n > 0)
-		mlc_strong_quarantine(strong, n, prepare);
-	else
+	if (n == 0)
+	{
 		mlc_concern_marked();
+		return;
+	}
+	mlc_objects_require();
+	mlc_strong_quarantine(strong, n, prepare);
 }
 
 /* Ends the marks of a commit. */

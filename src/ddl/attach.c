@@ -48,6 +48,7 @@
 #include "redis/server.h"
 #include "rule/detached.h"
 #include "rule/ended.h"
+#include "rule/objects.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
 #include "rule/subscription.h"
@@ -331,6 +332,7 @@ mlc_attach_restored(bool inserted)
 
 	if (!OidIsValid(mlc_rule_relid()))
 		return;
+	mlc_objects_require();
 	rules = rules_of_statement();
 	CommandCounterIncrement();
 	foreach_ptr(MlcRule, rule, rules)

@@ -24,9 +24,8 @@
 #include "delivery/decode/slot.h"
 #include "miscadmin.h"
 #include "near/holds.h"
+#include "rule/objects.h"
 #include "rule/rule.h"
-#include "rule/spi.h"
-#include "rule/written.h"
 #include "shm/segment.h"
 #include "storage/lock.h"
 #include "utils/guc.h"
@@ -116,18 +115,19 @@ mlc_capacity_warn(void)
 }
 
 /*
- * Any update analyzes the documents anew.  One from before 1.2 also makes a function on
- * the row type of each table with a rule, and PostgreSQL locks both table and type for it.
+ * Any update analyzes the documents anew, and checks the capture triggers.  An update of outdated
+ * objects may also make a function on the row type of each table with a rule, and PostgreSQL locks
+ * both table and type for it.
  */
 static int
 count_update_locks(void)
 {
-	bool		all = !mlc_written_is_stored();
+	bool		all = mlc_objects_are_outdated();
 	List	   *locked = NIL;
 
 	foreach_ptr(MlcRule, rule, mlc_rule_every())
 	{
-		if (all || rule->document)
+		if (all || rule->document || rule->capture == MLC_CAPTURE_TRIGGER)
 			locked = list_concat(locked, find_all_inheritors(rule->relid, NoLock, NULL));
 		if (all && !mlc_rule_is_source(rule))
 			locked = lappend_oid(locked, get_rel_type_id(rule->relid));
@@ -144,8 +144,7 @@ mlc_capacity_check_update(void)
 	int			backends = MaxBackends + max_prepared_xacts;
 	int			needed = count_update_locks();
 
-	if (needed > (int64) max_locks_per_xact * backends &&
-		mlc_spi_run("SELECT FROM pg_available_extensions WHERE name = 'mlcache' AND installed_version <> default_version") != NIL)
+	if (needed > (int64) max_locks_per_xact * backends)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("updating mlcache takes about %d locks, and the server has room for %d",

@@ -35,6 +35,7 @@
 #include "miscadmin.h"
 #include "redis/lineage.h"
 #include "rule/disguise.h"
+#include "rule/objects.h"
 #include "rule/spi.h"
 #include "storage/lmgr.h"
 #include "tcop/tcopprot.h"
@@ -59,13 +60,6 @@ static const char *const parts[] = {"document", "merge_column", "merge_update_on
 #define BODY_END "$rule$::jsonb"
 
 static List *noted = NIL;		/* ids, in TopTransactionContext */
-
-static bool
-is_installed(void)
-{
-	return OidIsValid(mlc_rule_relid()) &&
-		OidIsValid(get_relname_relid("rule_column", get_rel_namespace(mlc_rule_relid())));
-}
 
 static void
 lock_carriers(void)
@@ -123,7 +117,7 @@ mlc_carrier_after_trigger(const CreateEventTrigStmt * stmt)
 	if (strcmp(stmt->trigname, MARK) != 0)
 		return;
 	adopt_mark();
-	if (IsBinaryUpgrade || !is_installed())
+	if (IsBinaryUpgrade || !mlc_objects_are_current())
 		return;
 	(void) mlc_carrier_restore();
 	delete_stray_parts();
@@ -208,7 +202,7 @@ mlc_carrier_xact_event(bool committing)
 	{
 		CommandCounterIncrement();
 		PushActiveSnapshot(GetTransactionSnapshot());
-		if (is_installed())
+		if (mlc_objects_are_current())
 			write_noted();
 		PopActiveSnapshot();
 	}
@@ -220,7 +214,7 @@ mlc_carrier_drop(const MlcRule *rule)
 {
 	ListCell   *lc;
 
-	if (!is_installed())
+	if (!mlc_objects_are_current())
 		return;
 	foreach(lc, mlc_spi_run(psprintf("WITH d AS (DELETE FROM mlcache.rule_column WHERE rule = %d)"
 									 " SELECT oid FROM " CARRIERS " c WHERE id = %d AND relation = %u::oid",
@@ -288,7 +282,7 @@ skip_used_ids(void)
 bool
 mlc_carrier_any_waits(void)
 {
-	return is_installed() && mlc_spi_run("SELECT " UNRESTORED " LIMIT 1") != NIL;
+	return mlc_objects_are_current() && mlc_spi_run("SELECT " UNRESTORED " LIMIT 1") != NIL;
 }
 
 int
@@ -297,7 +291,7 @@ mlc_carrier_restore(void)
 	int			restored = 0;
 	ListCell   *lc;
 
-	if (!is_installed())
+	if (!mlc_objects_are_current())
 		return 0;
 	mlc_carrier_adopt(InvalidOid);
 	foreach(lc, mlc_spi_run("SELECT id, relation, split_part(prosrc, '$rule$', 2) " UNRESTORED " ORDER BY id"))
@@ -329,7 +323,7 @@ mlc_carrier_before_copy(PlannedStmt *pstmt)
 	Relation	table;
 
 	if (!copy->is_from || copy->whereClause || copy->relation->schemaname == NULL ||
-		strcmp(copy->relation->schemaname, "mlcache") != 0 || !superuser() || !is_installed())
+		strcmp(copy->relation->schemaname, "mlcache") != 0 || !superuser() || !mlc_objects_are_current())
 		return pstmt;
 	table = table_openrv(copy->relation, RowExclusiveLock);
 	mlc_consumers_announce(table);

@@ -143,14 +143,6 @@ option_about_copies(const MlcAttach *attach)
 	return NULL;
 }
 
-/* Before version 1.5, a constraint of mlcache.rule would refuse the rule in a dump. */
-static bool
-catalog_takes_delete(void)
-{
-	return mlc_spi_run("SELECT FROM pg_extension WHERE extname = 'mlcache'"
-					   " AND string_to_array(extversion, '.')::int[] >= '{1,5}'") != NIL;
-}
-
 void
 mlc_check_delete(const MlcAttach *attach)
 {
@@ -173,11 +165,6 @@ mlc_check_delete(const MlcAttach *attach)
 				 errmsg("action \"delete\" cannot be strong"),
 				 errdetail("The application stores these keys itself, so mlcache cannot stop it from storing an old value during a commit."),
 				 errhint("Omit the argument \"consistency\".")));
-	if (!catalog_takes_delete())
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("action \"delete\" needs version 1.5 of the extension"),
-				 errhint("ALTER EXTENSION mlcache UPDATE;")));
 }
 
 /* ---- the table ---- */

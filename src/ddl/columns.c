@@ -58,7 +58,7 @@ users_of(Oid relid, const char *name)
 
 	foreach_ptr(MlcRule, rule, mlc_rule_of_table(relid))
 	{
-		if (!rule->document && (mlc_renamed_is_stored() ? mlc_rule_key_has_column(rule, name) : mlc_rule_names_column(rule, name)))
+		if (!rule->document && mlc_rule_key_has_column(rule, name))
 			users = lappend(users, rule);
 	}
 	return users;
@@ -83,9 +83,9 @@ mlc_columns_dropping(const MlcRule *rule, const char *name)
 {
 	MemoryContext old;
 
-	if (!mlc_rule_names_column(rule, name) || (!mlc_rule_key_has_column(rule, name) && mlc_renamed_is_stored()))
+	if (!mlc_rule_key_has_column(rule, name))
 		return;
-	if (!mlc_renamed_is_stored() || mlc_extras_rule_merges(rule->id))
+	if (mlc_extras_rule_merges(rule->id))
 		refuse_drop(users_of(rule->relid, name), name);
 	old = MemoryContextSwitchTo(mlc_commit_context());
 	keyless = list_append_unique_int(keyless, rule->id);
@@ -326,7 +326,6 @@ mlc_columns_follow(const MlcAltered *table)
 {
 	if (!table->rows)
 		return;
-	if (mlc_renamed_is_stored())
-		follow_columns(table);
+	follow_columns(table);
 	follow_texts(table);
 }

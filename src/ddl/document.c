@@ -56,6 +56,7 @@
 #include "rule/subscription.h"
 #include "rule/succession.h"
 #include "rule/template.h"
+#include "rule/unconfirmed.h"
 #include "rule/uses.h"
 #include "rule/written.h"
 #include "tcop/utility.h"
@@ -437,8 +438,8 @@ counts_all_columns(const MlcRule *rule)
 
 /*
  * Under the action "delete" the query is only a copy of what the application reads, and may lack a
- * column.  So a change of any column counts, unless the user has asked for the trigger.  A query
- * that an older release has stored with lists of columns keeps them, until its action or capture changes.
+ * column.  So a change of any column counts, unless the user has asked for the trigger.  Up to 1.9
+ * such queries were stored with lists of columns.  New sources purge a query, so an unconfirmed one keeps its lists.
  */
 static void
 count_unread_columns(const MlcRule *rule, List *sources, int how)
@@ -449,7 +450,7 @@ count_unread_columns(const MlcRule *rule, List *sources, int how)
 	bool		wants_trigger = row[0][0] == 't';
 	bool		has_lists = row[1][0] == 't';
 
-	if (wants_trigger || (has_lists && !(how & MLC_FOLLOW_ANEW)))
+	if (wants_trigger || (has_lists && !(how & MLC_FOLLOW_ANEW) && mlc_unconfirmed_is_held(rule)))
 		return;
 
 	/* Column 0 stands for the whole row. */
@@ -586,8 +587,7 @@ mlc_document_unfollow(const MlcRule *rule)
 void
 mlc_document_mark_unchecked(const MlcRule *rule, bool unchecked)
 {
-	if (mlc_written_is_stored() &&
-		mlc_spi_run(psprintf("UPDATE mlcache.document SET unchecked = '%d' WHERE rule = %d AND unchecked <> '%d' RETURNING 1",
+	if (mlc_spi_run(psprintf("UPDATE mlcache.document SET unchecked = '%d' WHERE rule = %d AND unchecked <> '%d' RETURNING 1",
 							 unchecked, rule->id, unchecked)) != NIL)
 		mlc_carrier_note(rule->id);
 }
@@ -611,10 +611,7 @@ mlc_document_empty(const MlcRule *rule)
 void
 mlc_document_lock_definitions(LOCKMODE mode)
 {
-	Oid			relid = get_relname_relid("document_source", get_namespace_oid("mlcache", true));
-
-	if (OidIsValid(relid))
-		mlc_locks_need_one(relid, mode);
+	mlc_locks_need_one(get_relname_relid("document_source", get_namespace_oid("mlcache", false)), mode);
 }
 
 MlcRule *
@@ -728,11 +725,6 @@ draft_of(const MlcDeclaration *declaration)
 	List	   *given;
 	const char *select = mlc_settings_split(declaration->query, &given);
 
-	if (given != NIL && !mlc_written_is_stored())
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("SET in an attached query needs version 1.2 of the extension"),
-				 errhint("ALTER EXTENSION mlcache UPDATE;")));
 	mlc_settings_check(given);
 	mlc_settings_apply(given);
 	return mlc_view_draft(declaration->rule.key, select, mlc_template_is_verbatim(declaration->rule.action));
@@ -958,8 +950,7 @@ mlc_document_rehearse(const MlcDeclaration *declaration)
 	draft = draft_of(declaration);
 	tables = owned_tables(declaration, draft);
 	rule = store(declaration, draft);
-	if (mlc_written_is_stored())
-		bind_text(rule);
+	bind_text(rule);
 	AtEOXact_GUC(true, nestlevel);
 	mlc_access_hand_over(rule, tables);
 	(void) mlc_document_follow(rule, mlc_document_read(rule), MLC_FOLLOW_BY_USER | MLC_FOLLOW_ROWS_ONLY, NULL);
@@ -984,8 +975,7 @@ mlc_document_attach(const MlcDeclaration *declaration, int how)
 	rule = store(declaration, draft);
 	mlc_succession_rule_stored(rule);
 	mlc_listing_attach(rule);
-	if (mlc_written_is_stored())
-		bind_text(rule);
+	bind_text(rule);
 	AtEOXact_GUC(true, nestlevel);
 	sources = complete(rule, tables, how);
 	mlc_capacity_warn();

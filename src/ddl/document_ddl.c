@@ -50,6 +50,7 @@
 #include "ddl/obstacles.h"
 #include "ddl/rebind.h"
 #include "ddl/unfollowed.h"
+#include "ddl/update.h"
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "nodes/makefuncs.h"
@@ -57,6 +58,7 @@
 #include "rule/access.h"
 #include "rule/ended.h"
 #include "rule/mention.h"
+#include "rule/objects.h"
 #include "rule/settings.h"
 #include "rule/spi.h"
 #include "rule/unconfirmed.h"
@@ -490,9 +492,9 @@ analyze(void *arg)
 	renewal->tree = mlc_document_read(rule);
 	if (is_by_user(renewal))
 		how |= MLC_FOLLOW_BY_USER;
-	if (!renewal->change->may_lock && mlc_written_is_stored())
+	if (!renewal->change->may_lock)
 		how |= MLC_FOLLOW_IF_LOCKED;
-	if (renewal->change->one_table && mlc_written_is_stored())
+	if (renewal->change->one_table)
 		how |= MLC_FOLLOW_ONE_TABLE;
 	if (check_function_bodies || !renewal->tree->has_stand_in)
 		renewal->put_off = !mlc_document_follow(rule, renewal->tree, how, NULL);
@@ -589,15 +591,10 @@ step_with_tables(void *arg)
 	mlc_locks_release(renewal->borrowed);
 }
 
-/* It is put off if a table is in use.  The objects of 1.1 cannot tell the monitor, so there it waits. */
+/* The step is put off if a table is in use. */
 static void
 run_step(Renewal *renewal, void (*step) (Renewal *))
 {
-	if (!mlc_written_is_stored())
-	{
-		step(renewal);
-		return;
-	}
 	renewal->step = step;
 	renewal->borrowed = NIL;
 	foreach_ptr(MlcTableLock, lock, mlc_locks_add_reads(NIL, renewal->rule))
@@ -709,14 +706,14 @@ may_concern_any(const DdlChange *change)
 {
 	if (change->anything || change->repairs || change->owners || change->retyped || change->row_types)
 		return true;
-	return change->functions != NIL || change->schemas != NIL || !mlc_written_is_stored();
+	return change->functions != NIL || change->schemas != NIL;
 }
 
 /* Unlike a query, this leaves no lock. */
 static bool
 has_had_documents(void)
 {
-	Relation	documents = relation_open(mlc_spi_document_relid(), AccessShareLock);
+	Relation	documents = relation_open(get_relname_relid("document", get_rel_namespace(mlc_rule_relid())), AccessShareLock);
 	bool		has_pages = RelationGetNumberOfBlocks(documents) > 0;
 
 	relation_close(documents, AccessShareLock);
@@ -749,14 +746,6 @@ find_candidates(const DdlChange *change)
 	return rules;
 }
 
-static void
-repair_document(void *rule)
-{
-	DdlChange	change = {.owners = true,.repairs = true,.may_lock = true};
-
-	follow_document(rule, &change, NULL);
-}
-
 /* Where the rows of the document's rules lie.  The relay purges a rule whose row changes. */
 static char *
 rule_rows(const MlcRule *rule)
@@ -787,7 +776,8 @@ warn_unconfirmed(const MlcRule *rule)
 
 /*
  * The keys that match an unconfirmed query may be the application's own data.  Our update changes no row
- * and no query, so it only repairs such a document, once.  That purges it only if the analysis comes out otherwise.
+ * and no query, so it leaves such a document to the repair_rules() in its script.  That purges the document only if
+ * the analysis comes out otherwise.
  */
 static void
 follow_command(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
@@ -799,11 +789,10 @@ follow_command(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside
 		follow_document(rule, change, aside);
 		return;
 	}
+	if (change->updates_us)
+		return;
 	before = rule_rows(rule);
-	if (!change->updates_us)
-		follow_document(rule, change, aside);
-	else if (!creating_extension)
-		mlc_locks_run(repair_document, rule);
+	follow_document(rule, change, aside);
 	if (strcmp(before, rule_rows(rule)) != 0)
 		warn_unconfirmed(rule);
 }
@@ -826,22 +815,14 @@ follow_change(const DdlChange *change)
 		follow_command(rule, change, NULL);
 }
 
-static bool
-is_our_update(Node *stmt)
-{
-	if (creating_extension)
-		return CurrentExtensionObject == get_extension_oid("mlcache", true);
-	return IsA(stmt, AlterExtensionStmt) && strcmp(((AlterExtensionStmt *) stmt)->extname, "mlcache") == 0;
-}
-
 void
 mlc_document_on_ddl(EventTriggerData *event)
 {
 	DdlChange	change = {0};
 
-	if (!OidIsValid(mlc_spi_document_relid()) || !read_change(event, &change))
+	if (!read_change(event, &change))
 		return;
-	change.updates_us = is_our_update(event->parsetree);
+	change.updates_us = mlc_update_is_statement(event->parsetree);
 
 	/*
 	 * A query that is being attached must see this change, or be seen here.
@@ -894,7 +875,7 @@ mlc_document_after_ddl(Node *stmt)
 	if (mlc_catalog_event_trigger_fires("mlcache_attached_queries") &&
 		mlc_catalog_event_trigger_fires("mlcache_attached_queries_drop"))
 		return;
-	if (!OidIsValid(mlc_spi_document_relid()) || !may_concern_documents(stmt))
+	if (!mlc_objects_are_current() || !may_concern_documents(stmt))
 		return;
 	mlc_document_lock_definitions(RowExclusiveLock);
 	forget_dropped_documents();
@@ -959,7 +940,7 @@ mlc_document_put_back(List *all)
 void
 mlc_document_after_setting(const AlterDatabaseSetStmt * stmt)
 {
-	if (get_database_oid(stmt->dbname, true) != MyDatabaseId || !OidIsValid(mlc_spi_document_relid()) ||
+	if (get_database_oid(stmt->dbname, true) != MyDatabaseId ||
 		(stmt->setstmt->name && !mlc_settings_may_decide(stmt->setstmt->name)))
 		return;
 	mlc_document_lock_definitions(RowExclusiveLock);
@@ -978,8 +959,6 @@ mlc_document_repair(bool one_table)
 	DdlChange	change = {.owners = true,.repairs = true,.may_lock = true,.one_table = one_table};
 	int			put_off = 0;
 
-	if (!OidIsValid(mlc_spi_document_relid()))
-		return 0;
 	foreach_ptr(MlcRule, rule, mlc_rule_documents())
 		put_off += mlc_written_is_put_off(rule->id);
 	follow_change(&change);
@@ -1073,13 +1052,13 @@ mlc_document_catch_up(void)
 	bool		any_left;
 	bool		done;
 
-	if (XactReadOnly || !OidIsValid(mlc_rule_relid()))
+	if (XactReadOnly || !mlc_objects_are_current())
 		return false;
 	if (pass.last < 0)
 	{
 		if (pass.changes != mlc_rule_changes)
 			pass.rest = 0;
-		if (pass.rest < 0 || pass.rested++ < pass.rest || !mlc_written_is_stored())
+		if (pass.rest < 0 || pass.rested++ < pass.rest)
 			return false;
 		pass.changes = mlc_rule_changes;
 		pass.any_left = false;

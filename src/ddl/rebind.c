@@ -344,7 +344,7 @@ record_drift(const MlcRule *rule, const MlcWritten *written, const char *drift, 
 {
 	bool		worse = (drift && !written->drift) || (last_query && !written->last_query);
 
-	if (!mlc_written_is_stored() || (drift == NULL && written->drift == NULL))
+	if (drift == NULL && written->drift == NULL)
 		return;
 	(void) mlc_spi_run(psprintf("UPDATE mlcache.document SET drift = %s, last_query = %s WHERE rule = %d",
 								mlc_spi_text(drift), mlc_spi_text(last_query), rule->id));
@@ -411,10 +411,6 @@ mlc_rebind(const MlcRule *rule, const MlcViewAside *aside)
 	}
 	rebinding.sql = last_query;
 	error = last_query ? mlc_subxact_try_lasting(replace, &rebinding) : NULL;
-
-	/* The objects of 1.1 have no room for the last query. */
-	if (error && !mlc_written_is_stored())
-		ReThrowError(error);
 	if (drift == NULL)
 		drift = error ? error->message : find_drift(rebinding);
 	if (drift == NULL)

@@ -17,12 +17,6 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
-bool
-mlc_renamed_is_stored(void)
-{
-	return OidIsValid(get_relname_relid("rule_column", get_rel_namespace(mlc_rule_relid())));
-}
-
 char *
 mlc_renamed_in(const MlcRule *rule, const char *key, const char *from, const char *to)
 {
@@ -62,8 +56,6 @@ mlc_renamed_columns(const MlcRule *rule)
 {
 	List	   *rows = NIL;
 
-	if (!mlc_renamed_is_stored())
-		return NIL;
 	foreach_ptr(void, texts, mlc_spi_run(psprintf("SELECT written, present FROM mlcache.rule_column WHERE rule = %d ORDER BY 1", rule->id)))
 	{
 		MlcRenamed *row = palloc(sizeof(MlcRenamed));
@@ -135,8 +127,6 @@ mlc_renamed_rules(void)
 {
 	Bitmapset  *ids = NULL;
 
-	if (!mlc_renamed_is_stored())
-		return NULL;
 	foreach_ptr(void, row, mlc_spi_run("SELECT rule FROM mlcache.rule_column"))
 		ids = bms_add_member(ids, pg_strtoint32(((char **) row)[0]));
 	return ids;

@@ -20,9 +20,6 @@ typedef struct MlcRenamed
 	char	   *present;		/* NULL if the column was dropped */
 } MlcRenamed;
 
-/* Has the extension the table for them? */
-extern bool mlc_renamed_is_stored(void);
-
 /* The MlcRenamed of a rule. */
 extern List *mlc_renamed_columns(const MlcRule *rule);
 

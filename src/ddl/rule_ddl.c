@@ -22,7 +22,6 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_cast.h"
 #include "catalog/pg_class.h"
-#include "catalog/pg_extension.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_policy.h"
 #include "catalog/pg_proc.h"
@@ -36,22 +35,18 @@
 #include "commands/trigger.h"
 #include "ddl/altered.h"
 #include "ddl/attach.h"
-#include "ddl/capacity.h"
 #include "ddl/carrier.h"
 #include "ddl/depend.h"
 #include "ddl/document_ddl.h"
 #include "ddl/firing.h"
 #include "ddl/holder.h"
-#include "ddl/locks.h"
 #include "ddl/obstacles.h"
 #include "ddl/rule_ddl.h"
 #include "ddl/table_ddl.h"
 #include "miscadmin.h"
 #include "rule/ended.h"
 #include "rule/rule.h"
-#include "rule/spi.h"
 #include "rule/written.h"
-#include "storage/lmgr.h"
 #include "utils/lsyscache.h"
 
 /* ---- before the statement ---- */
@@ -122,56 +117,6 @@ is_capture_trigger(CreateTrigStmt *stmt)
 	return strcmp(stmt->trigname, MLC_TRIGGER_NAME) == 0 && !stmt->isconstraint;
 }
 
-/*
- * What monitoring reads and the scripts lock exclusively, with the last release whose script does.
- * Readers take these in any order, so the update takes them all before its scripts begin.
- * Tables come first, so that the views stay free while it waits for a dump.
- */
-#define ALTERED_RELATIONS \
-	"SELECT c.oid FROM (VALUES ('rules', '{1,9}'), ('rule_entries', '{1,9}'), ('attached_table', '{1,9}')," \
-	"    ('documents', '{1,8}'), ('document_sources', '{1,8}'), ('merge_rules', '{1,8}'), ('stat_rules', '{1,8}')," \
-	"    ('dropped_query', '{1,8}'), ('stat_results', '{1,5}'), ('stat_result_totals', '{1,5}')," \
-	"    ('result_payoff', '{1,5}')) a (name, release)" \
-	"  JOIN pg_class c ON c.relname = a.name AND c.relnamespace = 'mlcache'::regnamespace" \
-	"  JOIN pg_extension e ON e.extname = 'mlcache'" \
-	" WHERE string_to_array(e.extversion, '.')::int[] < a.release::int[] ORDER BY c.relkind"
-
-/*
- * The update scripts lock our tables in another order than the flusher does.  Each of its
- * transactions locks the extension first, so the same lock keeps the two from a deadlock.
- */
-static void
-lock_extension(void *extension)
-{
-	LockDatabaseObject(ExtensionRelationId, *(Oid *) extension, 0, AccessExclusiveLock);
-}
-
-static void
-before_update(void)
-{
-	Oid			extension = get_extension_oid("mlcache", true);
-	List	   *locks = NIL;
-
-	mlc_capacity_check_update();
-	if (MLC_FAULT_SKIP("update-lock"))
-		return;
-
-	/* Anybody else is about to be refused, and must not hold up the flusher. */
-	if (!OidIsValid(extension) || !superuser())
-		return;
-	foreach_ptr(void, row, mlc_spi_run(ALTERED_RELATIONS))
-		locks = mlc_locks_add(locks, atooid(((char **) row)[0]), AccessExclusiveLock);
-
-	/* Readers go on while we wait for a batch. */
-	lock_extension(&extension);
-	if (mlc_locks_acquire(locks, false))
-		return;
-
-	/* And write-back goes on while we wait for readers. */
-	UnlockDatabaseObject(ExtensionRelationId, extension, 0, AccessExclusiveLock);
-	mlc_locks_run_queued(locks, lock_extension, &extension);
-}
-
 PlannedStmt *
 mlc_rule_ddl_before(MlcStatement *statement, PlannedStmt *pstmt)
 {
@@ -200,8 +145,6 @@ mlc_rule_ddl_before(MlcStatement *statement, PlannedStmt *pstmt)
 					  ((AlterObjectSchemaStmt *) node)->relation);
 	else if (IsA(node, CreateEventTrigStmt))
 		mlc_carrier_before_trigger((CreateEventTrigStmt *) node);
-	else if (IsA(node, AlterExtensionStmt) && strcmp(((AlterExtensionStmt *) node)->extname, "mlcache") == 0)
-		before_update();
 	else if (IsA(node, CreateFunctionStmt) && is_restored_holder((CreateFunctionStmt *) node))
 	{
 		mlc_holder_lock();
@@ -456,6 +399,6 @@ mlc_rule_ddl_after(const MlcStatement *statement, bool toplevel, bool outermost)
 	 * right.
 	 */
 	if ((toplevel && (statement->alter || IsA(node, GrantStmt)) && superuser()) ||
-		(outermost && (statement->alter || is_renaming(node) || statement->made_relation) && mlc_written_is_stored()))
+		(outermost && (statement->alter || is_renaming(node) || statement->made_relation)))
 		(void) mlc_holder_bind_missing(DEBUG1, false);
 }

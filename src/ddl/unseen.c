@@ -12,7 +12,6 @@
 #include "base/extras.h"
 #include "ddl/table_ddl.h"
 #include "ddl/unseen.h"
-#include "rule/rule.h"
 #include "rule/spi.h"
 
 /* A new table has no entries, but may be the child of one with rules. */
@@ -38,23 +37,15 @@
 	"  AND (SELECT relkind FROM pg_class WHERE oid = object) IN ('r', 'p')"
 
 void
-mlc_unseen_table(Oid relid, bool altered)
-{
-	mlc_table_ddl_unseen(relid, altered);
-	mlc_extras_unseen_ddl(relid);
-}
-
-void
 mlc_unseen_statement(void)
 {
 	ListCell   *lc;
 
-	if (!OidIsValid(mlc_rule_relid()))
-		return;
 	foreach(lc, mlc_spi_run(TABLES_OF_STATEMENT " UNION ALL (" TABLES_OF_TYPES ")"))
 	{
 		char	  **row = lfirst(lc);
 
-		mlc_unseen_table(atooid(row[0]), strcmp(row[1], "t") == 0);
+		mlc_table_ddl_unseen(atooid(row[0]), strcmp(row[1], "t") == 0);
+		mlc_extras_unseen_ddl(atooid(row[0]));
 	}
 }

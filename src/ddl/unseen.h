@@ -10,10 +10,7 @@
 
 #include "postgres.h"
 
-/* Checks the rules and the watch of a table, and purges its rules if it was altered. */
-extern void mlc_unseen_table(Oid relid, bool altered);
-
-/* At ddl_command_end: the same for each table that the statement has made or changed. */
+/* At ddl_command_end: checks the rules and watches of the statement's tables, and purges the rules of altered ones. */
 extern void mlc_unseen_statement(void);
 
 #endif							/* MLC_DDL_UNSEEN_H */

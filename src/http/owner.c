@@ -41,6 +41,7 @@ const char *const mlc_owner_detail =
 
 /* ---- the table ---- */
 
+/* NULL if the table is gone, as it is for a relay after DROP EXTENSION. */
 static Relation
 open_owners(LOCKMODE mode)
 {
@@ -93,8 +94,6 @@ set_owner(const char *url, Oid dbid, bool force)
 	bool		nulls[2] = {false};
 	HeapTuple	row;
 
-	if (owners == NULL)
-		return;
 	row = find_row(owners, url);
 	if (row && force)
 		CatalogTupleDelete(owners, &row->t_self);

@@ -12,7 +12,7 @@
 
 #include "http/provider.h"
 
-/* These three need a transaction.  The objects of 1.1 keep no owners. */
+/* These three need a transaction. */
 extern bool mlc_owner_is_other(const char *url);
 
 /* Makes it this database's; unless by force, only if nobody has had it. */

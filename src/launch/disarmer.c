@@ -6,7 +6,8 @@
  * A Redis serves on while its relay is merely stopped, since the slot keeps what it
  * misses.  Without a slot, or after a promotion, it may hold rows that nobody will ever
  * correct.  The relay cannot help then: PostgreSQL may keep it waiting for its slot, or
- * it may not run at all.
+ * it may not run at all.  Beside outdated SQL objects the slot keeps all changes, but nobody
+ * knows how long the relay will wait for the update.
  *
  * A server is claimed first, as by a relay, so a copy of the database leaves the Redis
  * of its original alone.  Nothing is removed.  If a relay has just armed the server, it
@@ -48,7 +49,7 @@ note_outage(MlcRelayShared *relay, bool failing)
 	MlcOutage	outage = GetWALInsertionTimeLine() > 1 ? MLC_OUTAGE_PROMOTED : MLC_OUTAGE_NONE;
 	bool		news;
 
-	if (failing || !mlc_slot_is_usable(relay->dbid))
+	if (failing || relay->outdated || !mlc_slot_is_usable(relay->dbid))
 		outage = MLC_OUTAGE_NO_DECODING;
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	relay->outage = (relay->wanted || relay->impossible) && !relay->ready ? outage : MLC_OUTAGE_NONE;

@@ -42,13 +42,6 @@ typedef struct LineageRow
 static List *originals = NIL;
 static bool for_tests = false;
 
-/* InvalidOid before version 1.8 of the extension. */
-static Oid
-lineage_relid(void)
-{
-	return get_relname_relid("lineage", get_rel_namespace(mlc_rule_relid()));
-}
-
 static char *
 own_row(void)
 {
@@ -58,9 +51,8 @@ own_row(void)
 static void
 add_row(const char *row)
 {
-	if (OidIsValid(lineage_relid()))
-		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.lineage SELECT %s, false"
-									" WHERE EXISTS (SELECT FROM mlcache.rule WHERE action = 'delete') EXCEPT TABLE mlcache.lineage", row));
+	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.lineage SELECT %s, false"
+								" WHERE EXISTS (SELECT FROM mlcache.rule WHERE action = 'delete') EXCEPT TABLE mlcache.lineage", row));
 }
 
 void
@@ -72,7 +64,7 @@ mlc_lineage_restored(bool schema_only)
 static void
 forget_originals(const char *condition)
 {
-	if (OidIsValid(lineage_relid()) && !XactReadOnly)
+	if (!XactReadOnly)
 		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.lineage WHERE (system_identifier, database) <> (%s) AND %s", own_row(), condition));
 }
 
@@ -112,10 +104,11 @@ mlc_lineage_attached(const MlcRule *rule, bool is_new)
 		forget_originals("NOT for_tests");
 }
 
+/* Workers also call this when the extension is gone or outdated. */
 void
 mlc_lineage_load(void)
 {
-	Oid			relid = lineage_relid();
+	Oid			relid = get_relname_relid("lineage", get_rel_namespace(mlc_rule_relid()));
 	List	   *rows = OidIsValid(relid) ? mlc_catalog_forms(mlc_catalog_begin(relid, InvalidOid, NULL, 0, InvalidOid)) : NIL;
 	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
 

@@ -8,7 +8,7 @@
  * the template stays in the table mlcache.detached, and reading one of its keys
  * is an error until a rule gives the key again or mlcache.set() claims it.
  *
- * Format 1.0 has no such table, and nothing is remembered there.
+ * Decoding can see catalogs from before there was such a table, and remembers nothing there.
  *
  *-------------------------------------------------------------------------
  */

@@ -141,10 +141,3 @@ mlc_disabled_spares(int32 rule)
 	return is_disabled_now(rule) && mlc_disabled_lock(MLC_DISABLED_ALL, ShareLock) &&
 		mlc_disabled_lock(rule, ShareLock) && is_disabled_now(rule);
 }
-
-const char *
-mlc_disabled_advice(void)
-{
-	return OidIsValid(mlc_disabled_relid()) ? "SELECT mlcache.disable();" :
-		"ALTER EXTENSION mlcache UPDATE; SELECT mlcache.disable();";
-}

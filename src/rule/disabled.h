@@ -16,7 +16,7 @@
 /* In mlcache.disabled_rule, this id stands for the whole database. */
 #define MLC_DISABLED_ALL 0
 
-/* The Oid of mlcache.disabled_rule; InvalidOid with the objects of 1.0. */
+/* The Oid of mlcache.disabled_rule; InvalidOid if there is none. */
 extern Oid	mlc_disabled_relid(void);
 
 /*
@@ -44,8 +44,5 @@ extern bool mlc_disabled_lock(int32 id, LOCKMODE mode);
  * rule?  If so, the rule stays disabled until the transaction is over.
  */
 extern bool mlc_disabled_spares(int32 rule);
-
-/* The statements that disable everything, for hints.  In a transaction. */
-extern const char *mlc_disabled_advice(void);
 
 #endif							/* MLC_RULE_DISABLED_H */

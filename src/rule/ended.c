@@ -46,19 +46,6 @@
 #define SUCCESSIONS "mlcache.attached_table a JOIN mlcache.attached_table b" \
 	" ON (b.key, b.schema_name, b.table_name) = (a.key, a.schema_name, a.table_name) AND b.rule > a.rule"
 
-/* It may be missing before ALTER EXTENSION UPDATE, or while the extension is dropped. */
-static bool
-has_table(const char *name)
-{
-	return OidIsValid(get_relname_relid(name, get_rel_namespace(mlc_rule_relid())));
-}
-
-static bool
-has_column(const char *table, const char *column)
-{
-	return get_attnum(get_relname_relid(table, get_rel_namespace(mlc_rule_relid())), column) != InvalidAttrNumber;
-}
-
 static bool
 lock_if_free(const char *name)
 {
@@ -86,17 +73,13 @@ add_names(const char *rules)
 void
 mlc_ended_record(const MlcRule *rule)
 {
-	if (has_table("attached_table"))
-		add_names(psprintf("r.id = %d", rule->id));
+	add_names(psprintf("r.id = %d", rule->id));
 }
 
 static void
 record_table(Oid relid)
 {
 	char	   *rules = psprintf("r.relation = %u::oid", relid);
-
-	if (!has_table("attached_table"))
-		return;
 
 	/* A template follows its renamed columns. */
 	(void) mlc_spi_run(psprintf("UPDATE mlcache.attached_table a SET key = r.key FROM mlcache.rule r"
@@ -108,28 +91,22 @@ record_table(Oid relid)
 static void
 forget_succeeded(const char *condition)
 {
-	if (has_table("attached_table"))
-		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM " SUCCESSIONS " WHERE %s)", condition));
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM " SUCCESSIONS " WHERE %s)", condition));
 }
 
 /* Notes whose rule has ended.  If its relation is gone already, the role that dropped it stands in. */
 static void
 record_owner(const MlcRule *rule, const char *table, const char *condition)
 {
-	/* The column came with version 1.8. */
-	if (has_column(table, "owner"))
-		(void) mlc_spi_run(psprintf("UPDATE mlcache.%s SET owner = pg_get_userbyid("
-									"coalesce((SELECT relowner FROM pg_class WHERE oid = %u::oid), %u::oid)) WHERE %s",
-									table, rule->relid, GetUserId(), condition));
+	(void) mlc_spi_run(psprintf("UPDATE mlcache.%s SET owner = pg_get_userbyid("
+								"coalesce((SELECT relowner FROM pg_class WHERE oid = %u::oid), %u::oid)) WHERE %s",
+								table, rule->relid, GetUserId(), condition));
 }
 
 /* Marks the rows of a rule with another action whose table is dropped after a swap. */
 static void
 keep_if_swapped(const MlcRule *rule)
 {
-	/* The column came with version 1.9. */
-	if (!has_column("attached_table", "deletes"))
-		return;
 	if (mlc_spi_run(psprintf("UPDATE mlcache.attached_table SET deletes = false, key = %s WHERE ctid IN"
 							 " (SELECT a.ctid FROM mlcache.attached_table a" WITH_NAMESAKE " WHERE a.rule = %d AND c.oid IS NOT NULL"
 							 "  AND NOT EXISTS (SELECT FROM mlcache.rule r WHERE r.relation = c.oid AND coalesce(r.key, r.tag) IN (a.key, %s)))"
@@ -147,7 +124,7 @@ mlc_ended_dropped(const MlcRule *rule)
 {
 	const char *key = mlc_spi_text(rule->key);
 
-	if (rule->document || rule->template->verbatim || !has_column("attached_table", "deletes"))
+	if (rule->document || rule->template->verbatim)
 		return;
 
 	/* Reads of a key that has no other rule fail. */
@@ -178,8 +155,6 @@ mlc_ended_replaced(Oid relid, const char *key)
 	const char *query = psprintf("SELECT a.rule, a.key, bool_or(c.oid = %u::oid), count(c.oid) = 0 FROM mlcache.attached_table a" WITH_NAMESAKE
 								 " WHERE NOT a.deletes GROUP BY a.rule, a.key", relid);
 
-	if (!has_column("attached_table", "deletes"))
-		return;
 	foreach_ptr(void, values, mlc_spi_run(query))
 	{
 		char	  **row = values;
@@ -230,7 +205,7 @@ mlc_ended_name(const MlcRule *rule)
 void
 mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table)
 {
-	if (!rule->document && has_table("attached_table"))
+	if (!rule->document)
 		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT %d, %s, %s::name, %s::name"
 									" EXCEPT SELECT rule, key, schema_name, table_name FROM mlcache.attached_table",
 									rule->id, mlc_spi_text(rule->key), mlc_spi_text(schema), mlc_spi_text(table)));
@@ -239,8 +214,6 @@ mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table)
 void
 mlc_ended_left_schema(const char *was, const char *present)
 {
-	if (!has_table("attached_table"))
-		return;
 	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT r.id, coalesce(r.key, r.tag), %s::name, c.relname"
 								" FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation JOIN pg_namespace n ON n.oid = c.relnamespace"
 								" WHERE n.nspname = %s AND coalesce(r.loader, '') !~ '^" MLC_RULE_DOCUMENT "[0-9]+$'"
@@ -254,8 +227,6 @@ mlc_ended_with_former_names(void)
 {
 	Bitmapset  *ids = NULL;
 
-	if (!has_table("attached_table"))
-		return NULL;
 	foreach_ptr(void, row, mlc_spi_run("SELECT a.rule FROM mlcache.attached_table a WHERE " IS_FORMER_NAME))
 		ids = bms_add_member(ids, pg_strtoint32(((char **) row)[0]));
 	return ids;
@@ -264,21 +235,19 @@ mlc_ended_with_former_names(void)
 void
 mlc_ended_forget_former_names(const MlcRule *rule)
 {
-	if (has_table("attached_table"))
-		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table a WHERE a.rule = %d AND " IS_FORMER_NAME, rule->id));
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table a WHERE a.rule = %d AND " IS_FORMER_NAME, rule->id));
 }
 
 static void
 forget_rule(const MlcRule *rule)
 {
-	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %d%s", rule->id,
-								has_column("attached_table", "deletes") ? " AND deletes" : ""));
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %d AND deletes", rule->id));
 }
 
 void
 mlc_ended_removed(const MlcRule *rule)
 {
-	if (!rule->template->verbatim && !rule->document && has_table("attached_table"))
+	if (!rule->template->verbatim && !rule->document)
 		forget_rule(rule);
 }
 
@@ -290,15 +259,14 @@ mlc_ended_query(const MlcRule *rule)
 	ereport(WARNING,
 			(errmsg("the keys '%s' are no longer deleted, since the view of their query is dropped", rule->key),
 			 errhint("Attach the query again, with a search_path that begins with a schema which your migration tool leaves alone.")));
-	if (has_table("dropped_query"))
-		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.dropped_query VALUES (%s)", mlc_spi_text(rule->key)));
+	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.dropped_query VALUES (%s)", mlc_spi_text(rule->key)));
 	record_owner(rule, "dropped_query", psprintf("key = %s", mlc_spi_text(rule->key)));
 }
 
 List *
 mlc_ended_queries(void)
 {
-	return has_table("dropped_query") ? mlc_spi_run("SELECT DISTINCT key FROM mlcache.dropped_query") : NIL;
+	return mlc_spi_run("SELECT DISTINCT key FROM mlcache.dropped_query");
 }
 
 void
@@ -306,10 +274,7 @@ mlc_ended_attached(const MlcRule *rule)
 {
 	const char *key = mlc_spi_text(rule->key);
 
-	if (has_table("dropped_query"))
-		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.dropped_query WHERE key = %s", key));
-	if (!has_table("attached_table"))
-		return;
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.dropped_query WHERE key = %s", key));
 	record_table(rule->relid);
 
 	/*
@@ -355,7 +320,7 @@ mlc_ended_detached(List *rules)
 			continue;
 		if (!rule->template->verbatim)
 			warn_if_taken(rule);
-		if (!rule->template->verbatim || !has_table("attached_table"))
+		if (!rule->template->verbatim)
 			continue;
 		forget_succeeded(psprintf("b.rule = %d", rule->id));
 		forget_rule(rule);
@@ -380,8 +345,7 @@ mlc_ended_prune(void)
 List *
 mlc_ended_rules(void)
 {
-	const char *query = "SELECT DISTINCT ON (a.rule) a.rule, a.key, a.schema_name, a.table_name, c.oid, " IS_GONE ","
-	" coalesce((to_jsonb(a) ->> 'deletes')::bool, true)"	/* 1.8 lacks the column */
+	const char *query = "SELECT DISTINCT ON (a.rule) a.rule, a.key, a.schema_name, a.table_name, c.oid, " IS_GONE ", a.deletes"
 	" FROM mlcache.attached_table a" WITH_NAMESAKE
 	" WHERE NOT EXISTS (SELECT FROM mlcache.rule r WHERE r.relation = c.oid "
 	"  AND coalesce(r.key, r.tag) IN (a.key, (SELECT coalesce(key, tag) FROM mlcache.rule WHERE id = a.rule)))"
@@ -390,7 +354,7 @@ mlc_ended_rules(void)
 	List	   *rules = NIL;
 	ListCell   *lc;
 
-	foreach(lc, has_table("attached_table") ? mlc_spi_run(query) : NIL)
+	foreach(lc, mlc_spi_run(query))
 	{
 		char	  **row = lfirst(lc);
 		MlcEndedRule *rule = palloc(sizeof(MlcEndedRule));

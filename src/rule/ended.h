@@ -50,7 +50,7 @@ extern void mlc_ended_detached(List *rules);
 /* A user has attached this key or tag to a table, which may have the name of a dropped one. */
 extern void mlc_ended_replaced(Oid relid, const char *key);
 
-/* Forgets the current role's rules that DDL has dropped.  Needs version 1.8 of the extension. */
+/* Forgets the current role's rules that DDL has dropped. */
 extern void mlc_ended_prune(void);
 
 /* The templates of the dropped queries, as rows of mlc_spi_run(). */

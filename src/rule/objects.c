@@ -14,10 +14,12 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "commands/extension.h"
 #include "rule/inval.h"
 #include "rule/objects.h"
 #include "rule/rule.h"
 #include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
 
 /* The newest column that the library needs.  Version 1.9 added it. */
 #define NEWEST_TABLE "attached_table"
@@ -38,13 +40,19 @@ lacks_newest_column(void)
 			get_attnum(get_relname_relid(NEWEST_TABLE, get_rel_namespace(rules)), NEWEST_COLUMN) == InvalidAttrNumber;
 		decided_at = changes;
 	}
-	return lacks;
+	return lacks && !MLC_FAULT_SKIP("outdated-objects");
+}
+
+bool
+mlc_objects_are_changing(void)
+{
+	return creating_extension && CurrentExtensionObject == get_extension_oid("mlcache", true);
 }
 
 bool
 mlc_objects_are_outdated(void)
 {
-	return lacks_newest_column() && !MLC_FAULT_SKIP("outdated-objects");
+	return lacks_newest_column() || mlc_objects_are_changing();
 }
 
 bool
@@ -56,10 +64,28 @@ mlc_objects_are_current(void)
 void
 mlc_objects_require(void)
 {
-	if (mlc_objects_are_outdated())
+	if (lacks_newest_column() && !mlc_objects_are_changing())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the SQL objects of mlcache are too old for its library: run ALTER EXTENSION mlcache UPDATE"),
-				 errdetail("Until then no changes reach the caches of this database."),
+				 errdetail(MLC_OBJECTS_EFFECT),
 				 errhint("As a superuser, in this database: " MLC_OBJECTS_UPDATE)));
+}
+
+/* Triggers do not come here, so each decides for itself whether the write may go on. */
+void
+mlc_objects_check_call(Oid function)
+{
+	const char *name;
+
+	if (HistoricSnapshotActive() || !lacks_newest_column() || get_func_namespace(function) != get_rel_namespace(mlc_rule_relid()))
+		return;
+
+	/*
+	 * health() reports the outdated objects.  The oldest event trigger calls
+	 * after_ddl(), and DDL must go on.
+	 */
+	name = get_func_name(function);
+	if (strcmp(name, "health") != 0 && strcmp(name, "after_ddl") != 0)
+		mlc_objects_require();
 }

@@ -17,12 +17,6 @@
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
-Oid
-mlc_spi_document_relid(void)
-{
-	return get_relname_relid("document", get_namespace_oid("mlcache", true));
-}
-
 SPIPlanPtr
 mlc_spi_plan(const char *query, int nargs, Oid *types)
 {
@@ -79,9 +73,8 @@ mlc_spi_run(const char *sql)
 bool
 mlc_spi_is_unfollowed(int32 rule)
 {
-	return OidIsValid(mlc_spi_document_relid()) &&
-		mlc_spi_run(psprintf("SELECT FROM mlcache.document WHERE rule = %d"
-							 " AND relations = '{}' AND sources <> '{}'", rule)) != NIL;
+	return mlc_spi_run(psprintf("SELECT FROM mlcache.document WHERE rule = %d"
+								" AND relations = '{}' AND sources <> '{}'", rule)) != NIL;
 }
 
 const char *

@@ -13,9 +13,6 @@
 #include "executor/spi.h"
 #include "nodes/pg_list.h"
 
-/* The Oid of mlcache.document, or InvalidOid. */
-extern Oid	mlc_spi_document_relid(void);
-
 /*
  * Runs a statement as the extension's owner, and sees all that is committed at
  * any isolation level.  Returns the rows, each an array of texts, in the current

@@ -24,16 +24,11 @@
 #define ATT_RULE 1
 #define ATT_SERVER 2
 
+/* InvalidOid in old catalogs, which decoding and the DDL before an update can see. */
 static Oid
 held_relid(void)
 {
 	return get_relname_relid("held_rule", get_namespace_oid("mlcache", true));
-}
-
-bool
-mlc_unconfirmed_is_stored(void)
-{
-	return OidIsValid(held_relid());
 }
 
 List *

@@ -13,9 +13,6 @@
 #include "model/rule.h"
 #include "nodes/pg_list.h"
 
-/* Is there the table mlcache.held_rule?  It came with version 1.6. */
-extern bool mlc_unconfirmed_is_stored(void);
-
 /* The names of the servers on which a rule is held now, even under a historic snapshot. */
 extern List *mlc_unconfirmed_servers(int32 rule);
 

@@ -10,22 +10,12 @@
 #include "rule/settings.h"
 #include "rule/spi.h"
 #include "rule/written.h"
-#include "utils/lsyscache.h"
-
-bool
-mlc_written_is_stored(void)
-{
-	return get_attnum(mlc_spi_document_relid(), "parser_settings") != InvalidAttrNumber;
-}
 
 MlcWritten *
 mlc_written_read(int32 document)
 {
-	const char *sql = mlc_written_is_stored() ?
-	"SELECT query, shape, drift, last_query, setting FROM mlcache.document"
-	" LEFT JOIN unnest(parser_settings) setting ON true" :
-	"SELECT query, shape, NULL, NULL, NULL FROM mlcache.document";
-	List	   *rows = mlc_spi_run(psprintf("%s WHERE rule = %d", sql, document));
+	List	   *rows = mlc_spi_run(psprintf("SELECT query, shape, drift, last_query, setting FROM mlcache.document"
+											" LEFT JOIN unnest(parser_settings) setting ON true WHERE rule = %d", document));
 	MlcWritten *written;
 	char	  **first;
 
@@ -46,6 +36,6 @@ mlc_written_read(int32 document)
 bool
 mlc_written_is_put_off(int32 document)
 {
-	return mlc_written_is_stored() && mlc_spi_is_unfollowed(document) &&
+	return mlc_spi_is_unfollowed(document) &&
 		mlc_spi_run(psprintf("SELECT FROM mlcache.document WHERE rule = %d AND unchecked", document)) != NIL;
 }

@@ -29,9 +29,6 @@ typedef struct MlcWritten
 	const char *last_query;		/* of a view that is empty for that reason */
 } MlcWritten;
 
-/* Does mlcache.document have the columns of version 1.2? */
-extern bool mlc_written_is_stored(void);
-
 /* Has DDL left it to the monitor to give the document its sources? */
 extern bool mlc_written_is_put_off(int32 document);
 

@@ -113,7 +113,8 @@ typedef enum MlcOutage
 {
 	MLC_OUTAGE_NONE,			/* one does, or will go on from its slot */
 	MLC_OUTAGE_PROMOTED,		/* Redis may hold another timeline */
-	MLC_OUTAGE_NO_DECODING		/* there is no slot, or relays keep failing */
+	MLC_OUTAGE_NO_DECODING		/* there is no slot, relays keep failing, or
+								 * the SQL objects are outdated */
 } MlcOutage;
 
 /* One relay, that is one database with rules. */
@@ -122,6 +123,8 @@ typedef struct MlcRelayShared
 	Oid			dbid;			/* lock; 0: free, its database was dropped */
 	bool		wanted;			/* asks the launcher to start it; lock */
 	bool		impossible;		/* it is needed, but wal_level is too low;
+								 * lock */
+	bool		outdated;		/* the relay waits for ALTER EXTENSION UPDATE;
 								 * lock */
 	bool		settled;		/* the relay found that it is needed; lock */
 	bool		awaited;		/* an attach() has waited for the slot in vain */

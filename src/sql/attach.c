@@ -13,6 +13,7 @@
 #include "base/compat.h"
 #include "base/interval.h"
 #include "catalog/pg_type.h"
+#include "commands/extension.h"
 #include "commands/trigger.h"
 #include "ddl/attach.h"
 #include "ddl/document_ddl.h"
@@ -23,6 +24,7 @@
 #include "miscadmin.h"
 #include "parser/parse_func.h"
 #include "rule/ended.h"
+#include "rule/objects.h"
 #include "rule/rule.h"
 #include "sql/arguments.h"
 #include "sql/attach.h"
@@ -314,15 +316,12 @@ repair_one_table(void *count)
 	*(int *) count = documents + mlc_repair_all();
 }
 
-/* mlcache.repair_rules() returns how many things it has put right. */
-Datum
-mlc_repair_rules(PG_FUNCTION_ARGS)
+static int
+repair_rules(void)
 {
 	MlcMeetings *meetings;
 	int			restored = 0;
 	int			repaired = 0;
-
-	PreventCommandIfReadOnly("mlcache.repair_rules()");
 
 	/* Restored rules are sampled before the other repairs lock tables. */
 	meetings = mlc_takeover_before_restore();
@@ -333,5 +332,30 @@ mlc_repair_rules(PG_FUNCTION_ARGS)
 	}
 	if (!mlc_locks_try(repair_everything, &repaired))
 		mlc_locks_run(repair_one_table, &repaired);
-	PG_RETURN_INT32(restored + repaired);
+	return restored + repaired;
+}
+
+/*
+ * mlcache.repair_rules() returns how many things it has put right.  Two released scripts call it
+ * while the objects are outdated, and the newest script calls it last.
+ */
+Datum
+mlc_repair_rules(PG_FUNCTION_ARGS)
+{
+	bool		in_script = creating_extension;
+	int			repaired = 0;
+
+	PreventCommandIfReadOnly("mlcache.repair_rules()");
+	mlc_objects_require();
+
+	/*
+	 * The repairs belong to the user's rules, and not to the script.  After
+	 * an error PostgreSQL resets the flag itself.
+	 */
+	if (mlc_objects_are_changing())
+		creating_extension = false;
+	if (mlc_objects_are_current())
+		repaired = repair_rules();
+	creating_extension = in_script;
+	PG_RETURN_INT32(repaired);
 }

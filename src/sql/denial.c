@@ -105,14 +105,8 @@ static char *
 hint_for_function(const char *name)
 {
 	Oid			function = find_denied(name);
-	char	   *grant = OidIsValid(function) ? grant_of_role(may_execute, function) : NULL;
-	bool		is_for_locks = strncmp(name, "lock_", strlen("lock_")) == 0 || strncmp(name, "fence_", strlen("fence_")) == 0;
-	Oid			locker = get_role_oid("mlcache_locker", true);
 
-	/* Older objects lack mlcache_locker, and mlcache_admin is too much. */
-	if (grant && is_for_locks && !(OidIsValid(locker) && may_execute(locker, function)))
-		return psprintf("GRANT EXECUTE ON FUNCTION %s TO %s;", format_procedure_qualified(function), current_role_name());
-	return grant;
+	return OidIsValid(function) ? grant_of_role(may_execute, function) : NULL;
 }
 
 static char *

@@ -151,7 +151,7 @@ static void
 store_with_locks(const MlcDeclaration *declaration, void (*store) (void *), StoreCall *call)
 {
 	/* A strong document needs its triggers from the start. */
-	if (mlc_monitor_enabled && mlc_written_is_stored() && strcmp(declaration->rule.consistency, "strong") != 0)
+	if (mlc_monitor_enabled && strcmp(declaration->rule.consistency, "strong") != 0)
 	{
 		if (mlc_locks_try(store, call))
 			return;

@@ -23,6 +23,7 @@
 #include "lock/rival.h"
 #include "nodes/makefuncs.h"
 #include "parser/parse_relation.h"
+#include "rule/objects.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/jsonb.h"
@@ -185,6 +186,7 @@ mlc_sql_fence_guard(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("mlcache.fence_guard() needs the name of the lock and the column of the token"),
 				 errhint("EXECUTE FUNCTION mlcache.fence_guard('account:{id}', 'token')")));
+	mlc_objects_require();
 	row = TRIGGER_FIRED_BY_UPDATE(data->tg_event) ? data->tg_newtuple : data->tg_trigtuple;
 	name = lock_name(data->tg_relation, row, data->tg_trigger->tgargs[0]);
 	token = column_text(data->tg_relation, row, data->tg_trigger->tgargs[1]);

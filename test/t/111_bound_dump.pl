@@ -47,34 +47,24 @@ GRANT USAGE ON FOREIGN SERVER redis TO shop;
 SET ROLE shop;
 CREATE TABLE fence (n int);
 CREATE TABLE t (id int PRIMARY KEY, price numeric);
-SELECT mlcache.attach('t', key => 'cheap:{id}', capture => 'trigger');
-SELECT mlcache.attach('t', key => 'doc:{id}');
-SELECT mlcache.attach('t', key => 'lost:{id}');
-SELECT mlcache.attach('t', key => 'copy:{id}', action => 'replicate');
 RESET ROLE;
-DO \$\$ BEGIN
-	ALTER TABLE mlcache.rule DISABLE TRIGGER rules_restored;
-	UPDATE mlcache.rule SET filter = 'price < 100' WHERE id = 1;
-	UPDATE mlcache.rule SET loader = 'SELECT price < 100 FROM t WHERE id = \$1 GROUP BY id' WHERE id = 2;
-	UPDATE mlcache.rule SET loader = 'SELECT dropped_since(\$1)' WHERE id = 3;
-	ALTER TABLE mlcache.rule ENABLE ALWAYS TRIGGER rules_restored;
-END \$\$;
+CREATE TRIGGER mlcache_capture AFTER INSERT OR UPDATE OR DELETE ON t FOR EACH ROW EXECUTE FUNCTION mlcache.capture();
+ALTER TABLE t ENABLE ALWAYS TRIGGER mlcache_capture;
+ALTER TABLE mlcache.rule DISABLE TRIGGER rules_restored;
+INSERT INTO mlcache.rule (relation, key, action, consistency, capture, on_unreachable, secret, filter, loader) VALUES
+	('t', 'cheap:{id}', 'invalidate', 'eventual', 'trigger', 'error', 1, 'price < 100', NULL),
+	('t', 'doc:{id}', 'invalidate', 'eventual', 'wal', 'error', 2, NULL, 'SELECT price < 100 FROM t WHERE id = \$1 GROUP BY id'),
+	('t', 'lost:{id}', 'invalidate', 'eventual', 'wal', 'error', 3, NULL, 'SELECT dropped_since(\$1)');
+ALTER TABLE mlcache.rule ENABLE ALWAYS TRIGGER rules_restored;
+INSERT INTO t VALUES (1, 5);
 SQL
-$t->wait_applied;
-$t->sql('INSERT INTO t VALUES (1, 5)');
-is($t->sql("SELECT mlcache.get('doc:1'), ($holders)"), 't|', 'before the update the texts are used');
+$node->restart;
 $node->command_ok([ 'pg_dump', '-Fc', '-f', "$dir/old", 'postgres' ], 'a dump of 1.0');
 
-my $update = $t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'rule not bound' AND subject = 'doc:{id}'");
-my $open = $node->background_psql('postgres');
-$open->query_safe("BEGIN; SELECT mlcache.set('banner', 'set before')");
+my $update = $t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'extension not updated'");
 my (undef, undef, $err) = $node->psql('postgres', $update, on_error_die => 1);
 like($err, qr/WARNING:  could not resolve the names in the loader of cache rule 'lost:\{id\}'/, 'the update names what it cannot bind');
-$open->query_safe('COMMIT');
-$open->quit;
-$t->wait_applied;
-is($t->redis->command('EXISTS', 'copy:1'), 1, 'it keeps what is cached');
-is($t->redis->command('GET', 'banner'), 'set before', 'and the messages of a transaction that spans it');
+$t->wait_armed;
 is($t->sql("SELECT subject FROM mlcache.health() WHERE finding = 'rule not bound'"), 'lost:{id}', 'health() names it, too');
 $t->advice_would_end('rule not bound', '', 'SELECT mlcache.detach.*');
 like($t->sql(<<'SQL'), qr/^0\z/m, 'so does a repair, once the function is there');
@@ -123,8 +113,10 @@ CREATE EXTENSION mlcache VERSION '1.1';
 CREATE TABLE t0 (id int) PARTITION BY LIST (id);
 SELECT format('CREATE TABLE t%s (id int); CREATE TABLE p%1$s PARTITION OF t0 FOR VALUES IN (%1$s)', i)
 FROM generate_series(1, 200) i \gexec
+ALTER TABLE mlcache.rule DISABLE TRIGGER rules_restored;
 INSERT INTO mlcache.rule (relation, key, action, consistency, capture, on_unreachable, secret)
 SELECT ('t' || i)::regclass, 't' || i || ':{id}', 'invalidate', 'eventual', 'trigger', 'error', i FROM generate_series(0, 200) i;
+ALTER TABLE mlcache.rule ENABLE ALWAYS TRIGGER rules_restored;
 SQL
 (undef, undef, $err) = $node->psql('many', 'ALTER EXTENSION mlcache UPDATE');
 like($err, qr/ERROR:  updating mlcache takes about 602 locks/, 'an update whose locks do not fit is refused');

@@ -12,7 +12,7 @@ my $t = MlcTest->new('disable', bare => 1);
 my $redis = $t->redis;
 
 $t->sql(<<"SQL");
-CREATE EXTENSION mlcache VERSION '1.0';
+CREATE EXTENSION mlcache;
 CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $redis->url ]}', $TIMEOUTS);
 CREATE TABLE fence (n int);
 CREATE TABLE s (id int PRIMARY KEY, n int);
@@ -43,9 +43,6 @@ sub disabled { return $admin->ask("SELECT subject FROM mlcache.health() WHERE fi
 # ---------- without Redis ----------
 
 $redis->stop;
-like(change('s'), qr/HINT: .*ALTER EXTENSION mlcache UPDATE; SELECT mlcache\.disable\(\);/,
-	'with the objects of 1.0 the hint names the update, too');
-$admin->ask('ALTER EXTENSION mlcache UPDATE');
 like(change('s'), qr/HINT: [^;]*SELECT mlcache\.disable\(\);/, 'the hint names the switch');
 
 like($admin->ask('SET ROLE nobody; SELECT mlcache.disable()'), qr/permission denied/, 'it is not for everybody');

@@ -1,5 +1,5 @@
-# The lock keeper under pressure and over restarts, fencing between concurrent
-# transactions, and both across the update from format 1.0.
+# The lock keeper under pressure and over restarts, and fencing between concurrent
+# transactions.
 use strict;
 use warnings;
 use FindBin;
@@ -10,7 +10,7 @@ use Test::More;
 my $t = MlcTest->new('lock_keeper', bare => 1,
 	conf => "mlcache.max_locks = 300\nmlcache.lock_escalation_threshold = 0");
 my ($node, $redis) = ($t->node, $t->redis);
-$t->sql("CREATE EXTENSION mlcache VERSION '1.0'; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache"
+$t->sql("CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache"
 	  . " OPTIONS (url '" . $redis->url . "', $TIMEOUTS)");
 my $ns = $t->sql('SELECT mlcache.lock_namespace()');
 
@@ -38,20 +38,17 @@ eventually('they come back after a restart of Redis', \&has_functions);
 
 my $old = $t->sql('SELECT mlcache.lock_token()');
 $t->sql('CREATE ROLE app; GRANT EXECUTE ON FUNCTION mlcache.lock_acquire_xact TO app');
-like(error_of("SET ROLE app; SELECT mlcache.lock_release('a')"), qr/HINT:  GRANT EXECUTE ON FUNCTION mlcache.lock_release\(.*\) TO app;/,
-	'before the update, the hint does not name a role that would not help');
 $t->sql(<<'SQL');
 CREATE TABLE job (id int, token bigint);
 CREATE TRIGGER guard BEFORE INSERT ON job FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('job:{id}', 'token');
 INSERT INTO job VALUES (1, mlcache.lock_acquire_xact('job:1'));
-ALTER EXTENSION mlcache UPDATE;
 SQL
 like(error_of("INSERT INTO job VALUES (1, $old)"), qr/held by somebody else/,
-	'a guard and the tokens it has seen survive the update');
+	'a guard refuses an old token');
 like(error_of("SET ROLE app; SELECT mlcache.lock_acquire_xact('a'); SELECT mlcache.lock_acquire('a')"),
-	qr/^[^\n]*function lock_acquire\nHINT:  GRANT mlcache_locker TO app;/, 'a role keeps its grants, and gets no others');
+	qr/^[^\n]*function lock_acquire\nHINT:  GRANT mlcache_locker TO app;/, 'a grant of one function gives no other');
 my ($dump) = PostgreSQL::Test::Utils::run_command([ 'pg_dump', '--schema-only', $node->connstr('postgres') ]);
-is(join('|', $dump =~ /^(?:GRANT|REVOKE) .* mlcache\.(lock_\w+).* (\w+);$/mg), 'lock_acquire_xact|app', 'and a dump still has them');
+is(join('|', $dump =~ /^(?:GRANT|REVOKE) .* mlcache\.(lock_\w+).* (\w+);$/mg), 'lock_acquire_xact|app', 'and a dump has that grant');
 
 my @token = split /\n/, $t->sql('SELECT mlcache.lock_token(i IN (1, 2)) FROM generate_series(0, 4) i');
 sub check { return "SELECT mlcache.fence_check('$_[0]', $token[$_[1]]);" }

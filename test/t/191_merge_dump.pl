@@ -34,7 +34,6 @@ CREATE TABLE t (id int PRIMARY KEY, n int CHECK (n > 0), s text);
 ALTER TABLE t OWNER TO shop;
 INSERT INTO t VALUES (1, 10);
 CREATE FUNCTION cache() RETURNS text RETURN (mlcache.attach('t', 'old:{id}', 'weak')).key;
-SELECT cache(), mlcache.get('old:1'), mlcache.detach('t');
 ALTER EXTENSION mlcache UPDATE;
 SELECT mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "s": "last"}');
 SQL

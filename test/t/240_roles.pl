@@ -45,6 +45,7 @@ $t->sql('DROP EXTENSION mlcache; DROP FUNCTION public.format');
 
 $t->apply(<<"SQL");
 CREATE EXTENSION mlcache VERSION '1.1';
+ALTER EXTENSION mlcache UPDATE;
 CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $TIMEOUTS);
 GRANT USAGE ON FOREIGN SERVER redis TO app;
 CREATE TABLE fence (n int);
@@ -61,12 +62,12 @@ my $owners = 'SELECT relowner::regrole FROM mlcache.documents JOIN pg_class c ON
 my $load = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT mlcache.get('a:1'), mlcache.get('b:1')";
 my $as_app = "WARNING:  runs as app\nWARNING:  runs as app\nHarbour|Harbour";
 unlike($t->sql($owners), qr/app/, 'the documents belong to those who attached them');
-is(said($load), $as_app, 'before the update they run as the author of their code');
-$t->sql('ALTER EXTENSION mlcache UPDATE');
-is($t->sql($owners), "app\napp", 'the update gives them to the owner of their table');
+is(said($load), $as_app, 'they run as the author of their code');
+$t->sql('SELECT mlcache.repair_rules()');
+is($t->sql($owners), "app\napp", 'the repair that ends an update gives them to the owner of their table');
 is(said($load), $as_app, 'and they go on');
 is( $t->sql("SELECT rolname FROM pg_roles WHERE has_schema_privilege(oid, 'mlcache', 'CREATE') AND NOT rolsuper"),
-	'', 'it takes the schema from other roles');
+	'', 'the update takes the schema from other roles');
 $t->sql('SELECT mlcache.detach_query(key) FROM mlcache.documents');
 
 # ---------- advise() ----------

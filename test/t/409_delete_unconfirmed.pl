@@ -328,17 +328,16 @@ like($t->messages($schema), $held, 'a rule that comes with a schema is checked')
 $t->wait_for('the first purge', sub { $t->present('talk:1') eq '' });
 is(logins(), $all, '...and leaves them');
 
-# The update's script replaces a function that a view uses, and twice() might read that view.
+# An update concerns all queries, and its script repairs them.
 $t->sql('DROP EXTENSION mlcache CASCADE');
 $t->wait_for('the state to go', sub { !$redis->command('EXISTS', 'mlc:state:two') });
 $redis->command('SELECT', 0);
 $t->wait_for('the other state to go', sub { !has_state() });
 $t->put(@logins);
 like($t->messages(<<"SQL"), $held, 'a query of the last release is unconfirmed');
-CREATE EXTENSION mlcache VERSION '1.8';
+CREATE EXTENSION mlcache VERSION '1.11';
 CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $redis->url ]}');
 CREATE TABLE cart (id int PRIMARY KEY, session int);
-CREATE VIEW applied AS SELECT mlcache.wait_applied(mlcache.last_commit_version());
 CREATE FUNCTION twice(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN 2 * n; END';
 SELECT mlcache.attach_query('session:{s}', 'SELECT twice(id) FROM cart WHERE session = {s}', 'delete', reads => '{}');
 SQL

@@ -39,6 +39,7 @@
 #include "delivery/remote/upstream.h"
 #include "rule/disabled.h"
 #include "rule/hint.h"
+#include "rule/objects.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
 #include "session/refusal.h"
@@ -784,6 +785,17 @@ mlc_health_check_all(void)
 	Check		check = {relay, history, NULL, GetCurrentTimestamp(), 0, NIL};
 	ListCell   *lc;
 
+	/*
+	 * The other checks read our tables.  The disarmer reports a Redis that
+	 * may still serve.
+	 */
+	if (mlc_objects_are_outdated())
+	{
+		add(&check, MLC_FINDING_OUTDATED, get_database_name(MyDatabaseId),
+			pstrdup("The SQL objects of mlcache are too old for its library. " MLC_OBJECTS_EFFECT), pstrdup(MLC_OBJECTS_UPDATE));
+		check_troubles(&check);
+		return check.findings;
+	}
 	if (history)
 	{
 		LWLockAcquire(&history->lock, LW_SHARED);

@@ -42,19 +42,12 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
+#define REPAIR "SELECT mlcache.repair_rules();"
+
 static char *
 table_name(Oid relid)
 {
 	return DatumGetCString(DirectFunctionCall1(regclassout, ObjectIdGetDatum(relid)));
-}
-
-/* The update repairs, and before it there is no function that does. */
-static char *
-repair_advice(void)
-{
-	return pstrdup(mlc_function_candidates(list_make2(makeString("mlcache"), makeString("repair_rules")),
-										   0, NIL, false, false, false, true) ?
-				   "SELECT mlcache.repair_rules();" : "ALTER EXTENSION mlcache UPDATE;");
 }
 
 /* True if it cannot be read at all. */
@@ -189,8 +182,8 @@ check_text(List **findings, const MlcRule *rule, MlcBoundKind kind)
 	if (mlc_holder_is_missing(rule, kind))
 	{
 		mlc_finding_add(findings, MLC_FINDING_NOT_BOUND, rule->key,
-						psprintf("mlcache could not resolve the names in the rule's %s. Either it does not fit the schema, or it comes from version 1.0 and is parsed anew for each use.", name),
-						psprintf("%s -- after creating the objects that it needs; or %s", repair_advice(), mlc_hint_detach_if_unused(rule)));
+						psprintf("mlcache could not resolve the names in the rule's %s, since it does not fit the schema.", name),
+						psprintf(REPAIR " -- after creating the objects that it needs; or %s", mlc_hint_detach_if_unused(rule)));
 		return;
 	}
 	drift = mlc_drift_of(rule, kind);
@@ -222,7 +215,7 @@ check_rule(List **findings, MlcRule *rule)
 	else if (OidIsValid(uncovered))
 		mlc_finding_add(findings, MLC_FINDING_IDENTITY, rule->key,
 						psprintf("The replica identity of %s does not hold every column of the key, so each UPDATE or DELETE removes all entries of the rule.",
-								 table_name(uncovered)), repair_advice());
+								 table_name(uncovered)), pstrdup(REPAIR));
 	if (obstacle.detail && mlc_written_is_put_off(rule->id))
 		obstacle = put_off_obstacle(rule);
 	else if (obstacle.detail && mlc_access_missing_right(rule).detail == NULL)
@@ -234,7 +227,7 @@ check_rule(List **findings, MlcRule *rule)
 						psprintf("The trigger that mlcache needs on %s is missing, or does not always fire. A change that it misses removes all entries of the rule%s.",
 								 table_name(silent),
 								 rule->consistency == MLC_STRONG ? ", but only after the commit, so reads in Redis can be stale although the rule is strong" : ""),
-						repair_advice());
+						pstrdup(REPAIR));
 	if (rule->consistency == MLC_STRONG && mlc_subscription_writes(rule->relid))
 		mlc_finding_add(findings, MLC_FINDING_NOT_STRONG, rule->key,
 						psprintf("A subscription writes %s. Commits on its publisher do not wait for this cache, so a read can miss them although the rule is strong. " MLC_SUBSCRIPTION_STALLS,
@@ -292,7 +285,7 @@ check_deletions(List **findings)
 	" WHERE r.action = 'delete' AND (r.servers IS NULL OR s.srvname = ANY (r.servers))";
 	ListCell   *lc;
 
-	foreach(lc, mlc_unconfirmed_is_stored() ? mlc_spi_run(held) : NIL)
+	foreach(lc, mlc_spi_run(held))
 	{
 		char	  **row = lfirst(lc);
 
@@ -365,7 +358,7 @@ mlc_rules_findings(void)
 	foreach(lc, mlc_rule_orphans())
 		mlc_finding_add(&findings, MLC_FINDING_NO_TABLE, ((MlcRule *) lfirst(lc))->key,
 						pstrdup("The rule's table was dropped while mlcache was not in shared_preload_libraries, so the rule's entries may still be in Redis."),
-						repair_advice());
+						pstrdup(REPAIR));
 	foreach(lc, mlc_depend_on(ProcedureRelationId, mlc_bind_capture_function()))
 	{
 		ObjectAddress *object = lfirst(lc);

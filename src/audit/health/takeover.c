@@ -37,6 +37,7 @@
 #include "redis/lineage.h"
 #include "redis/server.h"
 #include "rule/ended.h"
+#include "rule/objects.h"
 #include "rule/unconfirmed.h"
 #include "rule/spi.h"
 #include "rule/template.h"
@@ -106,7 +107,7 @@ has_text(const TakeoverSample *sample)
 static bool
 can_hold(const MlcRule *rule)
 {
-	return rule->template->verbatim && mlc_unconfirmed_is_stored();
+	return rule->template->verbatim;
 }
 
 static bool
@@ -616,7 +617,7 @@ mlc_takeover_before_ddl(const Node *statement)
 		default:
 			return NULL;
 	}
-	if (IsBinaryUpgrade || !OidIsValid(mlc_rule_relid()))
+	if (IsBinaryUpgrade || !mlc_objects_are_current())
 		return NULL;
 	meetings = mlc_takeover_before();
 	meetings->new_login = new_login;
@@ -643,7 +644,7 @@ carry_over(const MlcMeetings *before, const MlcServer *server)
 	{
 		if (was->serverid != server->serverid || was->place != server->place)
 			continue;
-		if (strcmp(was->name, server->name) != 0 && mlc_unconfirmed_is_stored())
+		if (strcmp(was->name, server->name) != 0)
 			(void) mlc_spi_run(psprintf("UPDATE mlcache.held_rule SET server = %s WHERE server = %s",
 										mlc_spi_text(server->name), mlc_spi_text(was->name)));
 		foreach_ptr(MlcRule, rule, before->rules)
@@ -763,7 +764,7 @@ mlc_takeover_catch_up(void)
 	char	  **row;
 	char	  **again;
 
-	if (done_at == changes || XactReadOnly || !mlc_unconfirmed_is_stored())
+	if (done_at == changes || XactReadOnly || !mlc_objects_are_current())
 		return;
 	row = find_cut_short();
 	rule = row ? mlc_rule_read(pg_strtoint32(row[0])) : NULL;

@@ -190,7 +190,7 @@ mlc_rulebook_enter(const MlcRule *rule)
 void
 mlc_rulebook_read_holds(MlcRelayRule *entry)
 {
-	if (!mlc_rulebook_deletes(entry) || !mlc_unconfirmed_is_stored())
+	if (!mlc_rulebook_deletes(entry))
 		return;
 
 	/* The catalogs of the past may lack a server, or its present name. */

@@ -52,7 +52,7 @@
 static char **
 read_source(const MlcLookup *lookup, const char *columns)
 {
-	List	   *rows = !OidIsValid(mlc_spi_document_relid()) ? NIL :
+	List	   *rows = !OidIsValid(mlc_rule_relid()) ? NIL :
 	mlc_spi_run(psprintf("SELECT %s FROM mlcache.document_sources WHERE rule = %d",
 						 columns, lookup->source));
 

@@ -36,6 +36,7 @@
 #include "delivery/relay/upkeep.h"
 #include "delivery/relay/worker.h"
 #include "rule/disguise.h"
+#include "rule/objects.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "utils/guc.h"
@@ -44,6 +45,7 @@
 #include "utils/resowner.h"
 
 #define RETIRE_ALONE 5000		/* ms without rules and without a server */
+#define UPDATE_POLL 200			/* ms between looks at outdated objects */
 
 static MemoryContext turn_context;
 static bool has_rules;
@@ -231,7 +233,7 @@ forget_me(int code, Datum arg)
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	mlc_relay->pid = 0;
 	mlc_relay->latch = NULL;
-	mlc_relay->settled = mlc_relay->ready = false;
+	mlc_relay->outdated = mlc_relay->settled = mlc_relay->ready = false;
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 		if (mlc_relay->targets[i].state != MLC_TARGET_UNUSED)
 			mlc_relay->targets[i].state = MLC_TARGET_DOWN;
@@ -250,6 +252,38 @@ announce_me(void)
 	on_shmem_exit(forget_me, (Datum) 0);
 }
 
+/* Also tells the launcher, which has Redis disarmed meanwhile. */
+static bool
+objects_are_outdated(void)
+{
+	bool		outdated;
+
+	mlc_catalogs_begin();
+	outdated = mlc_objects_are_outdated();
+	mlc_catalogs_end();
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	mlc_relay->outdated = outdated;
+	LWLockRelease(mlc_shared->lock);
+	return outdated;
+}
+
+/* The slot is left as it is, so it keeps all changes.  False: the relay has been turned off. */
+static bool
+await_update(void)
+{
+	if (objects_are_outdated())
+		ereport(WARNING,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("mlcache: the relay of database %u waits for ALTER EXTENSION mlcache UPDATE", MyDatabaseId),
+				 errdetail(MLC_OBJECTS_EFFECT)));
+	while (mlc_relay_enabled && objects_are_outdated())
+	{
+		mlc_process_nap(UPDATE_POLL);
+		(void) mlc_process_reload();
+	}
+	return mlc_relay_enabled;
+}
+
 /* False: there is nothing to do in this database. */
 static bool
 start(void)
@@ -261,6 +295,8 @@ start(void)
 	turn_context = AllocSetContextCreate(TopMemoryContext, "mlcache turn", ALLOCSET_DEFAULT_SIZES);
 	announce_me();
 	mlc_disguise_pin_formats_for_process();
+	if (!await_update())
+		return false;
 
 	generation = pg_atomic_read_u32(&mlc_relay->generation);
 	has_rules = mlc_upkeep_load();

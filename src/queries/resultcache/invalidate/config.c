@@ -32,6 +32,7 @@
 #include "queries/shared/watched.h"
 #include "redis/server.h"
 #include "rule/disabled.h"
+#include "rule/objects.h"
 #include "rule/rule.h"
 #include "shm/segment.h"
 #include "storage/lmgr.h"
@@ -89,7 +90,6 @@ try_lock(Oid relid)
 static bool
 read_configuration(void)
 {
-	Oid			rules = mlc_rule_relid();
 	Oid			relid;
 	SysScanDesc scan;
 
@@ -98,15 +98,10 @@ read_configuration(void)
 	excluded_schemas = excluded_tables = NIL;
 	enabled = false;
 	own_schema = InvalidOid;
-	if (OidIsValid(rules))
-		own_schema = get_rel_namespace(rules);
-	if (!OidIsValid(own_schema))
+	if (!mlc_objects_are_current())
 		return true;
-
-	/* The SQL objects of an older release may lack the table. */
+	own_schema = get_rel_namespace(mlc_rule_relid());
 	relid = get_relname_relid("result_cache", own_schema);
-	if (!OidIsValid(relid))
-		return true;
 	if (!try_lock(relid))
 		return false;
 	scan = mlc_catalog_begin(relid, InvalidOid, NULL, 0, InvalidOid);
