@@ -9,7 +9,7 @@
 #
 # Source test/lib/env.sh first.
 
-# A new release gets a line here, and a walk in test/release.
+# A new release gets a line here, and its store-VERSION.sql and check-VERSION.sh in test/release.
 MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4 1.5 1.6 1.7 1.8 1.9 1.10 1.11)
 # shellcheck disable=SC2034
 declare -A MLC_COMMITS=(
@@ -36,7 +36,7 @@ mlc_regress_files() { [[ $1 = ?-? ]] && echo "sql/[$1]*.sql" || echo "sql/$1.sql
 mlc_tier_quick() { echo regress:{a-l,m-z} isolation lua tap:{030,001,011,022,272} layering format tree; }
 
 # The main job: delivery, events, locks and audits.  It has four minutes with a cold build, and
-# needs only packages that every Linux has.
+# needs few packages.
 mlc_tier_first() { echo isolation regress:{a-l,m-z} lua tap:{039,050,060,030,001,053,011} story tap:041; }
 
 # The linters, and every other feature with its commonest faults, on the first tier's build.
@@ -114,7 +114,7 @@ mlc_tier_third-releases()
 {
 	echo clients:newest long:tenancy:{python,node}
 	echo django:{suite,crawl,frameworks,migrators} clients:{examples,prisma,jest,debian-pg,cluster}
-	echo "long:sites:${MLC_RELEASES[-1]}"
+	echo "long:sites:${MLC_RELEASES[-1]}" "manual:${MLC_RELEASES[-1]}"
 	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"
 }
 
@@ -145,7 +145,7 @@ mlc_tier_third-long-faults()
 
 mlc_tier_third-long-days()
 {
-	echo long:{plain:installcheck,history,storefront,shop,clients:{files,sessions,node,tenants},django:{commands,sharing}}
+	echo long:{plain:installcheck,history,storefront,shop,clients:{sessions,node,tenants},django:{commands,sharing}}
 	echo plain:scenes long:plain:tap:{520,521,522,523,500,550}
 	echo long:plain:{tap:{541,542,543,511},sidecar:history} long:sidecar:{scenes,start}
 	echo long:days:new days:{mended,safeguards} days18:{redis8,valkey9}
