@@ -57,17 +57,15 @@ $db->change("CREATE TABLE big AS SELECT 1 AS id, repeat('€', 500); SELECT mlca
 is($db->sql("SELECT length(mlcache.get('big:1')); SELECT source FROM mlcache.last_read()"),
 	"520\nrow", 'a value that grows past the limit is left out');
 
-# What format 1.0 has left behind is purged, once.
-my @old = ("win1252:K\xf6ln:K\xf6ln", 's-win1252:Bonn');
-
+# The values that release 1.0 has left in the database's encoding are purged, once.
 for my $converted (1, 0)
 {
 	$t->node->stop;
-	$redis->command('SET', $_, "K\xf6ln") for @old;
+	$redis->command('SET', 's-win1252:Bonn', "K\xf6ln");
 	$redis->command('HDEL', 'mlc:state:win1252', 'encoding') unless $converted;
 	$t->node->start;
 	$db->wait_applied;
-	is(is_cached(@old), $converted ? 2 : 0, $converted ? 'a restart purges nothing' : 'an upgrade does');
+	is(is_cached('s-win1252:Bonn'), $converted, $converted ? 'a restart purges nothing' : 'an upgrade does');
 }
 $t->stop;
 

@@ -26,7 +26,6 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/strings.h"
-#include "base/utf8.h"
 #include "delivery/decode/catalogs.h"
 #include "delivery/deliver/dialect.h"
 #include "delivery/deliver/frontier.h"
@@ -459,20 +458,6 @@ mlc_purge_rule(MlcTarget *target, MlcRelayRule *rule)
 		(rule->template == NULL || remember_or_forget(target, rule));
 }
 
-/* Format 1.0 wrote names in the database's encoding.  This finds those. */
-static bool
-purge_unconverted(MlcTarget *target, List *rules)
-{
-	bool		done;
-
-	if (!mlc_utf8_converts)
-		return true;
-	mlc_utf8_converts = false;
-	done = target->dialect->purge_tags(target, NULL) && scan(target, "*", rules);
-	mlc_utf8_converts = true;
-	return done;
-}
-
 /*
  * Removes the keys of the rules.  Those of a rule that is gone, or that is for
  * other servers, may be a neighbor's here, and then stay.
@@ -494,7 +479,7 @@ scan_own(MlcTarget *target, List *rules)
 		if (!theirs)
 			own = lappend(own, rule);
 	}
-	return scan(target, NULL, own) && purge_unconverted(target, own);
+	return scan(target, NULL, own);
 }
 
 bool

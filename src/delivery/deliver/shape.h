@@ -23,7 +23,7 @@ extern bool mlc_shape_tell_all(MlcTarget *target);
 extern bool mlc_shape_tell(MlcTarget *target, int32 id);
 
 /*
- * May the server hold entries that format 1.0 wrote in another encoding than
+ * May the server hold values that release 1.0 wrote in another encoding than
  * UTF-8?  It must then be purged before mlc_shape_tell_all(), which records
  * that it holds none.
  */
