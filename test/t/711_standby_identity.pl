@@ -132,11 +132,10 @@ leave();
 
 # ---------- copies of the primary ----------
 
+give_up();
 join_as('known', 'standby', $here);
 leave();
 
-# Release 1.8 kept them in a file that a backup has too.
-PostgreSQL::Test::Utils::append_to_file($primary->data_dir . '/pg_stat/mlcache.standbys', pack('Z132', "known at $there"));
 $primary->backup('copy');
 $standby->stop;
 $primary->stop;
@@ -166,12 +165,9 @@ $t->{node} = $primary;
 $primary->start;
 $t->wait_armed;
 still_waits('the primary itself does');
-
-$t->without_relay(sub { unlink $primary->data_dir . '/pg_stat/pgsql_tmp.mlcache_standbys' or die $! });
-still_waits('...also for those that 1.8 has known');
 $standby->start;
-join_as('known', '', $there);
-nothing_waits('...until they are back');
+join_as('known', 'standby', $here);
+nothing_waits('...until it is back');
 
 leave();
 $t->without_relay(

@@ -25,7 +25,6 @@
 #include "base/list.h"
 #include "common/ip.h"
 #include "delivery/decode/rulebook.h"
-#include "delivery/decode/plugin.h"
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/standbys.h"
 #include "miscadmin.h"
@@ -34,15 +33,12 @@
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
 #include "shm/trouble.h"
-#include "storage/fd.h"
 #include "storage/procarray.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
 
 #define ADDRESS_LEN 64
 #define STANDBYS_FILE PGSTAT_STAT_PERMANENT_DIRECTORY "/pgsql_tmp.mlcache_standbys"
-#define FILE_OF_1_8 PGSTAT_STAT_PERMANENT_DIRECTORY "/mlcache.standbys"
-#define RECORD_OF_1_8 (NAMEDATALEN + ADDRESS_LEN + 4)	/* "name at address" */
 
 /* The file has an array of these. */
 typedef struct StandbyIdentity
@@ -70,7 +66,6 @@ typedef struct Standby
 } Standby;
 
 static List *standbys = NIL;
-static bool has_file = false;
 
 static Standby *
 add_standby(const StandbyIdentity *identity, int64 now)
@@ -85,36 +80,6 @@ add_standby(const StandbyIdentity *identity, int64 now)
 	return standby;
 }
 
-/* A new slot writes our file at once.  But a promoted standby may have a copy of the slot, and of this file. */
-static bool
-owns_file_of_1_8(void)
-{
-	return mlc_slot_confirmed() >= mlc_decode_timeline_begin();
-}
-
-static void
-load_standbys_of_1_8(int64 now)
-{
-	FILE	   *file = owns_file_of_1_8() ? AllocateFile(FILE_OF_1_8, PG_BINARY_R) : NULL;
-	char		record[RECORD_OF_1_8 + 1] = "";
-
-	if (file == NULL)
-		return;
-	while (fread(record, RECORD_OF_1_8, 1, file) == 1)
-	{
-		char	   *space = strrchr(record, ' ');
-		StandbyIdentity identity = {0};
-
-		if (space == NULL || space < record + strlen(" at"))
-			continue;
-		*(space - strlen(" at")) = '\0';
-		namestrcpy(&identity.name, record);
-		strlcpy(identity.address, space + 1, ADDRESS_LEN);
-		(void) add_standby(&identity, now);
-	}
-	FreeFile(file);
-}
-
 void
 mlc_standbys_load(void)
 {
@@ -122,8 +87,7 @@ mlc_standbys_load(void)
 	TimeLineID	timeline = GetWALInsertionTimeLine();
 	StandbyIdentity identity;
 
-	has_file = content->len >= (int) sizeof(timeline) && memcmp(content->data, &timeline, sizeof(timeline)) == 0;
-	if (!has_file)
+	if (content->len < (int) sizeof(timeline) || memcmp(content->data, &timeline, sizeof(timeline)) != 0)
 		return;
 	for (size_t at = sizeof(timeline); at + sizeof(identity) <= (size_t) content->len; at += sizeof(identity))
 	{
@@ -134,8 +98,8 @@ mlc_standbys_load(void)
 	}
 }
 
-void
-mlc_standbys_save(void)
+static void
+save_standbys(void)
 {
 	StringInfo	content = makeStringInfo();
 	TimeLineID	timeline = GetWALInsertionTimeLine();
@@ -144,7 +108,6 @@ mlc_standbys_save(void)
 	foreach_ptr(Standby, standby, standbys)
 		appendBinaryStringInfo(content, (char *) &standby->identity, sizeof(StandbyIdentity));
 	mlc_datafile_write(STANDBYS_FILE, psprintf(STANDBYS_FILE ".%u", MyDatabaseId), content);
-	has_file = true;
 }
 
 /* The stored standbys count as having just left. */
@@ -153,12 +116,6 @@ begin_looking(int64 now)
 {
 	foreach_ptr(Standby, standby, standbys)
 		standby->joined_at = standby->seen_at = standby->goal_at = now;
-	if (has_file)
-		return;
-
-	/* Our file marks that of 1.8 as read. */
-	load_standbys_of_1_8(now);
-	mlc_standbys_save();
 }
 
 /* Returns false if the sender has ended. */
@@ -236,7 +193,7 @@ standby_of(pid_t sender, int64 now)
 		found = add_standby(&identity, now);
 	found->identity = identity;
 	found->sender = sender;
-	mlc_standbys_save();
+	save_standbys();
 	return found;
 }
 
@@ -296,7 +253,7 @@ note_departures(XLogRecPtr decoded, int64 now)
 			report_lag(standby);
 		standbys = foreach_delete_current(standbys, lc);
 		pfree(standby);
-		mlc_standbys_save();
+		save_standbys();
 	}
 }
 

@@ -22,9 +22,6 @@ extern XLogRecPtr mlc_standbys_replayed(XLogRecPtr decoded);
 /* Reads the stored standbys.  Call it once. */
 extern void mlc_standbys_load(void);
 
-/* Stores the standbys that we know.  Call it when the slot was made anew, as in a restored backup. */
-extern void mlc_standbys_save(void);
-
 /* Does the action "delete" wait for a standby that lacks this position? */
 extern bool mlc_standbys_are_behind(XLogRecPtr decoded);
 

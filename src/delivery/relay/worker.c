@@ -312,7 +312,6 @@ start(void)
 	mlc_standbys_load();
 	if (mlc_slot_acquire(mlc_joining_note_new_slot))
 	{
-		mlc_standbys_save();
 		mlc_slot_wait_visible();
 		mlc_extras_relay_new_slot();
 	}
