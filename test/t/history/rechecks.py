@@ -89,7 +89,7 @@ FAULTS = ",".join([*(f"{name}=skip" for name in ("results-admission", "recheck-s
                    "results-before-stamp=wait", "delta-before-snapshot=wait"])
 standby = os.environ.get("MLC_STANDBY")
 if standby:
-    # The primary logs rows for a reader of its own, and writes the note of an older release.
+    # The primary logs rows for a reader of its own, and writes the note of another release.
     RARE.append(["SELECT count(*) FROM {t} WHERE body > '{salt}'",
                  f"SET LOCAL mlcache.fault_points = 'results-release=skip'; {CHANGES[0]}; {RAISE}"])
 crashed = threading.Event()

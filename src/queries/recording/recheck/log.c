@@ -40,7 +40,7 @@ typedef struct LoggedValue
 
 /*
  * The numbers that a partition's columns have in its root, which are those of masks.  They
- * travel as a row that has changed no column, and which a standby of 1.6 thus passes over.
+ * travel as a row that has changed no column.
  */
 typedef struct RootNumbers
 {
@@ -338,7 +338,7 @@ move_tested(MlcLoggedRow *to, const MlcLoggedRow *row, const RootNumbers *number
 
 /*
  * Can the row that enters stand for the one that leaves too?  The values are compared, since
- * a primary of 1.6 sends no numbers, and so we may have kept some that the update has changed.
+ * WAL of release 1.6 has no numbers, and so we may have kept some that the update has changed.
  */
 static bool
 stands_for_both(const MlcLoggedRow *new, const MlcLoggedRow *old, uint64 tested)

@@ -122,8 +122,12 @@ mlc_wal_tags_add_section(StringInfo note, uint64 relation, uint64 columns, const
 void
 mlc_wal_tags_write(StringInfo note)
 {
+	/* A test writes the note of another release, which lacks our tags. */
 	if (MLC_FAULT_SKIP("results-release"))
+	{
 		note->data[MAGIC_SIZE - 1]--;
+		note->len = MAGIC_SIZE;
+	}
 	if (XLogStandbyInfoActive() && !MLC_FAULT_SKIP("results-log"))
 	{
 		XLogBeginInsert();

@@ -579,10 +579,6 @@ add_row_tags(MlcTableWrites *table, bool in_ring)
 	else
 		add_tag(mlc_readtag_rows(table->relation), table->unlogged | table->logged);
 	table->has_section = table->logged != 0 || mlc_wal_rows_are_sent(&table->sent);
-
-	/* A test writes the note of release 1.5, which has no sections. */
-	if (MLC_FAULT_SKIP("results-release"))
-		table->has_section = false;
 	for (int i = first; i < writes.ntags; i++)
 		writes.tags[i].is_local = table->has_section;
 }
