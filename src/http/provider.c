@@ -214,12 +214,10 @@ without_blanks(const char *text)
 MlcHttpVerdict
 mlc_provider_judge(const MlcHttpServer *server, const MlcHttpAnswer *answer)
 {
-	const char *proof = server->provider->proof;
 	char	   *text = without_blanks(answer->text);
 	long		status = answer->status;
 
-	/* With the VCL of 1.1, a site's error page leaves only the status line. */
-	if (status / 100 == 2 && (strstr(text, proof) || strstr(without_blanks(answer->reason), proof)))
+	if (status / 100 == 2 && strstr(text, server->provider->proof))
 		return MLC_HTTP_PURGED;
 
 	/* CloudFront says it under the status 400. */

@@ -1,4 +1,4 @@
-"""Gateways beside a site's own configuration, behind each other, and as of mlcache 1.1."""
+"""Gateways beside a site's own configuration, and behind each other."""
 import re
 import unittest
 from contextlib import closing
@@ -6,7 +6,7 @@ from http.client import HTTPConnection
 
 from mlctest import PATIENCE
 from shop import Gateway, Page
-from world import applied, change, commit, define_edge, setup, setup_is_ok, sql, stat, until
+from world import applied, change, commit, define_edge, setup, sql, stat, until
 
 KEY_HEADERS = ("Surrogate-Key", "Cache-Tag", "xkey")
 PURGE_ALL = {"xkey-purge-all": "1", "Connection": "mlcache-direct"}
@@ -15,12 +15,6 @@ OWN_ACL = """acl purge { "127.0.0.1"; }
     sub vcl_recv { if (req.method == "PURGE" && client.ip ~ purge) { return (purge); } }"""
 OWN_IMPORTS = "import purge; import std; import var; import xkey;\n"
 VCL_SECRET = 'sub vcl_init { var.global_set("mlcache_secret", "secret-1"); }\n'
-
-
-def of_1_1(text):
-    text = re.sub(r'set \$page "";\s*rewrite_by_lua_block { ngx.var.page =',
-                  "set_by_lua_block $page { return", text)
-    return re.sub(r"/(mlcache\.vcl|\?\.lua)", r"/1.1/\1", text)
 
 
 def nginx_with(lines):
@@ -353,14 +347,3 @@ class Chains(Site):
     def test_varnish_before_nginx(self):
         back = self.gateway("nginx")
         self.check(self.gateway("varnish", behind=back), back)
-
-
-class Release(Site):
-    def test_the_files_of_1_1(self):
-        for kind, own in (("varnish", ERROR_PAGE), ("nginx", "")):
-            gateway = self.gateway(kind, lambda text, own=own: of_1_1(text) + own)
-            self.define(gateway, password=None)
-            self.assertTrue(setup_is_ok())
-            page = Page(("Surrogate-Key", "a"))
-            self.assertEqual(gateway.ask(page.path).headers["Surrogate-Key"], "a")
-            self.assert_purged_by(gateway, page, "a")
