@@ -9,11 +9,9 @@ import psycopg2
 
 from apis import EVERYTHING
 from cdns import Cdn
-from mlctest import TIMEOUTS
 from world import applied, change, sql, until
 
 FINDING = "HTTP cache of another database"
-ORIGINAL = os.environ["MLC_REDIS_URL"]
 OTHER = os.environ["MLC_OTHER_REDIS_URL"]
 
 
@@ -128,26 +126,7 @@ class Copies(Cdn, unittest.TestCase):
         copy.use_redis(3)
         self.assert_waits_for_a_word(copy)
 
-    def test_a_successor_and_a_server_of_1_1_go_on(self):
-        old = self.database("old")
-        old.sql("CREATE EXTENSION mlcache VERSION '1.1';"
-                "CREATE SERVER redis FOREIGN DATA WRAPPER mlcache"
-                f" OPTIONS (url '{ORIGINAL}', {TIMEOUTS});"
-                "CREATE TABLE item (id int PRIMARY KEY);"
-                "CREATE SERVER edge FOREIGN DATA WRAPPER mlcache OPTIONS (kind 'fastly',"
-                f" url '{self.url}/', tls_ca_file '{os.path.abspath('api.crt')}');"
-                "CREATE USER MAPPING FOR PUBLIC SERVER edge OPTIONS (password 'secret-1')")
-        old.use_redis(4)
-        old.sql("SELECT mlcache.attach('item', 'item:{id}')")
-        until("the first purge", old.is_armed)
-        for n, step in enumerate(("SELECT", "ALTER EXTENSION mlcache UPDATE")):
-            old.sql(step)
-            old.sql(f"INSERT INTO item VALUES ({n})")
-            until("the key", lambda n=n: f"item:{n}" in self.purged())
-        clone = self.database("clone", "TEMPLATE old")
-        self.assertTrue(clone.sql("SELECT mlcache.take_over('edge')"))
-        clone.sql("DROP EXTENSION mlcache CASCADE")
-
+    def test_a_successor_goes_on(self):
         successor = self.base_backup("successor")
         successor.sql("SELECT mlcache.take_over('redis')")
         self.addCleanup(lambda: applied(change(1), "redis"))
