@@ -118,21 +118,6 @@ take_info(MlcEvents *events, const MlcReply *info, MlcRelayShared *relay)
 	}
 	if (events->at_end)
 		events->current_at = mlc_clock_ms();
-	events->is_forbidden = false;
-}
-
-/* The ACLs of older releases lack that right.  That must not cost the hold, which strong keys need. */
-static void
-take_refusal(MlcEvents *events)
-{
-	if (!events->is_forbidden)
-		ereport(LOG,
-				(errmsg("mlcache: this standby reads eventual and weak keys from Redis instead of shared memory"),
-				 errdetail("It cannot tell whether it has missed events, because Redis refuses XINFO STREAM."),
-				 errhint("Add to the Redis user of the user mapping: +xinfo|stream")));
-	events->is_forbidden = true;
-	events->is_counted = false;
-	events->current_at = 0;
 }
 
 static void
@@ -164,11 +149,9 @@ mlc_events_follow(MlcEvents *events, MlcRelayShared *relay)
 
 		if (reply == NULL)
 			return mlc_conn_error(conn);
-		if (is_info && reply->error == MLC_REDIS_NOPERM)
-			take_refusal(events);
-		else if (reply->type == MLC_REPLY_ERROR && strstr(reply->str, "no such key") == NULL)
+		if (reply->type == MLC_REPLY_ERROR && strstr(reply->str, "no such key") == NULL)
 			return reply->str;
-		else if (is_info)
+		if (is_info)
 			take_info(events, reply, relay);
 		else
 			take_page(events, entries_of(reply), relay);

@@ -25,7 +25,6 @@ typedef struct MlcEvents
 	char		end[MLC_STREAM_ID_SIZE];	/* the last id, by XINFO STREAM */
 	int64		added;			/* entries that were ever added up to there */
 	bool		is_counted;		/* no entry is known to have been missed */
-	bool		is_forbidden;	/* our Redis user may not call XINFO STREAM */
 	bool		at_end;			/* the last page was not full */
 	size_t		count;			/* of entries that a page is asked to have */
 	int64		heard_at;		/* the last answer, by mlc_clock_ms() */

@@ -18,7 +18,7 @@
 extern bool mlc_near_is_forbidden(MlcConn *conn);
 
 #define MLC_NEAR_RIGHTS \
-	"Add to the Redis user of the user mapping: &mlc:near:* +subscribe +publish +xread"
+	"Add to the Redis user of the user mapping: &mlc:near:* +subscribe +publish +xread +xinfo|stream"
 
 /* Subscribes the connection to the channel of a cache or a directory. */
 extern void mlc_near_subscribe(MlcConn *conn, const char *name);

@@ -553,8 +553,12 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
      "register('mlc_apply', mlc_apply)", "register('mlc_apply', mlc_apply, 'allow-oom')",
      ["OutOfMemory.test_what_grows_does_not"]),
     ("a stale copy outlives a fill",
-     "		redis.pcall('UNLINK', kept)\n", "",
+     "		call_if_here('UNLINK', kept_name(name))\n", "",
      ["Stale.test_a_newer_answer_ends_it"]),
+    ("a refusal by the ACL is passed over",
+     "	if redis.acl_check_cmd(...) then", "	if true then",
+     ["Stale.test_no_fill_without_the_right_to_end_it", "Listing.test_a_full_index",
+      "Stream.test_without_xtrim_a_lower_maxmemory_is_an_error"]),
 
     # ---------- locks ----------
     ("late releases end the present holder",

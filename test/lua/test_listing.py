@@ -1,6 +1,7 @@
 """A master's listing of its indexes, and a state that moves before it is armed."""
 import binascii
 
+import redis
 from harness import V
 from mlctest import until
 from test_server import OwnServer
@@ -106,10 +107,11 @@ class Listing(OwnServer):
         self.r.zadd(index, {"{1}1": 1})
         self.assertEqual([get("{1}new"), get("{1}newer")], ["lease", "quarantined"])
 
-        # The ACL of an older release goes on working.
+        # A user who may not count the members does not get past the limit.
         self.r.execute_command("ACL", "SETUSER", "default", "-zcard")
-        self.assertEqual(get("{1}newer"), "lease")
-        self.assertEqual(self.r.execute_command("ACL", "LOG"), [])
+        self.addCleanup(self.r.execute_command, "ACL", "SETUSER", "default", "+zcard")
+        for call in (lambda: get("{1}newer"), lambda: self.set(1, version=135)):
+            self.assertRaisesRegex(redis.ResponseError, "ACL|user executing", call)
 
     def test_a_state_moves_unarmed(self):
         def claim(holder, forget=0):

@@ -1,4 +1,5 @@
 """mlc_get and mlc_fill: leases and what they may do."""
+import redis
 from harness import LibraryTest, V
 from mlctest import until
 
@@ -214,6 +215,13 @@ class Stale(LibraryTest):
             self.removed(key)
             end()
             self.assertEqual(self.r.exists("mlc:mlc:{%s}" % key), 0, key)
+
+    def test_no_fill_without_the_right_to_end_it(self):
+        self.removed()
+        self.addCleanup(self.r.execute_command, "ACL", "SETUSER", "default", "allkeys")
+        self.r.execute_command("ACL", "SETUSER", "default", "resetkeys", "%R~*", "~k", "~mlc:{k}")
+        self.assertRaisesRegex(redis.ResponseError, "ACL|user executing", self.fill)
+        self.assertEqual(self.r.exists("k"), 0)
 
     def test_nothing_was_kept(self):
         self.get()

@@ -128,21 +128,15 @@ class Stream(LibraryTest):
             self.load(self.r)
             self.assertEqual((self.fit(2_000_000), self.r.xlen(STREAM)), (0, 4000))
 
-    def test_without_xtrim_only_a_lower_maxmemory_announces_a_gap(self):
-        self.addCleanup(self.r.execute_command, "ACL", "DELUSER", "old")
-        self.r.execute_command("ACL", "SETUSER", "old", "on", ">secret", "~*", "+@all", "-xtrim")
-        old = self.connect(username="old", password="secret")
-        other = self.connect(db=1, username="old", password="secret")
-        self.limit(11_000_000)
+    def test_without_xtrim_a_lower_maxmemory_is_an_error(self):
+        self.addCleanup(self.r.execute_command, "ACL", "DELUSER", "few")
+        self.r.execute_command("ACL", "SETUSER", "few", "on", ">secret", "~*", "+@all", "-xtrim")
+        few = self.connect(username="few", password="secret")
         self.fill(20, 100_000)
-        self.fit(11_000_000, "other", other)
-        self.fill(8, 100_000, "other", other)
-        self.assertEqual((self.fit(11_000_000, r=old), self.r.xlen(STREAM)), (0, 20))
-        self.fill(1, 1, r=old)
-        self.assertEqual((self.fit(11_000_000, r=old), self.r.xlen(STREAM)), (13, 13))
-        self.fit(5_000_000, r=old)
-        self.assertEqual([entry[b"op"] for _, entry in self.r.xrange(STREAM)],
-                         [b"update"] * 5 + [b"invalidate_pattern"])
+        for _ in "at first", "and again":
+            with self.assertRaisesRegex(redis.ResponseError, "ACL|user executing"):
+                self.fit(7_000_000, r=few)
+        self.assertEqual((self.fit(7_000_000), self.r.xlen(STREAM)), (12, 12))
 
     def test_numbered_databases_have_one_share_between_them(self):
         self.limit(20_000_000)

@@ -98,7 +98,7 @@ done_testing();
 
 __DATA__
 ACL SETUSER app on >secret resetkeys resetchannels -@all %R~product:* %R~mlc:{product:* %R~mlc:state:* +fcall_ro|mlc_peek +get +mget +hmget +time
-ACL SETUSER app ~product:* ~mlc:{product:* %R~mlc:mlc:{product:* +fcall|mlc_get +fcall|mlc_mget +fcall|mlc_fill +fcall|mlc_peek +set +mset +unlink
+ACL SETUSER app ~product:* ~mlc:{product:* ~mlc:mlc:{product:* +fcall|mlc_get +fcall|mlc_mget +fcall|mlc_fill +fcall|mlc_peek +set +mset +unlink
 ACL SETUSER app (~product:* ~mlc:{product:* ~mlc:tag:* +fcall|mlc_get_tagged +zadd +zrem +zrangebyscore +zrandmember +pttl +exists +info)
 ACL SETUSER app (~mlc:lock:* ~mlc:intent:* ~mlc:waits:* +fcall|mlc_lock +fcall|mlc_lock_nowait +fcall|mlc_renew +fcall|mlc_unlock +hget +hgetall +hset +hdel +pexpire +pttl +exists)
 ACL SETUSER app %R~mlc:events +xread +xinfo|stream +fcall|mlc_state

@@ -128,7 +128,7 @@ $s->ask('RESET mlcache.standby_wait; SELECT pg_wal_replay_resume()');
 
 $t->wait_for('a hit', sub { n('e:1'); $s->ask('SELECT source FROM mlcache.last_read()') =~ /^L[12]$/ });
 n('e:1');
-is($s->ask('SELECT source FROM mlcache.last_read()'), 'L2', 'an eventual key comes from Redis, as in 1.0');
+is($s->ask('SELECT source FROM mlcache.last_read()'), 'L2', 'an eventual key comes from Redis by default');
 $s->ask('ALTER SYSTEM SET mlcache.standby_l1_eventual = on; SELECT pg_reload_conf()');
 ok(in_l1('e:1'), 'it is kept on request');
 $t->sql('UPDATE e SET n = 1 WHERE id = 1');
@@ -154,14 +154,7 @@ LUA
 	ok($t->comes_true('L1 to be emptied', sub { n('e:1') eq "deleted $others" }), "or lacks a deleted event before $others others");
 }
 
-in_l1($_) for 'e:1', 'a:1';
-$t->redis->command(qw(ACL SETUSER default -xinfo));
-ok($t->comes_true('a read from Redis', sub { n('e:1'); $s->ask('SELECT source FROM mlcache.last_read()') eq 'L2' }),
-	'it is not kept without the right to count events');
-ok(in_l1('a:1'), '...but a strong key is');
-$t->redis->command(qw(ACL SETUSER default +xinfo));
-ok(in_l1('e:1'), '...and both once the right is granted');
-
+in_l1('e:1');
 $t->sql("SELECT mlcache.invalidate_pattern('e:*')");
 ok($t->comes_true('the row', sub { n('e:1') eq 1 }), 'a pattern removes it');
 
@@ -212,6 +205,15 @@ $s = MlcSession->new($there);
 in_l1('a:1');
 $t->sql('UPDATE a SET n = 6 WHERE id = 1');
 is(n_patiently('a:1'), 6, 'the old primary is a near cache of the new one');
+
+# ---------- an ACL that lacks a command ----------
+
+$s->ask('ALTER SYSTEM SET mlcache.standby_l1_eventual = on; SELECT pg_reload_conf()');
+in_l1('e:1');
+$t->redis->command(qw(ACL SETUSER default -xinfo));
+$there->wait_log(qr/HINT: .*Add to the Redis user.* \+xinfo\|stream/);
+$t->apply('UPDATE e SET n = 7 WHERE id = 1');
+$t->is_soon(sub { n('e:1') }, 7, 'a standby that may not count events says so, and keeps no copies');
 
 $s->quit;
 $primary->stop;

@@ -26,6 +26,14 @@ $t->sql("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'mlcache'
 $t->apply("CREATE TABLE fence (n int); CREATE TABLE product (id int PRIMARY KEY, n int); INSERT INTO product VALUES (1, 0);
 	SELECT mlcache.attach('product', tag => 'product:{id}')");
 
+# An index cannot be kept to its limit without ZCARD.
+$_->command(qw(ACL SETUSER mlcache -zcard)) for $cluster->masters;
+$t->sql("SELECT mlcache.set('page:counted', 'x')");
+$t->ok_soon(sub { $t->sql('SELECT last_error FROM mlcache.stat_servers') =~ /ACL|user executing/ }, 'a missing right is an error');
+is($cluster->copies('page:counted'), 0, '...and nothing is stored');
+add_user($cluster->masters);
+$t->apply("SELECT mlcache.delete('page:counted')");
+
 # Sets a key, by default a new one, with itself as its tag.  A next relay would set it again, and
 # so list it, unless the masters know that it is applied.
 sub tagged

@@ -116,23 +116,30 @@ sub reload
 	return reconnect(sub { $redis->command(qw(FUNCTION FLUSH)) });
 }
 
-# Only XADD is left for the stream, and only CONFIG GET tells maxmemory.
-$redis->command(qw(ACL SETUSER old on >secret ~* &* +@all -xlen -xtrim -xinfo -memory -info));
+# Only XADD and XTRIM are left for the stream, and only CONFIG GET tells maxmemory.
+$redis->command(qw(ACL SETUSER few on >secret ~* &* +@all -xlen -xinfo -memory -info));
 set_maxmemory(0);
 $t->wait_for('its end', sub { !$t->sql($short) });
-$t->sql("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'old', password 'secret')");
-$t->wait_for('the login', sub { $redis->command(qw(CLIENT LIST)) =~ /:relay:.* user=old/ });
+$t->sql("CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'few', password 'secret')");
+$t->wait_for('the login', sub { $redis->command(qw(CLIENT LIST)) =~ /:relay:.* user=few/ });
 change(100);
 my ($last_id, $state) = (position(), 'mlc:state:' . $t->ns);
 $t->wait_for('the copy of the ledger', sub { $redis->command('HGET', $state, 'stream ledger') =~ /"$last_id"/ });
 reload();
 set_maxmemory(24);
-keeps_share(24, 'under an older ACL a new library knows the events before it');
+keeps_share(24, 'under a narrow ACL a new library knows the events before it');
 change(200);
 keeps_share(24, 'and new ones keep to the share');
 $t->is_soon($short, 1, 'CONFIG GET has told maxmemory');
-is(join(' ', grep { /^(xlen|xtrim|xinfo|memory)/ } map { +{@$_}->{object} } @{ $redis->command(qw(ACL LOG 100)) }), '',
-	'Redis has refused no new command');
+is(join(' ', grep { /^(xlen|xinfo|memory)/ } map { +{@$_}->{object} } @{ $redis->command(qw(ACL LOG 100)) }), '',
+	'Redis has refused none of the other commands');
+
+my $errors = 'SELECT last_error FROM mlcache.stat_servers';
+$redis->command(qw(ACL SETUSER few -xtrim));
+set_maxmemory(20);
+$t->ok_soon(sub { $t->sql($errors) =~ /ACL|user executing/ }, 'without XTRIM a lower maxmemory is an error');
+reconnect(sub { $redis->command(qw(ACL SETUSER few +xtrim)) });
+keeps_share(20, 'until that right is granted');
 set_maxmemory(0);
 
 # ---------- the relay's memory ----------

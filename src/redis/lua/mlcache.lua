@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3910
+local VERSION = 3920
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -248,6 +248,14 @@ end
 -- slot of the key, and no guard's name, since no key begins with "mlc:".
 local function kept_name(name)
 	return 'mlc:' .. name
+end
+
+-- redis.pcall for a key that may have left with its hash slot.  A refusal by the ACL is raised.
+local function call_if_here(...)
+	if redis.acl_check_cmd(...) then
+		return redis.pcall(...)
+	end
+	return redis.call(...)
 end
 
 local function is_entry(text)
@@ -1254,9 +1262,8 @@ local function mlc_fill(keys, args)
 	end
 
 	-- A stale copy must not come back when this answer has gone.
-	local kept = not reserved and kept_name(name)
-	if kept and redis.acl_check_cmd('UNLINK', kept) then
-		redis.pcall('UNLINK', kept)
+	if not reserved then
+		call_if_here('UNLINK', kept_name(name))
 	end
 	store(key, not absent and payload, name, entry_text(lo, hi, absent, tagged, stamp), ttl)
 	return 'ok'

@@ -115,17 +115,17 @@ do
 		chunk.id = redis.call('XADD', stream, lowest and 'MINID' or 'MAXLEN', '~', lowest or cap, 'LIMIT', 0, ...)
 	end
 
-	-- Trims the selected database's stream between appends.  The ACLs of older releases lack
-	-- XTRIM, and there the next append does it.
+	-- Trims the selected database's stream between appends.  The first XTRIM removes nothing.  If
+	-- Redis refuses it, the ledger still counts all events.
 	local function trim(ledger, stream)
-		if ledger.bytes > room_of(ledger) and try('XTRIM', stream, 'MINID', 0) then
+		if ledger.bytes > room_of(ledger) and type(call_if_here('XTRIM', stream, 'MINID', 0)) == 'number' then
 			-- Only appending trims to a cap, since another namespace may have a higher one.
 			redis.call('XTRIM', stream, 'MINID', shorten(ledger, UNLIMITED) or 0)
 		end
 	end
 
 	-- Takes in a new maxmemory.  -> how many events the stream has if its share keeps it below the
-	-- cap, else 0; the ledger's copy; the lowest id that may stay, if an event must trim at once.
+	-- cap, else 0; the ledger's copy.
 	function share.review(ns, stream, exists, cap, new_maxmemory)
 		local ledger = exists and restore(ns) or share.reset(ns)
 		set_maxmemory(new_maxmemory)
@@ -133,9 +133,7 @@ do
 			ledger.cut_at = nil
 		end
 		trim(ledger, stream)
-		-- Above the whole share, maxmemory has fallen.  Redis may be too full to take the next append.
-		local lowest = ledger.bytes > maxmemory / PARTS and shorten(ledger, UNLIMITED)
-		return ledger.cut_at and ledger.count < cap and ledger.count or 0, cjson.encode(ledger), lowest
+		return ledger.cut_at and ledger.count < cap and ledger.count or 0, cjson.encode(ledger)
 	end
 
 	-- The streams of other numbered databases may have no relay any more.  This must come last in

@@ -133,10 +133,10 @@ local function enter_indexes(keys, now, life)
 end
 
 -- Would the first of keys enter an index that is full, even after trimming?  Only in a cluster can
--- one be.  The ACLs of older releases lack ZCARD, and their users go on without a limit.
+-- one be.
 local function has_full_index(ns, keys, now)
 	for i = 2, tags[ns] and #keys or 0 do
-		local size = redis.acl_check_cmd('ZCARD', keys[i]) and redis.pcall('ZCARD', keys[i])
+		local size = call_if_here('ZCARD', keys[i])
 		if type(size) == 'number' and size >= MAX_MEMBERS and size - trim(keys[i], now, TRIM) >= MAX_MEMBERS and
 			not (redis.acl_check_cmd('ZSCORE', keys[i], keys[1]) and redis.call('ZSCORE', keys[i], keys[1])) then
 			return true
