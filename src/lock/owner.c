@@ -8,8 +8,6 @@
  * one server.  In Redis two sessions conflict only if the first marks agree and the second
  * differ (lua/lock.lua), as between an old primary and its successor.
  *
- * The names of release 1.6 have no dot and only the second mark.
- *
  * Locks: none.
  *
  *-------------------------------------------------------------------------

@@ -607,7 +607,7 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
     ("sessions in the lock manager wait for holders only",
      "			if other ~= owner and (theirs", "			if false and (theirs",
      ["Lock.test_cycle_through_the_lock_manager"]),
-    ("locks of two servers' sessions do not conflict", "#owner >= 26 and", "false and",
+    ("locks of two servers' sessions do not conflict", "inside and sub(owner, -8) or", "inside and '' or",
      ["Lock.test_sessions_of_two_servers"]),
     ("locks of two databases conflict", "not held.are_strangers(holder.owner, owner) and", "",
      ["Lock.test_sessions_of_two_databases"]),

@@ -4,6 +4,9 @@ import time
 from harness import LibraryTest
 from mlctest import until
 
+# Two sessions of one database on one server.
+PG_1, PG_2 = (f"pg-{pid}-306f012345678.0000000d0000000a" for pid in (1, 2))
+
 
 class Lock(LibraryTest):
     def lock(self, name, owner, mode="X", ttl=60000, wait=0, *serial):
@@ -112,22 +115,22 @@ class Lock(LibraryTest):
         self.assertEqual(self.renew("a", "o1"), 0)
 
     def test_sessions_take_over(self):
-        self.assertEqual(self.lock("a", "pg-1", "X", 60000, 0, 1), "ok")
-        self.assertEqual(self.lock("a", "pg-2", "X", 60000, 0, 1), "ok")
+        self.assertEqual(self.lock("a", PG_1, "X", 60000, 0, 1), "ok")
+        self.assertEqual(self.lock("a", PG_2, "X", 60000, 0, 1), "ok")
         self.assertEqual(self.lock("a", "o1"), "busy")
-        self.unlock("a", "pg-1", 1)
+        self.unlock("a", PG_1, 1)
         self.assertEqual(self.lock("a", "o1"), "busy")
-        self.unlock("a", "pg-2", 1)
+        self.unlock("a", PG_2, 1)
         self.assertEqual(self.lock("a", "o1"), "ok")
-        self.assertEqual(self.lock("a", "pg-2", "X", 60000, 0, 2), "busy")
+        self.assertEqual(self.lock("a", PG_2, "X", 60000, 0, 2), "busy")
 
     def test_serial(self):
-        self.lock("a", "pg-1", "X", 60000, 0, 1)
-        self.lock("a", "pg-1", "X", 60000, 0, 2)
-        self.assertEqual(self.unlock("a", "pg-1", 1), 0)
-        self.assertEqual(self.renew("a", "pg-1", 60000, 1), 0)
+        self.lock("a", PG_1, "X", 60000, 0, 1)
+        self.lock("a", PG_1, "X", 60000, 0, 2)
+        self.assertEqual(self.unlock("a", PG_1, 1), 0)
+        self.assertEqual(self.renew("a", PG_1, 60000, 1), 0)
         self.assertEqual(self.lock("a", "o1"), "busy")
-        self.assertEqual(self.unlock("a", "pg-1", 2), 1)
+        self.assertEqual(self.unlock("a", PG_1, 2), 1)
 
     def test_cycle(self):
         self.lock("a", "o1")
@@ -158,27 +161,27 @@ class Lock(LibraryTest):
         # pg-2 has passed the lock manager for c and waits here for o1; pg-1 waits for pg-2 there
         self.lock("a", "o1")
         self.lock("c", "o1")
-        self.lock("b", "pg-1", "X", 60000, 0, 1)
-        self.assertEqual(self.wait("c", "pg-1"), "ok")
-        self.assertEqual(self.lock("c", "pg-2", "X", 60000, 60000, 1), "busy")
+        self.lock("b", PG_1, "X", 60000, 0, 1)
+        self.assertEqual(self.wait("c", PG_1), "ok")
+        self.assertEqual(self.lock("c", PG_2, "X", 60000, 60000, 1), "busy")
         self.unlock("c", "o1")
         # another lock first ends the wait of pg-2, to which a program would yield after 50 ms
-        self.lock("d", "pg-2", "X", 60000, 0, 2)
+        self.lock("d", PG_2, "X", 60000, 0, 2)
         self.assertEqual(self.lock("c", "o4"), "ok")
-        self.assertEqual(self.lock("c", "pg-2", "X", 60000, 60000, 3), "busy")
+        self.assertEqual(self.lock("c", PG_2, "X", 60000, 60000, 3), "busy")
         self.assertEqual(self.lock("b", "o4", "X", 60000, 60000), "deadlock")
         self.unlock("c", "o4")
         # only pg-2, which is no holder yet, is between pg-1 and o5
-        self.lock("e", "pg-2", "X", 60000, 0, 4)
+        self.lock("e", PG_2, "X", 60000, 0, 4)
         self.assertEqual(self.lock("c:1", "o5"), "ok")
-        self.assertEqual(self.wait("c:2", "pg-1"), "ok")
-        self.assertEqual(self.lock("c", "pg-2", "X", 60000, 60000, 5), "busy")
+        self.assertEqual(self.wait("c:2", PG_1), "ok")
+        self.assertEqual(self.lock("c", PG_2, "X", 60000, 60000, 5), "busy")
         self.assertEqual(self.lock("b", "o5", "X", 60000, 60000), "busy")
         # so it is told to let pg-1 pass
-        self.assertEqual(self.fcall("mlc_lock", [], "db", "c", "pg-2", "X", 60000, 60000, 5)[2:], [1])
+        self.assertEqual(self.fcall("mlc_lock", [], "db", "c", PG_2, "X", 60000, 60000, 5)[2:], [1])
 
     def test_sessions_of_two_servers(self):
-        one, two, far = (f"pg-{pid}-306f0123456780000000{mark}" for pid, mark in ("1a", "2a", "3b"))
+        one, two, far = PG_1, PG_2, "pg-3-306f012345678.0000000d0000000b"
         for name, owner in ("a", one), ("b", two), ("c", far):
             self.lock(name, owner, "X", 60000, 0, 1)
         self.assertEqual(self.lock("a", far, "X", 60000, 60000, 2), "busy")
@@ -192,7 +195,6 @@ class Lock(LibraryTest):
         self.assertEqual([self.lock("a:1", owner, "X", 60000, 0, 1) for owner in (shop, test)], ["ok", "ok"])
         self.assertEqual(self.lock("a", test, "X", 60000, 0, 2), "ok")
         self.assertEqual(self.lock("a", successor, "X", 60000, 0, 1), "busy")
-        self.assertEqual(self.lock("a", "pg-1-306f0123456780000000d", "X", 60000, 0, 1), "busy")
         self.assertEqual(self.lock("a", "program"), "busy")
         # a waiter of one database is not ahead of the other's sessions
         self.lock("b", "program", "S")
@@ -200,25 +202,25 @@ class Lock(LibraryTest):
         self.assertEqual(self.lock("b", shop, "S", 60000, 0, 2), "ok")
 
     def test_programs_and_sessions_take_turns(self):
-        self.lock("a", "pg-1", "X", 60000, 0, 1)
+        self.lock("a", PG_1, "X", 60000, 0, 1)
         self.lock("a", "o1", "X", 60000, 60000)
         time.sleep(0.06)        # its turn comes after 50 ms
-        self.assertEqual(self.lock("a", "pg-1", "X", 60000, 60000, 2), "busy")
+        self.assertEqual(self.lock("a", PG_1, "X", 60000, 60000, 2), "busy")
         self.assertEqual(self.lock("a", "o1"), "ok")
         time.sleep(0.06)
         self.unlock("a", "o1")
         self.assertEqual(self.lock("a", "o1"), "busy")
-        self.assertEqual(self.lock("a", "pg-1", "X", 60000, 0, 2), "ok")
+        self.assertEqual(self.lock("a", PG_1, "X", 60000, 0, 2), "ok")
 
     def test_late_and_repeated_calls(self):
-        self.lock("a", "pg-1", "X", 60000, 0, 1)
-        self.assertEqual([self.unlock("a", "pg-1", serial) for serial in (1, 1, 2, 2)], [1, 1, 0, 0])
-        self.lock("a", "pg-1", "X", 60000, 0, 2)
-        self.fcall("mlc_lock_copy", [], "db", "a", "pg-1", "X", 60000, 1)
+        self.lock("a", PG_1, "X", 60000, 0, 1)
+        self.assertEqual([self.unlock("a", PG_1, serial) for serial in (1, 1, 2, 2)], [1, 1, 0, 0])
+        self.lock("a", PG_1, "X", 60000, 0, 2)
+        self.fcall("mlc_lock_copy", [], "db", "a", PG_1, "X", 60000, 1)
         self.assertEqual(self.r.keys("mlc:lock:*"), [])
         for serial in 4, 3:
-            self.lock("a", "pg-1", "X", 60000, 0, serial)
-        self.assertEqual(self.renew("a", "pg-1", 60000, 4), 1)
+            self.lock("a", PG_1, "X", 60000, 0, serial)
+        self.assertEqual(self.renew("a", PG_1, 60000, 4), 1)
 
     def test_sharers_yield_to_an_exclusive_waiter(self):
         self.lock("a", "o1", "S")
@@ -256,11 +258,10 @@ class Lock(LibraryTest):
         self.lock("a", "w", "X", 60000, 60000)
         self.assertEqual(self.lock("a", "w", "X", 60000, 0), "busy")
         self.assertEqual(self.lock("a", "o2", "S"), "ok")
-        # one that asked long ago, and one as format 1.0 wrote it
+        # one that asked long ago
         self.r.hset("mlc:waits:db", "w", "X|99999999999999|1|o 1|a")
-        self.r.hset("mlc:waits:db", "w2", "X|99999999999999|1|o|a")
         self.assertEqual(self.lock("a", "o3", "S"), "ok")
-        self.assertEqual(self.r.hlen("mlc:waits:db"), 2)
+        self.assertEqual(self.r.hlen("mlc:waits:db"), 1)
 
     def test_a_free_lock_reads_no_waiters(self):
         for owner in "holder", "w1", "w2":

@@ -101,7 +101,7 @@ is(take($_, 'holder'), 'ok', "a program holds $_") for qw(job:1 task:1 old:1);
 $to->command('CLUSTER', 'SETSLOT', $slot, 'IMPORTING', $from->{id});
 $from->command('CLUSTER', 'SETSLOT', $slot, 'MIGRATING', $to->{id});
 is(release('job:1'), 'TRYAGAIN', 'a lock that has yet to move is not called lost');
-is(renew('job:1', $route), 0, 'a client of 1.7 that confirms it gets no error, and so goes on waiting');
+is(renew('job:1', $route), 0, 'a caller without :retry that renews it gets no error');
 is(release('job:1', $route), 0, 'nor does one that releases it');
 for my $hash ("$route|job:1", "mlc:intent:$locks|", "mlc:intent:$locks|job")
 {
@@ -110,7 +110,7 @@ for my $hash ("$route|job:1", "mlc:intent:$locks|", "mlc:intent:$locks|job")
 }
 is(renew('job:1'), 1, 'a lock that has arrived is renewed');
 migrate("$route|task:1", "$route|old:1");
-is(renew('old:1', $route), 1, 'a client of 1.7 renews a lock ahead of its intent');
+is(renew('old:1', $route), 1, 'a caller without :retry renews a lock ahead of its intent');
 
 # The deadline from before that renewal passes.
 $from->command('HSET', "mlc:intent:$locks|old", 'old:1|holder', 'x|1||o');

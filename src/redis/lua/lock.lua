@@ -108,13 +108,10 @@ end
 
 -- Where a request comes from: 'program', or the mark of a session's server (lock/owner.c).
 function held.origin(owner, inside)
-	if not inside then
-		return 'program'
-	end
-	return #owner >= 26 and sub(owner, -8) or ''		-- the names of release 1.0 have no mark
+	return inside and sub(owner, -8) or 'program'
 end
 
--- Are these the sessions of two databases?  The names of release 1.6 do not tell.
+-- Are these the sessions of two databases?
 function held.are_strangers(one, other)
 	local MARK = '^pg%-%d+%-%x+%.(%x%x%x%x%x%x%x%x)%x+$'
 	local ours, theirs = match(one, MARK), match(other, MARK)
@@ -146,7 +143,8 @@ local function keep_until(key, deadline, now)
 	end
 end
 
--- Release 1.3 let the hash expire.  The ACLs of programs do not allow PERSIST.
+-- Release 1.3 stored the hash with an expiry.  A lock that is held across the upgrade would then
+-- vanish under its holder.  The ACLs of programs do not allow PERSIST.
 function held.persist(key)
 	if redis.call('PTTL', key) < 0 then
 		return
@@ -281,12 +279,12 @@ local function read_waits(ns, now)
 	local hash, waits = redis.call('HGETALL', key), {}
 	for i = 1, #hash, 2 do
 		local mode, deadline, since, kind, asked, name =
-			match(hash[i + 1], '^([XS])|(%d+)|(%d+)|([orm]) ?(%d*)|(.*)$')
+			match(hash[i + 1], '^([XS])|(%d+)|(%d+)|([orm]) (%d+)|(.*)$')
 		if not mode or tonumber(deadline) <= now then
 			redis.call('HDEL', key, hash[i])
 		else
 			waits[hash[i]] = {owner = hash[i], mode = mode, since = tonumber(since), kind = kind, name = name,
-				asked = tonumber(asked) or 0, origin = held.origin(hash[i], kind ~= 'o')}
+				asked = tonumber(asked), origin = held.origin(hash[i], kind ~= 'o')}
 		end
 	end
 	return waits
@@ -451,7 +449,7 @@ local function enter_wait(ns, name, owner, mode, kind, wait, now)
 	local old = redis.call('HGET', key, owner)
 	local known = false
 	if old then
-		local was = {match(old, '^([XS])|%d+|(%d+)|([orm]) ?%d*|(.*)$')}
+		local was = {match(old, '^([XS])|%d+|(%d+)|([orm]) %d+|(.*)$')}
 		if was[1] == mode and was[4] == name then
 			since = tonumber(was[2])
 			known = was[3] == kind
@@ -561,7 +559,7 @@ function held.is_arriving(keys, ns, name)
 	return type(found) == 'table'
 end
 
--- -> TRYAGAIN for a caller whose key asks for it, or else nil.  The clients of 1.7 expect no error.
+-- -> TRYAGAIN for a caller whose key asks for it, or else nil.  The manual promises 0 to the others.
 function held.ask_to_retry(keys, ns)
 	if keys[1] == held.absent_key(ns) .. ':retry' then
 		return redis.error_reply('TRYAGAIN the hash slot of the locks is moving')
