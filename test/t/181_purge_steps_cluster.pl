@@ -59,7 +59,7 @@ $t->wait_for('the new node', sub { !grep { !MlcCluster::knows($_, 7) } grep { $_
 $cluster->wait_ok(2);
 $cluster->move_slot($cluster->slot('item:3'), $new);
 deliver('INSERT INTO fence VALUES (1)', $new);
-is($new->command('FCALL', 'mlc_voids', 0, $t->ns)->[0], 'item:{id}', 'a new master is told of the floor');
+like($new->command('FCALL', 'mlc_voids', 0, $t->ns)->[0], qr/^item:\{id\}\t/, 'a new master is told of the floor');
 is($t->sql("SELECT mlcache.wait_applied('$version', '0 s')"), 'f', 'wait_applied still waits');
 $t->clear_fault;
 $t->wait_applied;

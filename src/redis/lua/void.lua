@@ -243,8 +243,7 @@ do
 		return redis.status_reply('OK')
 	end
 
-	-- 0 keys; ns [, 'signatures'] -> {name, floor, since, name, ...}.  Without that word,
-	-- the name of a template lacks its types.
+	-- 0 keys; ns [, 'signatures'] -> {name, floor, since, name, ...}.  The word changes nothing.
 	local function mlc_voids(keys, args)
 		need_keys(keys, 0, 0)
 		need_args(args, 1, 2)
@@ -252,7 +251,6 @@ do
 		voids.load(args[1])
 		each(args[1], function(name, value)
 			local n = #list
-			name = args[2] and name or string.gsub(name, '\t%l*!?$', '')
 			list[n + 1], list[n + 2], list[n + 3] = name, sub(value, 1, 24), sub(value, 25, 48)
 		end)
 		return list
