@@ -188,8 +188,8 @@ mlc_readtag_compare(const void *a, const void *b)
 
 #define MLC_TAGS_PURGE 0x01		/* all read sets go */
 #define MLC_TAGS_DDL 0x02		/* the transaction has changed catalogs */
-#define MLC_TAGS_EXPRESSIONS 0x04	/* it names them and long texts, as 1.2
-									 * did not */
+#define MLC_TAGS_EXPRESSIONS 0x04	/* it names them and long texts, unless
+									 * 1.2 prepared it */
 
 typedef struct MlcTagsHeader
 {

@@ -305,7 +305,7 @@ conflict(const MlcClaim *claim, const MlcServer *server, List *templates)
 			return NULL;
 		return psprintf(strlen(claim->heir) == HOLDER_LEN ?
 						"Another database is taking over from namespace \"%s\"." :
-						"Two databases keep taking the namespace \"%s\" from each other: a clone of this server, or another database with mlcache 1.0, uses it too.",
+						"Two databases keep taking the namespace \"%s\" from each other: a clone of this server uses it too.",
 						claim->ns);
 	}
 	foreach(lc, templates)

@@ -105,7 +105,10 @@ extern char *mlc_claim_template(const char *key, const MlcTemplate *template, ui
 /* For a rule that is yet to be stored. */
 #define MLC_CLAIM_NEW_ORIGIN PG_UINT32_MAX
 
-/* The list for Redis.  Each signature comes behind its text, which is all that 1.5 can read. */
+/*
+ * The list for Redis.  Each signature comes behind its text.  Other servers at the same Redis
+ * drop the entry before a signature, so they would miss a template without it.
+ */
 extern List *mlc_claim_publish(List *templates);
 
 /* May this database be a copy of the one that has made the claim? */

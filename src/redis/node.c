@@ -354,7 +354,7 @@ mlc_node_find(List *statuses, uint64 process)
 
 #define NUMBER " " UINT64_FORMAT
 
-/* The 0 stands where release 1.8 has a number that is no longer used. */
+/* Stored records have a number in the place of the 0, which nothing reads. */
 char *
 mlc_node_print(List *statuses)
 {

@@ -3,7 +3,7 @@
  * redis/script.c
  *	  Brings the function library "mlcache" onto a server.
  *
- * The text is lua/mlcache.lua, made into mlc_script_text by the Makefile; its
+ * The text is mlc_script_text, which script_text.c joins from lua/; its
  * version stands in it, once, as "local VERSION = 1000".  Thousands count
  * what is incompatible; below them, anything goes.
  *

@@ -25,7 +25,6 @@
 #include "nodes/value.h"
 #include "redis/visit.h"
 
-/* Release 1.8 reads it as the address of a master that is gone. */
 #define SLOT_HAS_ALL " =slot"
 
 typedef struct JoiningNote

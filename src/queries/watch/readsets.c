@@ -337,7 +337,7 @@ remove_outer(StringInfo outer, MlcTakeEvent take)
 	}
 }
 
-/* A transaction that 1.2 has prepared lacks names that readers now rely on, so it names "whole" tables. */
+/* A transaction without MLC_TAGS_EXPRESSIONS lacks names that readers now rely on, so it names "whole" tables. */
 static void
 look_up(const char *sections, Size len, bool whole, StringInfo outer, MlcTakeEvent take)
 {
