@@ -17,6 +17,10 @@ SELECT mlcache.attach('item', key => 'product:filter:{id}', filter => 'n < 100')
 SELECT mlcache.attach('item', key => 'product:shelf:{shelf}', action => 'refresh', loader => 'SELECT shelf($1)');
 SELECT mlcache.attach('item', tag => 'items');
 
+CREATE TABLE crate (id int PRIMARY KEY, n int);
+INSERT INTO crate VALUES (1, 0), (2, 0), (3, 0);
+SELECT mlcache.attach('crate', key => 'product:crate:{id}');
+
 CREATE TABLE guarded (id int PRIMARY KEY, token bigint);
 CREATE TRIGGER guard BEFORE INSERT OR UPDATE ON guarded
 	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('guarded:{id}', 'token');

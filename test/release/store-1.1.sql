@@ -27,6 +27,7 @@ INSERT INTO page VALUES (1, 0, 0, 0, '{}', ''), (2, 0, 5, 0, '{}', 'Lamp');
 SELECT mlcache.attach('page', key => 'product:page:{id}',
 	merge => '{"views": "sum", "stock": "sum", "peak": "greatest", "tags": "union", "title": "last"}');
 
+CREATE ROLE app LOGIN IN ROLE mlcache_writer;
 GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO app;
 CREATE VIEW my_documents AS SELECT * FROM mlcache.documents;
 CREATE VIEW my_merge_rules AS SELECT * FROM mlcache.merge_rules;

@@ -3,5 +3,3 @@ SET client_min_messages = warning;
 CREATE TABLE buoy (id int PRIMARY KEY, n int);
 INSERT INTO buoy VALUES (1, 0);
 SELECT FROM mlcache.attach('buoy', 'product:buoy_{id}', action => 'delete');
-
-GRANT SELECT ON ALL TABLES IN SCHEMA mlcache TO pg_checkpoint;

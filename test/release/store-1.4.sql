@@ -1,4 +1,6 @@
--- What a user of 1.4 has stored beside that: a dashboard's table, and views of the new statistics.
+-- What a user of 1.4 has stored beside that: a dashboard's role and table, and views of the new statistics.
+CREATE ROLE dashboard LOGIN;
+ALTER ROLE dashboard SET mlcache.result_max_age = '1h';
 CREATE TABLE visit (n int);
 GRANT SELECT ON visit, my_results TO PUBLIC;
 

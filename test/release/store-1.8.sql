@@ -16,5 +16,3 @@ SELECT key, class, field FROM mlcache.compare('fare', 'own:{id}', '{"own:1": {"i
 CREATE FUNCTION my_locked(key text) RETURNS text RETURN mlcache.get_locked(key)::json ->> 'n';
 
 CREATE VIEW my_applied AS SELECT mlcache.wait_applied(mlcache.fill_version(), '60 s');
-
-GRANT SELECT ON ALL TABLES IN SCHEMA mlcache TO pg_checkpoint;

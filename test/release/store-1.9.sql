@@ -10,5 +10,3 @@ BEGIN
 END
 $$;
 CALL my_release();
-
-GRANT SELECT ON ALL TABLES IN SCHEMA mlcache TO pg_checkpoint;

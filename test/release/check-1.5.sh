@@ -1,11 +1,6 @@
 # shellcheck shell=bash
-# test/release/own_cache.sh
-#	  What the walks from 1.5 on add to dashboard.sh: the action "delete", the stores for
-#	  Rails and Laravel, and maintained and verified results.
-#
-# Source test/lib/suite.sh first, and set "release".
-
-. "$MLC_TOP/test/release/dashboard.sh"
+# test/release/check-1.5.sh
+#	  The action "delete", and maintained and verified results.
 
 deletes_work()					# N WHEN
 {
@@ -17,15 +12,6 @@ deletes_work()					# N WHEN
 	applied "TRUNCATE article; INSERT INTO article VALUES (1, 7, $1)"
 	is "$(redis redis KEYS 'product:own_*')" product:own_session_9f "$2: a purge takes only keys that a row could give"
 	is "$(query 'SELECT matching, examples_without_row FROM my_preview')" '2|{product:seen_2}' "$2: a preview finds keys"
-}
-
-store_hits()					# N INTERPRETER PROGRAM
-{
-	local got
-
-	got=$("$2" "$here/$3" "$released/source/contrib" "$MLC_REDIS_SOCKET" "$(query 'SELECT mlcache.lock_namespace()')")
-	[[ $got = "$1 "* ]] || mlc_die "not ok: $3 prints $got, expected $1"
-	[ "$got" = "$1 $1" ]
 }
 
 # Each call adds 1 to the table and to the caller's "total".
@@ -45,22 +31,26 @@ is_verified()					# N
 	local before
 
 	before=$(query 'SELECT matches FROM my_verify')
-	PGOPTIONS='-c mlcache.result_verify=1' is_hit sale "$1" &&
+	PGOPTIONS='-c mlcache.result_verify=1' sum_is_hit sale "$1" &&
 		answers "SELECT matches > $before AND mismatches = 0 FROM my_verify" t
 }
 
-works_as_in_1_5()				# N WHEN
+check_1_5()						# N WHEN
 {
 	local total
 
-	results_work "$@"
-	dashboard_works "$@"
-
-	# What store-1.5.sql has made.
 	deletes_work "$@"
-	mlc_until store_hits "$1" ruby rails.rb || mlc_die "$2: the release's store for Rails has no hit"
-	mlc_until store_hits "$1" php laravel.php || mlc_die "$2: the release's store for Laravel has no hit"
+	key_shows product:rails:1 "$1" "$2"
+	key_shows product:laravel:1 "$1" "$2"
 	total=$(query 'SELECT count(*) FROM turnover WHERE n = 1')
 	mlc_until is_maintained || mlc_die "$2: no sum is maintained"
 	mlc_until is_verified "$1" || mlc_die "$2: no hit is verified"
 }
+
+backlog_1_5()
+{
+	redis redis MSET product:own_7_1 old product:articles old >/dev/null
+	query "UPDATE article SET n = 2"
+}
+
+arrived_1_5() { is "$(redis redis EXISTS product:own_7_1 product:articles)" 0 "the backlog deletes the application's keys"; }

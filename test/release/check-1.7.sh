@@ -1,17 +1,9 @@
 # shellcheck shell=bash
-# test/release/coverage.sh
-#	  What the walks from 1.7 on add to unconfirmed.sh: a view on coverage(), a lock that
-#	  mlcache_locker takes, and a role for backups.
-#
-# Source test/lib/suite.sh first, and set "release".
+# test/release/check-1.7.sh
+#	  A view on coverage(), a lock that mlcache_locker takes, and the grants of a role for backups.
 
-. "$MLC_TOP/test/release/unconfirmed.sh"
-
-works_as_in_1_7()				# N WHEN
+check_1_7()						# N WHEN
 {
-	works_as_in_1_6 "$@"
-
-	# What store-1.7.sql has made.
 	redis redis SET product:own_7_1 cached >/dev/null
 	is "$(query "SELECT count(*) > 0 FROM my_coverage AS c WHERE c::text LIKE '%product:own\\_%'")" t \
 		"$2: coverage() finds the application's keys"
