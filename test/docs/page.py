@@ -4,8 +4,9 @@ Blocks marked sql go to one psql session, which begins anew after a restart of
 the server; blocks marked sh go to bash.  A block marked text directly after one
 of them holds lines that its output must contain, blanks and the rules of tables
 apart, where "…" stands for any text; an error is expected if it shows one.  A
-block is left out when the line before it is "<!-- not run: reason -->".  A
-block marked go becomes the file main.go.
+block is left out when the line before it is "<!-- not run: reason -->", and
+must fail when that line is "<!-- fails: reason -->".  A block marked go becomes
+the file main.go.
 """
 import argparse
 import re
@@ -15,7 +16,8 @@ import sys
 import tempfile
 from typing import Optional
 
-BLOCK = re.compile(r"(?P<skip>^<!-- not run: [^\n]+ -->\n+)?"
+BLOCK = re.compile(r"(?:(?P<skip>^<!-- not run: [^\n]+ -->\n+)"
+                   r"|(?P<fails>^<!-- fails: [^\n]+ -->\n+))?"
                    r"^```(?P<kind>sql|sh|go)\n(?P<code>.*?)^```\n"
                    r"(?:\n*```text\n(?P<shown>.*?)^```$)?", re.M | re.S)
 END = "-- the end of the block --"
@@ -96,8 +98,11 @@ def main() -> None:
             succeeded, output = run_shell(code)
             session.close_if_lost()
         missing = missing_lines(shown, output)
-        if missing or not (succeeded or "ERROR:" in shown):
+        passed = not missing and (succeeded or "ERROR:" in shown)
+        if passed == bool(block["fails"]):
             why = f"gives no {missing}" if missing else "fails"
+            if passed:
+                why = "passes, but is marked as failing"
             line = text.count("\n", 0, block.start("code")) + 1
             sys.exit(f"the block in line {line} {why}:\n{code}-- gave:\n{output}")
     print(f"{arguments.page}: {len(blocks)} blocks")
