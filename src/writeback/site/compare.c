@@ -83,7 +83,7 @@ typedef struct Comparing
 	List	   *columns;		/* names */
 	int			nsites;
 	CompareSite *sites;			/* this one comes first */
-	bool		mixed;			/* one of them may run 1.1 */
+	bool		any_silent;		/* one has a question, and gives no answer */
 } Comparing;
 
 /* A question that a site has not answered. */
@@ -135,9 +135,9 @@ explain_silence(void *argument)
 			continue;
 		arrived = mlc_site_query("SELECT FROM mlcache.sites WHERE id = $1 AND confirmed >= $2",
 								 "ti", site->id, silence->question->number)->numvals > 0;
-		work->mixed |= arrived;
+		work->any_silent |= arrived;
 		site->reason = arrived ?
-			"The site has received the audit's request, but has not answered within mlcache.audit_timeout. It may run mlcache 1.1, lack a worker process, or be busy." :
+			"The site has received the audit's request, but has not answered within mlcache.audit_timeout. It may lack a worker process, or be busy." :
 			"The site has not acknowledged the audit's request within mlcache.audit_timeout. It is unreachable or behind.";
 	}
 }
@@ -275,9 +275,9 @@ find_obstacle(const Comparing *work, MlcSiteTable *table, const CompareRow *row)
 	if (mlc_bytes_garbled)
 		return "The encoding of this database lacks a character of the key.";
 
-	/* A site of 1.1 would list it as a refused update of a missing row. */
+	/* A silent site would remove the row, too, without having been compared. */
 	if (!row->exists)
-		return work->mixed ? "Rows are not removed while a site may run mlcache 1.1." : NULL;
+		return work->any_silent ? "Rows are not removed while a site has the audit's request and does not answer." : NULL;
 
 	/* The flusher looks the row up, and would say that it is gone. */
 	mlc_site_store_read(stored);

@@ -5,8 +5,8 @@
  *
  * A message is a row of mlcache.site_batch with a negative part, beside an empty batch.
  * So it reaches every site that batches reach, in causal order, and is forgotten with its
- * batch.  A site of format 1.1 passes it on unread.  All text of users is in the column
- * of bytes, where no conversion of encodings can fail and stop a subscription.
+ * batch.  All text of users is in the column of bytes, where no conversion of encodings can
+ * fail and stop a subscription.
  *
  *-------------------------------------------------------------------------
  */

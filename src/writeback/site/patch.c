@@ -155,7 +155,7 @@ apply(void *argument)
 	mlc_site_store_write_one(row);
 }
 
-/* ---- changes that version 1.1 has rejected ---- */
+/* ---- rejected changes that were stored as patches of the first form ---- */
 
 /* Merges one such patch into a row, unless that has been written since. */
 static void

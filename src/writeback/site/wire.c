@@ -9,10 +9,10 @@
  * A stamp is sent as its difference from the one before.
  *
  * What the directory tells of types and keys follows the names, as strings that begin with
- * a control character.  Versions before 1.6 take these for former names, which match nothing.
+ * a control character.  A batch that was stored before 1.6 has none.
  *
  * A restatement travels as an update that has its kind for a stamp, and only steps of
- * MLC_SITE_SPELL.  Version 1.1 takes that for an update which changes nothing.
+ * MLC_SITE_SPELL.
  *
  *-------------------------------------------------------------------------
  */

@@ -20,10 +20,6 @@ INSERT INTO item SELECT i, i, 1.5, 5, '{a}', 'old' FROM generate_series(1, 300) 
 SELECT mlcache.attach('item', key => 'item:{id}',
     merge => '{"n": "sum", "price": "sum", "high": "greatest", "tags": "union"}');
 """
-OLD = b"""
-CREATE EXTENSION mlcache VERSION '1.1';
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url 'unix:///none', timeout '60000');
-"""
 ALL = ams, fra, nyc = (Site("ams", SCHEMA), Site("fra", SCHEMA),
                        Site("nyc", SCHEMA, skew=30, encoding="LATIN1"))
 for each in ALL:
@@ -394,6 +390,16 @@ def test_a_site_that_is_away_is_not_compared():
          [("fra",)])
 
 
+def test_no_row_is_removed_while_a_site_is_silent():
+    secretly(nyc, "UPDATE item SET n = -1 WHERE id = 43; INSERT INTO item (id) VALUES (999)")
+    with held(fra, "site-audit-rows"), impatient(ams):
+        same(audit(ams, repair=True, fields="key, site, mended, detail ~ 'not answer'"), [
+            ("item:43", "nyc", True, None), ("item:999", "nyc", False, True),
+            (None, "fra", False, True)])
+    same(mend(ams), 1)
+    agreed(ALL, ITEMS)
+
+
 def test_locks_hold_up_nobody():
     secretly(fra, "UPDATE item SET n = -1 WHERE id = 51")
     with closing(Session(nyc.dsn)) as locker, impatient(ams):
@@ -497,21 +503,3 @@ def test_a_key_that_this_encoding_lacks_is_left_alone():
          [("ams", "extra", False, True), ("fra", "extra", False, True)])
     same(audit(ams, "word"), [("tword:€", "nyc", "missing", None)])
     drop("word")
-
-
-def test_a_site_of_the_last_release_passes_questions_on():
-    """Its library is ours, but it has the SQL objects of 1.1."""
-    line = one, old, far = Site("ams", SCHEMA), Site("fra", dump=OLD), Site("nyc", SCHEMA)
-    old.script(SCHEMA + "SELECT mlcache.site('fra')")
-    connect((one, old), (old, far))
-    agreed(line, ITEMS)
-    secretly(far, "UPDATE item SET n = 0 WHERE id = 1; INSERT INTO item (id) VALUES (999)")
-    with impatient(one):
-        same(audit(one, repair=True, fields="key, site, mended, detail ~ '1.1'"), [
-            ("item:1", "nyc", True, None), ("item:999", "nyc", False, True),
-            (None, "fra", False, True)])
-    same(agreed(line, "TABLE mlcache.rejected"), [])
-    old("ALTER EXTENSION mlcache UPDATE")
-    connect((one, far))  # From now on messages arrive on two links.
-    same(mend(one), 1)
-    agreed(line, ITEMS)
