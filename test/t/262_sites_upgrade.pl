@@ -1,4 +1,4 @@
-# Sites that go from 1.1 to this version one after the other.
+# A site with outdated SQL objects loses nothing, and catches up after its update.
 use strict;
 use warnings;
 use FindBin;

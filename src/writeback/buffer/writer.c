@@ -24,6 +24,7 @@
 #include "writeback/merge/table.h"
 #include "writeback/merge/transaction.h"
 #include "miscadmin.h"
+#include "rule/objects.h"
 #include "utils/memutils.h"
 
 #define PATIENCE 5000			/* ms until a failure is told, or a buffer
@@ -229,7 +230,7 @@ open_records(void)
 	while (registry != known && buffers != NIL)
 		forget(linitial(buffers));
 	known = registry;
-	return OidIsValid(registry) ? mlc_registry_all_open() : NIL;
+	return mlc_objects_are_current() ? mlc_registry_all_open() : NIL;
 }
 
 static void

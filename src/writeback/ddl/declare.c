@@ -96,17 +96,6 @@ declare_column(const MlcRule *rule, const char *name, const char *how)
 								rule->id, mlc_spi_text(name), mlc_spi_text(how)));
 }
 
-static void
-declare_update_only(const MlcRule *rule)
-{
-	if (!OidIsValid(mlc_merge_relid("merge_update_only")))
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("\"insert\": false needs version 1.2 of the extension"),
-				 errhint("ALTER EXTENSION mlcache UPDATE;")));
-	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.merge_update_only VALUES (%d)", rule->id));
-}
-
 /* Sites share a table by its rows in merge_column.  Gives it one if it has none but this. */
 static void
 declare_no_column(int32 rule, const char *going)
@@ -167,7 +156,7 @@ mlc_declare_merge(MlcRule *rule, Jsonb *merge)
 	check_kind(rule);
 	check_others(rule);
 	if (!visit_columns(rule, merge, declare_column))
-		declare_update_only(rule);
+		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.merge_update_only VALUES (%d)", rule->id));
 	declare_no_column(rule->id, NULL);
 	CommandCounterIncrement();
 	if ((table = mlc_merge_table_of_rule(rule->id)) == NULL)
@@ -211,9 +200,8 @@ mlc_declare_forget(int32 rule, Oid relid, const char *column)
 	if (mlc_spi_run(psprintf("DELETE FROM mlcache.merge_column WHERE rule = %d AND name = coalesce(%s, name) RETURNING 1",
 							 rule, mlc_spi_text(column))) == NIL)
 		return;
-	if (OidIsValid(mlc_merge_relid("merge_update_only")))
-		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.merge_update_only u WHERE rule = %d"
-									" AND NOT EXISTS (SELECT FROM mlcache.merge_column WHERE rule = u.rule)", rule));
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.merge_update_only u WHERE rule = %d"
+								" AND NOT EXISTS (SELECT FROM mlcache.merge_column WHERE rule = u.rule)", rule));
 	CommandCounterIncrement();
 	if (get_rel_name(relid))
 	{

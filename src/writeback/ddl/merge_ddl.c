@@ -26,6 +26,7 @@
 #include "writeback/merge/write.h"
 #include "miscadmin.h"
 #include "rule/disguise.h"
+#include "rule/objects.h"
 #include "rule/spi.h"
 #include "storage/lmgr.h"
 #include "utils/lsyscache.h"
@@ -215,7 +216,7 @@ mlc_merge_ddl_after(const MlcStatement *statement)
 	ListCell   *lc;
 
 	CommandCounterIncrement();
-	if (!OidIsValid(mlc_merge_relid("merge_column")))
+	if (!mlc_objects_are_current())
 		return;
 	foreach(lc, statement->columns)
 		follow_column(lfirst(lc));

@@ -14,7 +14,6 @@
 #include "postgres.h"
 
 #include "catalog/namespace.h"
-#include "commands/extension.h"
 #include "miscadmin.h"
 #include "rule/objects.h"
 #include "writeback/ddl/drop_extension.h"
@@ -35,9 +34,7 @@ needs_check(Node *statement)
 	 * The update must pass.  Scripts of other extensions are checked
 	 * statement by statement.
 	 */
-	if (IsA(statement, AlterExtensionStmt))
-		return false;
-	if (creating_extension && CurrentExtensionObject == get_extension_oid("mlcache", true))
+	if (IsA(statement, AlterExtensionStmt) || mlc_objects_are_changing())
 		return false;
 	return GetCommandLogLevel(statement) == LOGSTMT_DDL || IsA(statement, TruncateStmt);
 }

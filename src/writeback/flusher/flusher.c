@@ -6,6 +6,9 @@
  * It runs only where tables have merge rules.  It is not part of the relay, since it
  * runs the triggers of users, and it goes on while Redis or the relay is away.
  *
+ * Beside outdated SQL objects it waits for their update, and touches neither the tables nor
+ * Redis.  All changes stay where they are.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -27,19 +30,23 @@
 #include "writeback/merge/parked.h"
 #include "writeback/merge/table.h"
 #include "writeback/merge/transaction.h"
+#include "writeback/merge/trigger.h"
 #include "writeback/merge/writer.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "rule/disguise.h"
+#include "rule/objects.h"
 #include "rule/spi.h"
 #include "shm/trouble.h"
 #include "writeback/site/seal.h"
+#include "writeback/site/state.h"
 #include "writeback/site/turn.h"
 #include "storage/ipc.h"
 #include "storage/lmgr.h"
 #include "storage/procarray.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
+#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #define TICK 100				/* ms of sleep at most */
@@ -119,7 +126,10 @@ mlc_flusher_resume(void)
 {
 	bool		found = false;
 
-	if (OidIsValid(mlc_merge_relid("merge_column")))
+	/* Nobody else would ask for a flusher after the update. */
+	if (mlc_objects_are_outdated())
+		found = mlc_merge_trigger_tables() != NIL || mlc_site_exists();
+	else
 		find_work(&found);
 	if (found)
 		mlc_flush_want();
@@ -316,10 +326,25 @@ work(void)
 	return held ? TICK : Max(0, Min(TICK, round_at + mlc_flush_interval - now));
 }
 
+static bool
+awaits_update(void)
+{
+	MemoryContext context = CurrentMemoryContext;
+	bool		outdated;
+
+	mlc_transaction_begin();
+	outdated = mlc_objects_are_outdated();
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(context);
+	return outdated;
+}
+
 void
 mlc_flusher_main(Datum arg)
 {
 	uint32		nobody = 0;
+	bool		waits = true;
 
 	mlc_process_connect(mlc_shared->relays[DatumGetInt32(arg)].dbid);
 	mlc_disguise_pin_formats_for_process();
@@ -336,7 +361,8 @@ mlc_flusher_main(Datum arg)
 	for (;;)
 	{
 		(void) mlc_process_next_turn();
-		mlc_process_nap(work());
+		waits = waits && awaits_update();
+		mlc_process_nap(waits ? TICK : work());
 		pg_atomic_fetch_add_u64(&shared->rounds, 1);
 	}
 }

@@ -17,7 +17,7 @@
 /* For the launcher.  It also reports a flusher that makes no progress. */
 extern MlcWant mlc_flusher_wanted(MlcDemand *demand);
 
-/* Asks for a flusher if this database has work for one.  In a transaction. */
+/* Asks for a flusher if this database has work for one.  In a transaction, also beside outdated SQL objects. */
 extern void mlc_flusher_resume(void);
 
 extern PGDLLEXPORT void mlc_flusher_main(Datum arg);

@@ -27,6 +27,7 @@
 #include "writeback/merge/stamp.h"
 #include "writeback/merge/value.h"
 #include "miscadmin.h"
+#include "rule/objects.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/memutils.h"
@@ -123,7 +124,7 @@ mlc_stamp_before_commit(bool prepare)
 
 	MLC_ASSERT_ANNOUNCED(removers != NIL);
 	removers = NIL;
-	if (xids == NIL || !OidIsValid(mlc_merge_relid("merge_stamp")))
+	if (xids == NIL || !mlc_objects_are_current())
 		return;
 	PushActiveSnapshot(GetLatestSnapshot());
 	list_sort(xids, list_oid_cmp);

@@ -17,6 +17,7 @@
 #include "catalog/partition.h"
 #include "catalog/pg_type.h"
 #include "rule/hint.h"
+#include "rule/objects.h"
 #include "writeback/merge/table.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -115,17 +116,14 @@ find_rule(List *among, int32 rule)
 	return NULL;
 }
 
-/* The table is there from format 1.2 on. */
 static bool
 is_update_only(int32 rule)
 {
-	Relation	catalog = try_table_open(mlc_merge_relid("merge_update_only"), AccessShareLock);
+	Relation	catalog = table_open(mlc_merge_relid("merge_update_only"), AccessShareLock);
 	ScanKeyData key;
 	SysScanDesc scan;
 	bool		found;
 
-	if (catalog == NULL)
-		return false;
 	ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_INT4EQ, Int32GetDatum(rule));
 	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &key);
 	found = HeapTupleIsValid(systable_getnext(scan));
@@ -187,12 +185,12 @@ add_column(List *found, const Datum *row)
 static List *
 read_tables(void)
 {
-	Oid			relid = OidIsValid(mlc_rule_relid()) ? mlc_merge_relid("merge_column") : InvalidOid;
-	Relation	catalog = OidIsValid(relid) ? try_table_open(relid, AccessShareLock) : NULL;
+	Relation	catalog = try_table_open(mlc_merge_relid("merge_column"), AccessShareLock);
 	List	   *found = NIL;
 	SysScanDesc scan;
 	HeapTuple	tuple;
 
+	/* The extension may have been dropped while we waited for the lock. */
 	if (catalog == NULL)
 		return NIL;
 	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 0, NULL);
@@ -220,7 +218,7 @@ mlc_merge_tables(void)
 		return tables;
 
 	/* Changes of rules are only counted once their catalog has been found. */
-	if (!OidIsValid(mlc_rule_relid()))
+	if (!mlc_objects_are_current())
 		return NIL;
 	building = true;
 	fresh = AllocSetContextCreate(CurTransactionContext, "mlcache merge rules", ALLOCSET_SMALL_SIZES);

@@ -5,7 +5,10 @@
  *
  * A table has at most one cache rule with merge rules.  Everything here needs a
  * transaction, takes no lock on the table, and returns memory that is good until
- * the transaction ends.  With the SQL objects of 1.0 there are no such tables.
+ * the transaction ends.
+ *
+ * Beside outdated SQL objects nothing is found here.  Whoever would then lose a change must
+ * call mlc_objects_require() first, or wait.
  *
  *-------------------------------------------------------------------------
  */

@@ -11,7 +11,7 @@
 #include "base/subxact.h"
 #include "catalog/pg_extension.h"
 #include "commands/extension.h"
-#include "writeback/merge/table.h"
+#include "rule/objects.h"
 #include "writeback/merge/transaction.h"
 #include "storage/lmgr.h"
 #include "utils/guc.h"
@@ -45,7 +45,7 @@ transact(void *arg)
 
 	mlc_transaction_begin();
 	MemoryContextSwitchTo(CurTransactionContext);
-	if (OidIsValid(mlc_merge_relid("merge_queue")))
+	if (mlc_objects_are_current())
 		inner->work(inner->arg);
 
 	/* VACUUM has popped it. */

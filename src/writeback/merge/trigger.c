@@ -27,6 +27,7 @@
 #include "writeback/merge/trigger.h"
 #include "writeback/merge/value.h"
 #include "rule/disguise.h"
+#include "rule/objects.h"
 #include "rule/rule.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -163,8 +164,10 @@ stamp_row(TriggerData *data, const MlcMergeTable *table, MlcBinding *binding)
 void
 mlc_merge_trigger_fire(TriggerData *data)
 {
-	MlcRelationRules *rules = mlc_rule_lookup(data->tg_relation);
+	MlcRelationRules *rules;
 
+	mlc_objects_require();
+	rules = mlc_rule_lookup(data->tg_relation);
 	for (int i = 0; rules && i < rules->nbindings; i++)
 	{
 		MlcBinding *binding = &rules->bindings[i];

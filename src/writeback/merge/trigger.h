@@ -24,6 +24,7 @@ extern void mlc_merge_trigger_fire_always(Oid relid);
  */
 extern List *mlc_merge_trigger_tables(void);
 
+/* Stamps the row.  Raises 55000 beside outdated SQL objects. */
 extern void mlc_merge_trigger_fire(TriggerData *data);
 
 #endif							/* MLC_MERGE_TRIGGER_H */

@@ -250,7 +250,7 @@ take_due(void *argument)
 	SPITupleTable *due = mlc_site_query("SELECT relation::oid FROM mlcache.site_audit_due($1) relation LIMIT 1",
 										"i", (int64) mlc_site_audit_interval);
 
-	comparison->after_migration = due->numvals == 0 && mlc_site_knows_definitions();
+	comparison->after_migration = due->numvals == 0;
 	if (comparison->after_migration)
 		due = mlc_site_query("SELECT relation::oid FROM mlcache.site_unverified WHERE due_at < now() ORDER BY due_at LIMIT 1", "");
 	comparison->relid = due->numvals > 0 ? DatumGetObjectId(mlc_site_field(due, 0, 0)) : InvalidOid;
@@ -356,15 +356,12 @@ mlc_compare_tend(void)
 	static BackgroundWorkerHandle *auditing = NULL;
 	SPITupleTable *state;
 	SPITupleTable *found;
-	bool		migrated = false;
+	bool		migrated;
 
-	if (!OidIsValid(mlc_merge_relid("site_question")))
-		return 0;
 	state = mlc_site_query("SELECT keep, asked, due FROM mlcache.site_audit_tend($1)", "i", (int64) mlc_site_audit_interval);
 	if (DatumGetBool(mlc_site_field(state, 0, 1)))
 		start("mlc_compare_answer_main", &answering);
-	if (mlc_site_knows_definitions())
-		migrated = follow_migrations(mlc_process_runs(&auditing));
+	migrated = follow_migrations(mlc_process_runs(&auditing));
 	if (migrated || DatumGetBool(mlc_site_field(state, 0, 2)))
 		start("mlc_compare_due_main", &auditing);
 	found = mlc_site_query("SELECT * FROM mlcache.site_audit_findings()", "");

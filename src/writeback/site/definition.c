@@ -193,8 +193,6 @@ mlc_definition_note(Node *statement, const List *altered)
 	List	   *clauses = find_clauses(statement);
 	MlcDisguise disguise;
 
-	if (!mlc_site_knows_definitions())
-		return;
 	SPI_connect();
 	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
 
@@ -220,7 +218,7 @@ mlc_definition_note_freed_name(const MlcRule *rule, const char *name)
 	" HAVING bool_or(relation = %u::oid)";
 
 	/* A table without notes, as in a restored site, must stay without. */
-	if (mlc_site_exists() && mlc_site_knows_definitions())
+	if (mlc_site_exists())
 		(void) mlc_spi_run(psprintf(sql, rule->relid, FREED_NAME, (long long) mlc_flush_stamp(), rule->id, mlc_spi_text(name), rule->relid));
 }
 
@@ -233,7 +231,7 @@ mlc_definition_replaced_column(const MlcRule *rule)
 	" AND attname::text NOT IN (SELECT name FROM mlcache.merge_column WHERE rule = %d) ORDER BY 1 LIMIT 1";
 	List	   *rows;
 
-	if (mlc_merge_table_of_rule(rule->id) == NULL || !mlc_site_exists() || !mlc_site_knows_definitions())
+	if (mlc_merge_table_of_rule(rule->id) == NULL || !mlc_site_exists())
 		return NULL;
 	rows = mlc_spi_run(psprintf(sql, rule->id, rule->relid, FREED_NAME, rule->id));
 	return rows != NIL ? ((char **) linitial(rows))[0] : NULL;

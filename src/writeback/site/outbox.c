@@ -24,6 +24,7 @@
 #include "miscadmin.h"
 #include "parser/parse_relation.h"
 #include "rule/disguise.h"
+#include "rule/objects.h"
 #include "writeback/site/bytes.h"
 #include "writeback/site/migration.h"
 #include "writeback/site/outbox.h"
@@ -407,6 +408,7 @@ mlc_outbox_trigger(TriggerData *trigger, FmgrInfo *function)
 		mlc_unique_note(trigger);
 		return;
 	}
+	mlc_objects_require();
 	mlc_outbox_warn();
 	if (TRIGGER_FIRED_BY_TRUNCATE(trigger->tg_event))
 	{

@@ -79,8 +79,6 @@ warn(Oid relid)
 			 errmsg("this transaction alters a shared table and rewrites the old values of \"%s\"", get_rel_name(relid)),
 			 errdetail(DETAIL),
 			 errhint(ADVICE)));
-	if (!mlc_site_knows_definitions())
-		return;
 	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
 	SPI_connect();
 	(void) mlc_site_query("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"

@@ -15,6 +15,7 @@
 #include "ddl/firing.h"
 #include "writeback/merge/flush.h"
 #include "rule/disguise.h"
+#include "rule/objects.h"
 #include "writeback/site/altered.h"
 #include "writeback/site/definition.h"
 #include "writeback/site/migration.h"
@@ -160,15 +161,24 @@ void
 mlc_site_after_ddl(Node *statement)
 {
 	List	   *altered = statement ? mlc_altered_tables(statement) : NIL;
+	bool		concerns_tables = statement == NULL || altered != NIL || renames_without_lock(statement);
 
+	/*
+	 * Nobody could tell later how a table was migrated.  The flusher makes up
+	 * for changed privileges after the update, and refused rows stay listed.
+	 */
+	if (concerns_tables)
+		mlc_objects_require();
+	else if (mlc_objects_are_outdated())
+		return;
 	if (statement)
 		note_migration(statement, altered);
-	if (statement == NULL || altered != NIL || renames_without_lock(statement))
+	if (concerns_tables)
 		follow_tables(statement, altered);
-	else if (changes_privileges(statement) && mlc_site_is_current())
+	else if (changes_privileges(statement))
 		run_as_extension_owner("SELECT mlcache.site_fit_rights() FROM mlcache.site_self"
 							   " WHERE state = 'member' AND place = mlcache.site_place()");
-	if (statement && may_cure_refusals(statement) && mlc_site_knows_definitions())
+	if (statement && may_cure_refusals(statement))
 		run_as_extension_owner("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
 							   " SELECT DISTINCT relation, -1, $1, '', true, false FROM mlcache.site_stamp WHERE number = -1"
 							   " ON CONFLICT DO NOTHING");
@@ -230,9 +240,8 @@ mlc_site_check(ReturnSetInfo *result)
 	SPI_connect();
 	add_rows(result, mlc_site_query("SELECT item, ok, detail, CASE WHEN NOT ok THEN fix END"
 									" FROM mlcache.site_prerequisites()", ""));
-	if (mlc_site_is_current())
-		add_rows(result, mlc_site_query("SELECT 'site subscription ' || name, false, detail, fix"
-										" FROM mlcache.site_broken_link ORDER BY 1", ""));
+	add_rows(result, mlc_site_query("SELECT 'site subscription ' || name, false, detail, fix"
+									" FROM mlcache.site_broken_link ORDER BY 1", ""));
 	foreach(lc, mlc_merge_tables())
 	{
 		MlcMergeTable *table = lfirst(lc);

@@ -17,7 +17,10 @@
 /* Brings triggers, names and definitions up to date. */
 extern void mlc_site_refit(void);
 
-/* The same after DDL, attach and detach.  New columns get the values that waited. */
+/*
+ * The same after DDL, attach and detach.  New columns get the values that waited.  Beside
+ * outdated SQL objects it raises 55000 if the statement concerns a shared table.
+ */
 extern void mlc_site_after_ddl(Node *statement);
 
 /* Adds the rows of check_setup(), if this is a site. */

@@ -73,18 +73,6 @@ mlc_site_is_copy(void)
 }
 
 bool
-mlc_site_is_current(void)
-{
-	return OidIsValid(mlc_merge_relid("site_broken_link"));
-}
-
-bool
-mlc_site_knows_definitions(void)
-{
-	return OidIsValid(mlc_merge_relid("site_definition"));
-}
-
-bool
 mlc_site_is_given_up(void)
 {
 	int64		place;

@@ -31,7 +31,7 @@ typedef struct MlcSiteSelf
 	int64		next;			/* the number of its next batch */
 } MlcSiteSelf;
 
-/* Is this database a site, or a copy of one?  Needs no SPI. */
+/* Is this database a site, or a copy of one?  Needs no SPI, and works beside outdated SQL objects. */
 extern bool mlc_site_exists(void);
 
 /*
@@ -39,12 +39,6 @@ extern bool mlc_site_exists(void);
  * original applies, too.  Needs no SPI.
  */
 extern bool mlc_site_is_copy(void);
-
-/* Are the SQL objects those of 1.2 or later?  Needs no SPI. */
-extern bool mlc_site_is_current(void);
-
-/* Are they those of 1.6 or later, with mlcache.site_definition?  Needs no SPI. */
-extern bool mlc_site_knows_definitions(void);
 
 /* Has it been given up or removed?  Needs no SPI. */
 extern bool mlc_site_is_given_up(void);

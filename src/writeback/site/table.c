@@ -239,8 +239,7 @@ mlc_site_table_open(Oid relid)
 		callback->func = forget;
 		MemoryContextRegisterResetCallback(TopTransactionContext, callback);
 		read_names(table);
-		if (mlc_site_knows_definitions())
-			read_definitions(table);
+		read_definitions(table);
 		table->readable = is_readable(table->relid);
 		opened = lappend(opened, table);
 	}

@@ -183,11 +183,8 @@ tend(MlcSiteSelf *self)
 		result = mlc_site_query("SELECT mlcache.site_tend($1 * interval '1 s', $2)", "ii", keep, most);
 		if (DatumGetBool(mlc_site_field(result, 0, 0)))
 			tended_at = 0;
-		if (mlc_site_is_current())
-		{
-			report_links();
-			(void) mlc_site_query("SELECT mlcache.site_fit_rights()", "");
-		}
+		report_links();
+		(void) mlc_site_query("SELECT mlcache.site_fit_rights()", "");
 	}
 	else if (!self->takes_part && !self->is_copy)
 		(void) mlc_site_query("DELETE FROM mlcache.site_outbox", "");
