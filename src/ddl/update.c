@@ -1,32 +1,22 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/update.c
- *	  Prepares ALTER EXTENSION mlcache UPDATE, and covers the DDL that comes before it.
- *
- * The hooks cannot follow DDL while the SQL objects are outdated.  The newest script calls
- * repair_rules(), which puts the rules right, but cannot know which values have changed.  So
- * each such statement leaves a purge in WAL.
+ *	  Prepares ALTER EXTENSION mlcache UPDATE.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/xact.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_extension.h"
 #include "commands/extension.h"
 #include "ddl/capacity.h"
 #include "ddl/locks.h"
-#include "ddl/purge.h"
 #include "ddl/update.h"
 #include "miscadmin.h"
-#include "rule/objects.h"
-#include "rule/rule.h"
 #include "rule/spi.h"
-#include "rule/unconfirmed.h"
 #include "storage/lmgr.h"
-#include "tcop/utility.h"
 
 /*
  * Monitoring reads these relations, and the scripts lock them exclusively.  Readers take them in
@@ -82,31 +72,4 @@ mlc_update_prepare(void)
 	/* And write-back goes on while we wait for readers. */
 	UnlockDatabaseObject(ExtensionRelationId, extension, 0, AccessExclusiveLock);
 	mlc_locks_run_queued(locks, lock_extension, &extension);
-}
-
-/* Rules name their servers, and a Redis is sampled before a rule deletes in it.  No purge makes up for those. */
-void
-mlc_update_before_ddl(Node *statement)
-{
-	CommandTag	tag = CreateCommandTag(statement);
-
-	if ((tag == CMDTAG_CREATE_SERVER || tag == CMDTAG_ALTER_SERVER || tag == CMDTAG_DROP_SERVER) && mlc_rule_any())
-		mlc_objects_require();
-}
-
-void
-mlc_update_after_ddl(void)
-{
-	if (MLC_FAULT_SKIP("outdated-ddl"))
-		return;
-	CommandCounterIncrement();
-	foreach_ptr(MlcRule, rule, mlc_rule_every())
-	{
-		/*
-		 * The keys of an unconfirmed rule may be logins, and health() says
-		 * that they may be stale.
-		 */
-		if (!mlc_rule_is_source(rule) && !mlc_unconfirmed_is_held(rule))
-			mlc_ddl_purge_later(rule);
-	}
 }

@@ -61,8 +61,9 @@ sub uninstall
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
-CREATE TABLE item (id int PRIMARY KEY, n int);
-CREATE TABLE account (LIKE item INCLUDING ALL);
+CREATE TYPE mood AS ENUM ('glad');
+CREATE TABLE item (id int PRIMARY KEY, n int, mood mood DEFAULT 'glad');
+CREATE TABLE account (id int PRIMARY KEY, n int);
 CREATE TABLE session (id int PRIMARY KEY);
 INSERT INTO item VALUES (1, 0), (2, 0);
 INSERT INTO account VALUES (1, 0);
@@ -83,7 +84,15 @@ like(said($_), $refused, "refused: $_") for
   'DELETE FROM mlcache.rule WHERE id = 1',
   'UPDATE account SET n = 1',
   'TRUNCATE account',
-  'ALTER SERVER redis RENAME TO other';
+  'ALTER SERVER redis RENAME TO other',
+  'ALTER TABLE item SET UNLOGGED',
+  'ALTER TABLE item RENAME n TO m',
+  'ALTER TABLE item RENAME TO thing',
+  'CREATE TABLE child () INHERITS (item)',
+  'DROP TYPE mood CASCADE',
+  'DROP TABLE item';
+is(said("BEGIN; SET mlcache.fault_points = 'outdated-tables=skip'; ALTER TABLE item SET UNLOGGED; ROLLBACK"),
+	'', 'without the list of tables a table would leave the WAL');
 is($t->sql("SET mlcache.fault_points = 'outdated-objects=skip'; SELECT mlcache.get('account:1')"),
 	'{"id":1,"n":0}', 'without the check a call would run');
 is($t->sql("SELECT severity, advice FROM mlcache.health() WHERE finding = 'extension not updated'"),
@@ -104,40 +113,32 @@ is($t->present(@cached), 'item:2,own:2', 'the update deletes just the changed ke
 is($t->count_log(qr/is purged/, $position), 0, '...without a purge');
 ok(serves('item:2'), 'Redis serves again');
 is($t->sql("UPDATE account SET n = 2; SELECT mlcache.get('item:1'), mlcache.get('account:1')"),
-	'{"id":1,"n":1}|{"id":1,"n":2}', 'calls and strong commits work');
+	'{"id":1,"n":1,"mood":"glad"}|{"id":1,"n":2}', 'calls and strong commits work');
 is($t->sql("SELECT finding FROM mlcache.health() WHERE severity = 'critical' AND subject <> 'session:{id}'"), '', 'the finding has ended');
 is($t->present(@logins), join(',', @logins), 'the logins of an unconfirmed rule are kept');
 
 # ---------- DDL ----------
 
-for my $fault ('', 'outdated-ddl=skip')
+for my $case ([ '', q{'glad' TO 'sad'} ], [ 'outdated-purge=skip', q{'sad' TO 'glad'} ])
 {
+	my ($fault, $labels) = @$case;
+
 	uninstall();
 	store_rules();
 	restart_outdated();
-	is(said("SET mlcache.fault_points = '$fault'; ALTER TABLE item ALTER n TYPE int USING n + 1"), '', 'a migration goes on');
+	is(said("SET mlcache.fault_points = '$fault'; ALTER TYPE mood RENAME VALUE $labels"), '', 'other DDL goes on');
 	update();
 	is($t->present('own:1', 'own:2'), $fault ? 'own:1,own:2' : '',
-		$fault ? 'without its purge the keys would stay stale' : 'the update deletes the keys of the rewritten table');
+		$fault ? 'without its purge the keys would stay stale' : 'the update deletes the keys whose values it has changed');
 	is($t->present(@logins), join(',', @logins), '...but no logins');
 }
 
 uninstall();
 store_rules();
 restart_outdated();
-$t->sql('DROP TABLE item');
-$t->messages('ALTER EXTENSION mlcache UPDATE');
-$t->wait_armed;
-$t->quiesce;
-is($t->present(@cached), '', 'the update deletes the keys of a dropped table');
-is($t->sql('SELECT count(*) FROM mlcache.rules'), 2, '...and its rules');
-
-$t->sql('CREATE TABLE item (id int PRIMARY KEY, n int); INSERT INTO item VALUES (1, 0), (2, 0)');
-uninstall();
-store_rules();
-restart_outdated();
 uninstall();
 is($t->present(@cached), '', 'DROP EXTENSION needs no update, and clears Redis');
+is($t->present(@logins), join(',', @logins), '...but for the logins');
 
 $t->stop;
 done_testing();

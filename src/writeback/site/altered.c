@@ -82,8 +82,12 @@ holds_lock_in_family(Oid relid, LOCKMODE weakest)
 List *
 mlc_altered_among(const Node *statement, const List *known)
 {
-	/* The weaker locks are also those of COMMENT, ANALYZE and CREATE INDEX. */
-	LOCKMODE	weakest = IsA(statement, AlterTableStmt) ? ShareUpdateExclusiveLock : ShareRowExclusiveLock;
+	/*
+	 * ALTER TABLE and INHERITS may take the weaker lock, which is also that
+	 * of COMMENT, ANALYZE and CREATE INDEX.
+	 */
+	bool		locks_weakly = IsA(statement, AlterTableStmt) || IsA(statement, CreateStmt) || IsA(statement, CreateForeignTableStmt);
+	LOCKMODE	weakest = locks_weakly ? ShareUpdateExclusiveLock : ShareRowExclusiveLock;
 	List	   *altered = NIL;
 
 	for (int i = 0; i < list_length(known); i++)
