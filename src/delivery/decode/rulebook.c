@@ -190,7 +190,8 @@ mlc_rulebook_enter(const MlcRule *rule)
 void
 mlc_rulebook_read_holds(MlcRelayRule *entry)
 {
-	if (!mlc_rulebook_deletes(entry))
+	/* After DROP EXTENSION the holds that were read last still count. */
+	if (!mlc_rulebook_deletes(entry) || !OidIsValid(mlc_rule_relid()))
 		return;
 
 	/* The catalogs of the past may lack a server, or its present name. */
