@@ -255,7 +255,7 @@ mlc_jobs_with_needs()			# JOB...
 			esac
 			job=${job#plain:}
 			case ${job#sanitize:} in
-				release:*) echo "build-$job" fetch:npm ;;
+				release:*) echo "build-$job" ;;
 				days:upgrade | days:new) echo "build-release:${MLC_RELEASES[-1]}" ;;
 				sites:*) echo "build-release:${job#*:}" ;;
 				clients:alchemy | clients:spans | clients:sessions | tap:410) echo fetch:npm fetch:sqlalchemy ;;
