@@ -89,19 +89,6 @@ keep_text(char *data, size_t size, size_t count, void *arg)
 	return count;
 }
 
-static size_t
-keep_reason(char *data, size_t size, size_t count, void *arg)
-{
-	MlcHttpAnswer *answer = arg;
-
-	if (count > 5 && memcmp(data, "HTTP/", 5) == 0)
-	{
-		answer->reason[0] = '\0';
-		append_printable(answer->reason, sizeof(answer->reason), data, count);
-	}
-	return count;
-}
-
 #define SET(option, value) \
 	require(curl_easy_setopt(call->easy, CURLOPT_##option, value) == CURLE_OK)
 
@@ -126,8 +113,6 @@ mlc_call_start(MlcHttpCall *call, const MlcHttpRequest *request)
 	SET(TIMEOUT_MS, (long) request->timeout);
 	SET(WRITEFUNCTION, keep_text);
 	SET(WRITEDATA, &call->answer);
-	SET(HEADERFUNCTION, keep_reason);
-	SET(HEADERDATA, &call->answer);
 	SET(NOSIGNAL, 1L);
 
 	/*

@@ -30,7 +30,6 @@ typedef struct MlcHttpAnswer
 {
 	long		status;			/* 0: none came, and the text says why */
 	int64		retry_after;	/* s; 0: not said */
-	char		reason[128];	/* its status line, in printable ASCII */
 	char		text[4096];		/* how the body begins, in printable ASCII */
 } MlcHttpAnswer;
 
