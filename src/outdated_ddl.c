@@ -54,8 +54,11 @@ must_refuse_at_once(Node *statement, const List *guarded, const List *merging)
 	if (IsA(statement, AlterTableStmt))
 		return list_member_oid(guarded, RangeVarGetRelid(((AlterTableStmt *) statement)->relation, NoLock, true));
 
-	/* Rules name their servers, and sample a Redis before they delete in it. */
-	if (tag == CMDTAG_CREATE_SERVER || tag == CMDTAG_ALTER_SERVER || tag == CMDTAG_DROP_SERVER)
+	/*
+	 * These lock no table.  But rules name their servers, and sample a Redis
+	 * before they delete in it.  A schema's new name renames its tables.
+	 */
+	if (tag == CMDTAG_CREATE_SERVER || tag == CMDTAG_ALTER_SERVER || tag == CMDTAG_DROP_SERVER || tag == CMDTAG_ALTER_SCHEMA)
 		return guarded != NIL;
 
 	/* The pending changes would go with the extension. */

@@ -88,6 +88,7 @@ like(said($_), $refused, "refused: $_") for
   'ALTER TABLE item SET UNLOGGED',
   'ALTER TABLE item RENAME n TO m',
   'ALTER TABLE item RENAME TO thing',
+  'ALTER SCHEMA public RENAME TO former',
   'CREATE TABLE child () INHERITS (item)',
   'DROP TYPE mood CASCADE',
   'DROP TABLE item';
