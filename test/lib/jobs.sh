@@ -258,7 +258,7 @@ mlc_jobs_with_needs()			# JOB...
 				release:*) echo "build-$job" ;;
 				days:upgrade | days:new) echo "build-release:${MLC_RELEASES[-1]}" ;;
 				sites:*) echo "build-release:${job#*:}" ;;
-				clients:alchemy | clients:spans | clients:sessions | tap:410) echo fetch:npm fetch:sqlalchemy ;;
+				clients:alchemy | clients:spans | clients:sessions | manual:* | tap:410) echo fetch:npm fetch:sqlalchemy ;;
 				clients:* | tenancy:* | events-on:* | history | tap:323 | tap:405 | tap:645 | tap:661 | tap:860) echo fetch:npm ;;
 				django:many_to_many | django:suite*) echo fetch:django ;;
 			esac

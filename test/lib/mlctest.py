@@ -15,6 +15,8 @@ T = TypeVar("T")
 PATIENCE = int(os.environ["MLC_PATIENCE"])      # seconds
 TIMEOUTS = os.environ.get("MLC_TIMEOUTS", "")   # options of CREATE SERVER; benchmarks have none
 LONG = bool(os.environ.get("MLC_LONG"))
+# The tree whose README files and docs/ have the examples; it may be that of the last release.
+MANUAL_TOP = pathlib.Path(os.environ.get("MLC_MANUAL", pathlib.Path(__file__).resolve().parents[2]))
 
 
 def until(condition: Callable[[], T], what: str = "", patience: float | None = None,

@@ -10,7 +10,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import redis
-from mlctest import PATIENCE, TIMEOUTS, quiesce, until
+from mlctest import MANUAL_TOP, PATIENCE, TIMEOUTS, quiesce, until
 
 try:
     import psycopg as driver
@@ -20,8 +20,7 @@ except ImportError:
 HERE = pathlib.Path(__file__).resolve().parent
 URL = os.environ["MLC_REDIS_URL"]
 REDIS = redis.Redis.from_url(URL, decode_responses=True)
-MANUAL = re.findall("```python\n(.*?)```", (HERE.parents[2] / "docs/django.md").read_text("utf-8"),
-                    re.S)
+MANUAL = re.findall("```python\n(.*?)```", (MANUAL_TOP / "docs/django.md").read_text("utf-8"), re.S)
 TWO_LINES = MANUAL[0].replace("redis://127.0.0.1:6379", URL)
 PATIENT = f"MLCACHE['OPTIONS'] = dict(timeout={PATIENCE}, lease={PATIENCE})\n"
 

@@ -6,7 +6,8 @@ const { readFileSync } = require('node:fs');
 const { PATIENCE, applied, database, main, test } = require('./rig');
 
 function blocks(page, language) {
-  const text = readFileSync(`${__dirname}/../../../docs/${page}`, 'utf8');
+  const top = process.env.MLC_MANUAL ?? `${__dirname}/../../..`;
+  const text = readFileSync(`${top}/docs/${page}`, 'utf8');
   return [...text.matchAll(/^```(\w+)\n(.*?)^```/gms)].filter((block) => block[1] === language).map((block) => block[2]).join('');
 }
 

@@ -19,8 +19,8 @@ from sqlalchemy.util import greenlet_spawn
 
 import mlcache.sqlalchemy
 from recorded import OPTIONS, URL, WIRE, Case, entries
-from mlctest import PATIENCE, main, until
-from rig import HERE, applied, serves_holders, sql
+from mlctest import MANUAL_TOP, PATIENCE, main, until
+from rig import applied, serves_holders, sql
 
 
 class Base(orm.DeclarativeBase):
@@ -461,7 +461,7 @@ class Asyncpg(Awaiting, Case):
 class Manual(Case):
     def follow(self, pages, ending):
         """Runs the pages' SQL, and then their Python."""
-        content = "".join((HERE.parents[2] / "docs" / page).read_text("utf-8") for page in pages)
+        content = "".join((MANUAL_TOP / "docs" / page).read_text("utf-8") for page in pages)
         content = content.replace("redis://127.0.0.1:6379", URL).replace("///shop", "///")
         patient = f"mlcache.Options(timeout={PATIENCE}"
         content = content.replace("mlcache.Options(", f"{patient}, ")

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import unittest
 
-from mlctest import PATIENCE, TIMEOUTS, main, until
+from mlctest import MANUAL_TOP, PATIENCE, TIMEOUTS, main, until
 from rig import HERE, REDIS, Wire, applied, sql
 
 TOP = HERE.parents[2]
@@ -49,7 +49,7 @@ end
 def code(heading, page="docs/clients.md", language=r"\w+"):
     """The first block of code under a heading, with our Redis in place of the usual one."""
     language, text = re.search(f"# {heading}\n.*?```({language})\n(.*?)```",
-                               (TOP / page).read_text("utf-8"), re.S).groups()
+                               (MANUAL_TOP / page).read_text("utf-8"), re.S).groups()
     return text.replace("redis://127.0.0.1:6379",
                         WIRE.path if language == "js" else "unix://" + WIRE.path)
 
