@@ -27,51 +27,69 @@ declare -A MLC_COMMITS=(
 	[1.11]=89835ac74843bd57030bc2ca3a066247dee79026
 )
 
-# The TAP files whose numbers begin with a pattern.
-mlc_tap_jobs() { (cd "$MLC_TOP/test/t" && { compgen -G "$1*.pl" || true; }) | sort | xargs -r printf 'tap:%.3s\n'; }
+# A TAP file is named NNN_topic.pl, and its job is tap:topic.
+mlc_tap_file() { echo "test/t/[0-9][0-9][0-9]_$1.pl"; }
+mlc_tap_jobs() { (cd "$MLC_TOP/test/t" && printf '%s\n' [0-9]*.pl) | sed 's/^[0-9]*_\(.*\)\.pl$/tap:\1/'; }
 
 # The pattern of a file's name, or of a range of first letters such as "a-l".
 mlc_regress_files() { [[ $1 = ?-? ]] && echo "sql/[$1]*.sql" || echo "sql/$1.sql"; }
 
-mlc_tier_quick() { echo regress:{a-l,m-z} isolation lua tap:{030,001,011,022,272} layering format tree; }
+mlc_tier_quick()
+{
+	echo regress:{a-l,m-z} isolation lua tap:{reads,relay_killed,changes,replicate_toast,watch} layering format tree
+}
 
 # The main job: delivery, events, locks and audits.  It has four minutes with a cold build, and
 # needs few packages.
-mlc_tier_first() { echo isolation regress:{a-l,m-z} lua tap:{039,050,060,030,001,053,011} story tap:041; }
+mlc_tier_first()
+{
+	echo isolation regress:{a-l,m-z} lua tap:{stream_order,locks,audit,reads,relay_killed,locks_reads,changes} story
+	echo tap:stream_gaps
+}
 
 # The linters, and every other feature with its commonest faults, on the first tier's build.
 mlc_tier_features()
 {
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,rubocop,phpcs,loops,actionlint}
 	echo queue model-rechecks format unit tree layering build-switches
-	echo docs http image tap:{040,090,103,070}
+	echo docs http image tap:{strong,cluster,sentinel,alerts}
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,vary}
 	echo django:{querysets,pages,sessions}
-	echo tap:{401,028,071,211,034,061,190,202,321,012,150,160,222,272,310}
-	echo tap:{394,360,330,016,196,020,300,014,032,120,240}
-	echo tap:{023,134,200,027,029,022,073,174,452}
+	echo tap:{delete,redis_refusals,health,sites_rules,fetch,auditor,merge,standby_l1,application,weak,connections}
+	echo tap:{lock_keeper,refill,watch,subscriber}
+	echo tap:{incremental,rechecks,results,refresh,buffer,prerequisites,synchronous_apply,visibility,look,reads_and_ddl}
+	echo tap:{roles,dump,no_redis,holds,late_change,detach,replicate_toast,prometheus,advise,filters}
 }
 
 # Costly variants of what other files test.  Only the third tier runs them, some in their long form.
-MLC_LATE_TAP=(tap:{213,092,162,212,260,323,473})
-MLC_ONLY_LONG_TAP=(tap:{214,036,091,265,093,094,035,082,345,362,395,398,399,170,230,423,410})
+MLC_LATE_TAP=(tap:{sites_members,cluster_histories,many_databases,sites_schema,sites_repair,results_drivers}
+	tap:relay_memory)
+MLC_ONLY_LONG_TAP=(tap:{sites_faults,master_stops,cluster_load,sites_compare,cluster_fetch,cluster_day,server_stops}
+	tap:{audit_lost,functions_random,rechecks_history,incremental_history,standby_history}
+	tap:{outer_join_history,documents_random,random_ddl,async_histories,every_way})
 
 # These need a newer PostgreSQL or Redis than Debian 12 has, so the job pg18 runs them.
-MLC_ONLY_PG18_TAP=(tap:{105,800,810,811})
+MLC_ONLY_PG18_TAP=(tap:{failover_slot_lost,virtual_columns,cluster_databases,cluster_atomic_load})
+
+# These run on the plain build, and the second list only in the third tier.
+MLC_PLAIN_TAP=(tap:{ddl_twins,lock_endings,lock_transfers,busy_day,replica_reads,merge_order,sites_day}
+	tap:{subscriber_gaps,subscriber_all_tables})
+MLC_LATE_PLAIN_TAP=(tap:{busy_two_servers,busy_sentinel,busy_cluster,sites_busy,sites_migrations})
 
 # The other variants and faults.  A TAP file is here unless it is listed above.
-# Those from 500 to 599 run on the plain build, and five of them only in the third tier.
 mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang pg18
-	mlc_tap_jobs 5 | sed '/:52[1-3]/d; /:54[12]/d; s/^/plain:/'
+	echo "${MLC_PLAIN_TAP[@]/#/plain:}"
 	echo days:{single,topologies,upgrade,plants} tenancy:{python,node}
-	echo sidecar:{scenes,start,compare,measure} tap:080 history shop plain:installcheck tap:{044,276,010}
+	echo sidecar:{scenes,start,compare,measure} tap:histories history shop plain:installcheck
+	echo tap:{slow_loads,directory,timeline}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,deciding,templates,spans,events,mirrors,idle}
 	echo django:{commands,sharing,tasks,many_to_many,gateways}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
-	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first && mlc_tier_features)" \
-		"${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" "${MLC_ONLY_PG18_TAP[@]}" | mlc_lines)
+	mlc_tap_jobs | grep -vxFf <(echo "$(mlc_tier_first && mlc_tier_features)" \
+		"${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" "${MLC_ONLY_PG18_TAP[@]}" \
+		"${MLC_PLAIN_TAP[@]}" "${MLC_LATE_PLAIN_TAP[@]}" | mlc_lines)
 }
 
 # What the second tier's job pg18 runs with PostgreSQL 18 and Redis 8: the sidecar's JSON file, the
@@ -80,9 +98,10 @@ mlc_pg18_jobs()
 {
 	echo sidecar:{joins,files,history} days:hosted
 	mlc_tier_first
-	echo tap:{602,761,601,104,711,801} "${MLC_ONLY_PG18_TAP[@]/tap:810/valkey9:810}"
+	echo tap:{relay_oracle,replaced_key,imports,failover_slot,standby_identity,event_triggers_off}
+	echo "${MLC_ONLY_PG18_TAP[@]/tap:cluster_databases/valkey9:cluster_databases}"
 	# The longer histories meet this version in the third tier.
-	mlc_result_cache_jobs | mlc_lines | grep -vxE 'tap:(322|362|398|399)'
+	mlc_result_cache_jobs | mlc_lines | grep -vxE 'tap:(results_history|rechecks_history|standby_history|outer_join_history)'
 }
 
 # The third tier comes in parts, each with a budget of an hour on two CPUs.  The part NAME is
@@ -122,37 +141,49 @@ mlc_tier_third-releases()
 mlc_tier_third-sanitizers()
 {
 	echo sanitize:{regress,pgsuite,isolation,planted}
-	echo sanitize:tap:{213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
-	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,401,403,422,450,451,452,500}
-	echo sanitize:tap:{600,601,604,610,630,640,641,643,644,650,660,670}
+	echo sanitize:tap:{sites_members,relay_killed,postgres_killed,redis_restarted,slot,changes,large_transaction,refresh}
+	echo sanitize:tap:{standby,reads,warm,fetch,tags_in_l1,strong,locks,audit,auditor,health,cluster,sentinel}
+	echo sanitize:tap:{large_values,documents_random,documents_relay,purge_steps,convoys,merge,buffer,holds,standby_l1}
+	echo sanitize:tap:{sites_rules,watch,read_sets_precision,delete,preview,overlap,migration_harm,calls_give_way}
+	echo sanitize:tap:{filters,ddl_twins}
+	echo sanitize:tap:{restart_point,imports,other_decoding,left_to_monitor,cluster_handover,locked_reads,apply_rules}
+	echo sanitize:tap:{redeployed_copy,application_keys,event_truth,compare,late_readers}
 }
 
 mlc_tier_third-sanitizers-results()
 {
 	echo sanitize:{cached:regress,maintained:regress,cached:isolation}
-	# 352 starts no server.
-	mlc_result_cache_jobs | mlc_lines | sed -n '/:352/d; s/^tap:/sanitize:&/p'
+	# results_admission starts no server.
+	mlc_result_cache_jobs | mlc_lines | sed -n '/:results_admission$/d; s/^tap:/sanitize:&/p'
 }
 
 mlc_tier_third-long-faults()
 {
-	echo long:tap:{214,036,091,265,093,035} "${MLC_LATE_TAP[@]}"
-	echo long:{tap,redis8,valkey9}:{094,445,446,630,631}
-	echo {redis8,valkey9}:{155,202,486,811} valkey9:810 events-on:{redis8,valkey9} redis72
-	echo long:tap:{080,001,002,003,004,005,006,007,008,009,010,011,015,018,019,130}
-	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423,426,044,602}
+	echo long:tap:{sites_faults,master_stops,cluster_load,sites_compare,cluster_fetch,server_stops} "${MLC_LATE_TAP[@]}"
+	echo long:{tap,redis8,valkey9}:{cluster_day,cluster_listing,cluster_moves,cluster_handover,cluster_record}
+	echo {redis8,valkey9}:{cluster_calls,standby_l1,coverage,cluster_atomic_load} valkey9:cluster_databases
+	echo events-on:{redis8,valkey9} redis72
+	echo long:tap:{histories,relay_killed,postgres_killed,redis_emptied,redis_restarted,redis_paused,redis_full}
+	echo long:tap:{redis_refuses,redis_failover,slot,timeline,changes,network,pitr,standby,two_databases}
+	echo long:tap:{reads,store,fetch,layout,audit,audit_lost,tls,acl,synchronous_standby,sentinel,failover_slot}
+	echo long:tap:{switchover,test_databases,documents_random,random_ddl,migrations,schema_dump,watch,read_sets_model}
+	echo long:tap:{async_histories,shortcut,slow_loads,relay_oracle}
 }
 
 mlc_tier_third-long-days()
 {
 	echo long:{plain:installcheck,history,storefront,shop,clients:{sessions,node,tenants},django:{commands,sharing}}
-	echo plain:scenes long:plain:tap:{520,521,522,523,500,550}
-	echo long:plain:{tap:{541,542,543,511},sidecar:history} long:sidecar:{scenes,start}
+	echo plain:scenes long:plain:tap:{busy_day,busy_two_servers,busy_sentinel,busy_cluster,ddl_twins,subscriber_gaps}
+	echo long:plain:{tap:{sites_busy,sites_migrations,sites_day,lock_transfers},sidecar:history}
+	echo long:sidecar:{scenes,start}
 	echo long:days:new days:{mended,safeguards} days18:{redis8,valkey9}
 }
 
-mlc_tier_third-long-reads() { echo long:tap:{277,410,345}; }
-mlc_tier_third-long-results() { echo long:tap:{362,395,398,399,322}; }
+mlc_tier_third-long-reads() { echo long:tap:{read_sets_random,every_way,functions_random}; }
+mlc_tier_third-long-results()
+{
+	echo long:tap:{rechecks_history,incremental_history,standby_history,outer_join_history,results_history}
+}
 
 # 15.1 is the oldest release that conda-forge can install.
 mlc_tier_third-pg-15-16() { echo conda:{15.1,16}; }
@@ -160,11 +191,15 @@ mlc_tier_third-pg-17-18() { echo matrix:{trixie,forky}; }
 mlc_tier_third-pg-19() { echo matrix:experimental; }
 mlc_tier_third-arm64() { echo arm64; }
 
-# The tests of the result cache, with its generators of queries.  323 is about drivers.
+# The tests of the result cache, with its generators of queries.  results_drivers is about drivers.
 mlc_result_cache_jobs()
 {
-	echo tap:{277,345,362,322}
-	mlc_tap_jobs '3[3-9]'
+	echo tap:{read_sets_random,functions_random,rechecks_history,results_history}
+	echo tap:{results,results_standby,results_functions,results_libraries,results_text_rows,results_unknown}
+	echo tap:{results_costs,results_notes,results_admission,rechecks,max_age,passed_clock,results_reasons}
+	echo tap:{results_monitoring,incremental_attempts,results_harm,results_budget,read_set_budget,set_clauses}
+	echo tap:{results_advice,results_unrelated,result_verify,ddl_costs,plpgsql_check,incremental,incremental_history}
+	echo tap:{incremental_account,standby_rows,standby_history,outer_join_history}
 }
 
 # What runs with each other PostgreSQL, which is named as in the jobs conda:* and matrix:*.
@@ -173,15 +208,19 @@ mlc_matrix_jobs()				# VERSION|SUITE
 	# clang builds for the two ends of the range.
 	[[ $1 =~ ^(16|trixie|forky)$ ]] || echo long:build-clang
 	echo regress isolation sidecar:{scenes,start,compare}
-	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,425,426,440,450,451,452}
-	echo tap:{013,473,600,601,602,604,650,761,800,801,802,803,804}
+	echo tap:{cluster_fetch,read_sets_random,watch,reads,redis_restarted,timeline,changes,visibility,tls,acl}
+	echo tap:{synchronous_standby,failover_slot,failover_slot_lost,switchover,unwanted_wal,maintenance}
+	echo tap:{purge_steps_cluster,purge_roster,convoys,read_sets_precision,synchronous_apply,subscriber,wake_ups}
+	echo tap:{shortcut,cluster_down,migration_harm,calls_give_way,filters}
+	echo tap:{large_transaction,relay_memory,restart_point,imports,relay_oracle,other_decoding,event_truth,replaced_key}
+	echo tap:{virtual_columns,event_triggers_off,rewritten_tables,sites_new_majors,renamed_globals}
 
 	# A sidecar with a JSON file needs PostgreSQL 18.
 	[[ ! $1 =~ ^(forky|experimental)$ ]] || echo sidecar:{joins,files}
 
 	# The second tier runs the others on PostgreSQL 18.
 	if [ "$1" = forky ]; then
-		echo tap:{322,362,398,399}
+		echo tap:{results_history,rechecks_history,standby_history,outer_join_history}
 	else
 		mlc_result_cache_jobs
 	fi
@@ -199,7 +238,7 @@ mlc_check_job()					# JOB
 
 	grep -q "^step_${1%%:*}()" "$MLC_TOP/test/lib/step" || mlc_die "no job $1; \"test/check -l all\" lists them"
 	case $1 in
-		tap:* | redis8:* | valkey9:*) file="test/t/${part}_*.pl" ;;
+		tap:* | redis8:* | valkey9:*) file=$(mlc_tap_file "$part") ;;
 		regress:*) file=$(mlc_regress_files "$part") ;;
 		isolation:*) file=test/isolation/specs/$part.spec ;;
 		docs:*) file=docs/$part ;;
@@ -258,8 +297,9 @@ mlc_jobs_with_needs()			# JOB...
 				release:*) echo "build-$job" ;;
 				days:upgrade | days:new) echo "build-release:${MLC_RELEASES[-1]}" ;;
 				sites:*) echo "build-release:${job#*:}" ;;
-				clients:alchemy | clients:spans | clients:sessions | manual:* | tap:410) echo fetch:npm fetch:sqlalchemy ;;
-				clients:* | tenancy:* | events-on:* | history | tap:323 | tap:405 | tap:645 | tap:661 | tap:860) echo fetch:npm ;;
+				clients:alchemy | clients:spans | clients:sessions | manual:* | tap:every_way) echo fetch:npm fetch:sqlalchemy ;;
+				clients:* | tenancy:* | events-on:* | history) echo fetch:npm ;;
+				tap:results_drivers | tap:libraries | tap:deploy_tools | tap:compare_libraries | tap:tags) echo fetch:npm ;;
 				django:many_to_many | django:suite*) echo fetch:django ;;
 			esac
 		done
