@@ -81,7 +81,7 @@ mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang pg18
 	echo "${MLC_PLAIN_TAP[@]/#/plain:}"
-	echo days:{single,topologies,upgrade,plants} tenancy:{python,node}
+	echo days:{single,topologies,upgrade,plants} tenancy:{python:odd,python:even,node}
 	echo sidecar:{scenes,start,compare,measure} tap:histories history shop plain:installcheck
 	echo tap:{slow_loads,directory,timeline}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,deciding,templates,spans,events,mirrors,idle}

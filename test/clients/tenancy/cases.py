@@ -106,7 +106,10 @@ def load_tests(*_):
         quiesce(session.execute)
     words = set(sys.argv[1:])
     cases = plan.all_cases() if LONG or words else plan.sample()
-    return unittest.TestSuite(Tenants(case) for case in cases if words <= set(case))
+    chosen = [case for case in cases if words <= set(case)]
+    if half := os.environ.get("MLC_HALF"):
+        chosen = chosen[("odd", "even").index(half)::2]
+    return unittest.TestSuite(map(Tenants, chosen))
 
 
 main(argv=sys.argv[:1])
