@@ -149,16 +149,27 @@ for ([ 1, 'by default', "attach_query($copy, 'delete')" ],
 # Without its capture, a query with the trigger is stored as 1.9 stored it by default.
 my $as_in_1_9 = "attach_query($copy, 'delete', capture => 'trigger'); UPDATE mlcache.document SET capture = NULL";
 
-for ([ 1, 'a new query', "attach_query($copy, 'delete')" ], [ 0, 'a query of 1.9', $as_in_1_9 ])
+for ([ 'new', 'a new query', "attach_query($copy, 'delete')" ], [ 'old', 'a query of 1.9', $as_in_1_9 ])
 {
-	my ($counts, $name, $call) = @$_;
+	my ($column, $name, $call) = @$_;
 
 	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); SELECT mlcache.$call");
 	is($t->sql("SELECT change FROM mlcache.apply_rules($file)"), 'keep', "an unchanged file keeps $name");
-	$t->sql("ALTER TABLE note ADD added$counts int; SELECT mlcache.repair_rules()");
-	is(is_deleted_by($unread), $counts, '...and a migration does not change which columns count');
-	is(restored_columns($_), $counts ? 'all' : '{id,body}', "...nor does a restore of pg_dump $_") for '--format=plain', '--schema-only';
+	$t->sql("ALTER TABLE note ADD added_$column int; SELECT mlcache.repair_rules()");
+	is(is_deleted_by($unread), 1, '...and after a migration all columns count');
+	is(restored_columns($_), 'all', "...also in a restore of pg_dump $_") for '--format=plain', '--schema-only';
 }
+
+# New sources would purge the query.
+my @logins = map { "note:$_" } 901 .. 905;
+
+$t->apply("SELECT mlcache.apply_rules('[]', prune => true)");
+$t->quiesce;
+$t->put(@logins);
+like($t->messages("SELECT mlcache.$as_in_1_9"), qr/WARNING:  most keys/, 'a query of 1.9 is unconfirmed');
+$t->sql('SELECT mlcache.repair_rules()');
+is(is_deleted_by($unread), 0, '...so the repair of an update leaves it its list of columns');
+is($t->present(@logins), join(',', @logins), '...and its logins');
 
 $t->stop;
 done_testing();
