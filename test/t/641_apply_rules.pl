@@ -115,7 +115,8 @@ like($app->error_of(deploy([ $good, $_->[0] ], 'prune')), qr/entry 2.*$_->[1]/, 
   [ { %table, consistency => 'firm' }, 'consistency' ], [ { %table, servers => [] }, 'servers' ];
 like($app->error_of("SELECT mlcache.apply_rules($_, true)"), qr/JSON array/, "no file: $_") for 'NULL', "'null'", "'{}'";
 like($t->messages('BEGIN ISOLATION LEVEL REPEATABLE READ; ' . deploy([])), qr/needs READ COMMITTED/, 'an old snapshot');
-like($t->messages('BEGIN; REVOKE EXECUTE ON FUNCTION mlcache.attach FROM PUBLIC; SET ROLE app; ' . deploy([$good])),
+my $attach = 'mlcache.attach(regclass, text, text, text, interval, name[], text, text, text, text, text, interval, name[], interval)';
+like($t->messages("BEGIN; REVOKE EXECUTE ON FUNCTION $attach FROM PUBLIC; SET ROLE app; " . deploy([$good])),
 	qr/permission denied/, 'it is no way around a REVOKE');
 is(exported(), $export, 'no failure has changed anything');
 
