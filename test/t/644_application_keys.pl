@@ -163,7 +163,7 @@ for ([ 'new', 'a new query', "attach_query($copy, 'delete')" ], [ 'old', 'a quer
 # New sources would purge the query.
 my @logins = map { "note:$_" } 901 .. 905;
 
-$t->apply("SELECT mlcache.apply_rules('[]', prune => true)");
+$t->sql("SELECT mlcache.attach('city', 'ours:{id}'); SELECT mlcache.detach_query('note:{id}')");
 $t->quiesce;
 $t->put(@logins);
 like($t->messages("SELECT mlcache.$as_in_1_9"), qr/WARNING:  most keys/, 'a query of 1.9 is unconfirmed');
