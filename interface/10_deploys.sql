@@ -38,12 +38,18 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.apply_rules(jsonb, boolean, boolean)
 IS 'attaches and alters rules until they are as the array says. With prune, it detaches your other rules';
 
+CREATE FUNCTION mlcache.is_confirmed_broad(rule int) RETURNS boolean
+AS 'MODULE_PATHNAME', 'mlc_sql_is_confirmed_broad'
+LANGUAGE C STRICT STABLE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION mlcache.is_confirmed_broad(int)
+IS 'internal: whether export_rules() gives the rule the word "confirmed"';
+
 -- A migration can give two rules one table and key, which a file must not repeat.
 CREATE FUNCTION mlcache.export_rules() RETURNS jsonb
 LANGUAGE sql STABLE PARALLEL RESTRICTED
 SET search_path = pg_catalog, pg_temp
 SET IntervalStyle = postgres
-AS $$SELECT coalesce(jsonb_agg(entry ORDER BY id), '[]')
+AS $$SELECT coalesce(jsonb_agg(entry || CASE WHEN mlcache.is_confirmed_broad(id) THEN '{"confirmed": true}'::jsonb ELSE '{}' END ORDER BY id), '[]')
 FROM (SELECT DISTINCT ON (relation, entry -> 'key', entry -> 'tag') id, entry FROM mlcache.rule_entries
 	  ORDER BY relation, entry -> 'key', entry -> 'tag', id) e$$;
 COMMENT ON FUNCTION mlcache.export_rules()

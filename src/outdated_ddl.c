@@ -24,7 +24,6 @@
 #include "outdated_ddl.h"
 #include "rule/objects.h"
 #include "rule/rule.h"
-#include "rule/unconfirmed.h"
 #include "writeback/ddl/drop_extension.h"
 #include "writeback/merge/trigger.h"
 #include "writeback/site/altered.h"
@@ -77,13 +76,12 @@ refuse(void)
 			 errhint("Run the statement again.")));
 }
 
-/* The keys of an unconfirmed rule may be logins, and health() says that they may be stale. */
 static void
-purge_confirmed_rules(void)
+purge_rules(void)
 {
 	foreach_ptr(MlcRule, rule, mlc_rule_every())
 	{
-		if (!mlc_rule_is_source(rule) && !mlc_unconfirmed_is_held(rule))
+		if (!mlc_rule_is_source(rule))
 			mlc_ddl_purge_later(rule);
 	}
 }
@@ -123,5 +121,5 @@ mlc_outdated_utility(ProcessUtility_hook_type next, PlannedStmt *pstmt, const ch
 	if (mlc_objects_are_outdated() && mlc_site_exists())
 		mlc_site_after_ddl(statement);
 	if (is_ddl && !MLC_FAULT_SKIP("outdated-purge"))
-		purge_confirmed_rules();
+		purge_rules();
 }

@@ -41,3 +41,14 @@ mlc_strings_sort_distinct(List *strings)
 	}
 	return distinct;
 }
+
+bool
+mlc_strings_contain(List *strings, const char *string)
+{
+	foreach_ptr(char, each, strings)
+	{
+		if (strcmp(each, string) == 0)
+			return true;
+	}
+	return false;
+}

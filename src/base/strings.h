@@ -19,4 +19,6 @@ extern void mlc_strings_sort(List *strings);
 /* Does the same, and returns a new list that has each of the strings once. */
 extern List *mlc_strings_sort_distinct(List *strings);
 
+extern bool mlc_strings_contain(List *strings, const char *string);
+
 #endif							/* MLC_BASE_STRINGS_H */

@@ -322,7 +322,7 @@ check_steps(List *steps, bool moves_keys)
 			beside.others = without_rule(beside.others, step->stored->rule);
 		}
 		beside.step = step;
-		beside.rule = mlc_rule_file_check(step->entry, former);
+		beside.rule = step->draft = mlc_rule_file_check(step->entry, former);
 		if (beside.rule->tag)
 			continue;
 		mlc_rule_file_run(step->entry, check_beside, &beside);

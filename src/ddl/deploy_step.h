@@ -33,6 +33,7 @@ typedef struct MlcDeployStep
 								 * table of a rule that goes, or NULL */
 	const MlcRule *heir;		/* another role's rule that loads the keys in
 								 * place of the caller's former one, or NULL */
+	MlcRule    *draft;			/* what is attached or altered, or NULL */
 	const char *group;			/* a pattern, the same for steps that are
 								 * committed together */
 	int			age;			/* of either stored rule: 1 for the newest, 0

@@ -378,6 +378,8 @@ mlc_document_add_stopgap(const MlcRule *rule, Oid relid)
 {
 	int32		id;
 
+	if (mlc_unconfirmed_is_held(rule))
+		return;
 	foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
 	{
 		if (source->relid == relid && strcmp(source->key, "#") == 0)
@@ -438,19 +440,12 @@ counts_all_columns(const MlcRule *rule)
 
 /*
  * Under the action "delete" the query is only a copy of what the application reads, and may lack a
- * column.  So a change of any column counts, unless the user has asked for the trigger.  Up to 1.9
- * such queries were stored with lists of columns.  New sources purge a query, so an unconfirmed one keeps its lists.
+ * column.  So a change of any column counts, unless the user has asked for the trigger.
  */
 static void
-count_unread_columns(const MlcRule *rule, List *sources, int how)
+count_unread_columns(const MlcRule *rule, List *sources)
 {
-	char	  **row = linitial(mlc_spi_run(psprintf("SELECT capture IS NOT DISTINCT FROM 'trigger',"
-													" EXISTS (SELECT FROM unnest(sources) WHERE columns IS NOT NULL)"
-													" FROM mlcache.document WHERE rule = %d", rule->id)));
-	bool		wants_trigger = row[0][0] == 't';
-	bool		has_lists = row[1][0] == 't';
-
-	if (wants_trigger || (has_lists && !(how & MLC_FOLLOW_ANEW) && mlc_unconfirmed_is_held(rule)))
+	if (mlc_spi_run(psprintf("SELECT 1 FROM mlcache.document WHERE rule = %d AND capture = 'trigger'", rule->id)) != NIL)
 		return;
 
 	/* Column 0 stands for the whole row. */
@@ -474,8 +469,13 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result)
 	char	  **row;
 	ListCell   *lc;
 
+	foreach_ptr(MlcSource, source, sources)
+	{
+		if (strcmp(source->reach, "all") == 0)
+			mlc_unconfirmed_refuse(rule, "have the reach \"all\"");
+	}
 	if (rule->template->verbatim)
-		count_unread_columns(rule, sources, how);
+		count_unread_columns(rule, sources);
 	array = sources_sql(sources);
 	row = linitial(mlc_spi_run(psprintf("UPDATE mlcache.document SET relations = %s, late_bound = '%d'"
 										" FROM pg_class c WHERE rule = %d AND c.oid = %u"
@@ -563,7 +563,7 @@ mlc_document_unfollow(const MlcRule *rule)
 			fits &= get_attnum(source->relid, source->template->columns[i]) != InvalidAttrNumber;
 
 		/* Our reads stop caching such a document, but an application goes on. */
-		if (!fits && rule->template->verbatim)
+		if (!fits && rule->template->verbatim && !mlc_unconfirmed_is_held(rule))
 			(void) mlc_spi_run(psprintf(WIDEN_SOURCE, source->id));
 		else if (!fits)
 		{

@@ -31,6 +31,7 @@
 #include "catalog/pg_rewrite.h"
 #include "catalog/pg_type.h"
 #include "commands/tablecmds.h"
+#include "ddl/broad.h"
 #include "ddl/carrier.h"
 #include "ddl/clock.h"
 #include "ddl/formats.h"
@@ -39,13 +40,16 @@
 #include "document/source.h"
 #include "document/view.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "nodes/nodeFuncs.h"
 #include "parser/analyze.h"
 #include "parser/parse_relation.h"
 #include "rewrite/rewriteManip.h"
 #include "rewrite/rewriteSupport.h"
+#include "rule/access.h"
 #include "rule/disguise.h"
 #include "rule/ended.h"
+#include "rule/rule.h"
 #include "rule/settings.h"
 #include "rule/spi.h"
 #include "rule/uses.h"
@@ -67,6 +71,7 @@ typedef struct Rebinding
 	const char *sql;			/* deparsed; NULL: the written text */
 	List	   *authors;		/* as in MlcViewAside */
 	bool		differs;		/* from what the view had */
+	bool		fits;			/* only a confirmation can be missing */
 } Rebinding;
 
 static List *worsened = NIL;	/* ids of documents, in TopTransactionContext */
@@ -296,6 +301,24 @@ replace(void *arg)
 		return;
 	store_query(view, query);
 	mlc_uses_require_authors(rebinding->rule, rebinding->authors);
+	rebinding->fits = true;
+	mlc_broad_check(mlc_rule_read(rebinding->rule->id), mlc_keytype_broad_columns(rebinding->rule->template));
+}
+
+/*
+ * A statement that makes the template broad is refused if its role could detach the document.
+ * Otherwise the document drifts, so that it holds up nobody else's DDL.
+ */
+static ErrorData *
+try_replace(Rebinding *rebinding)
+{
+	ErrorData  *error;
+
+	rebinding->fits = false;
+	error = mlc_subxact_try_lasting(replace, rebinding);
+	if (error && rebinding->fits && mlc_access_may_detach(rebinding->rule, GetUserId()))
+		ReThrowError(error);
+	return error;
 }
 
 /* Why the view is not what the text would give, or NULL. */
@@ -402,7 +425,7 @@ mlc_rebind(const MlcRule *rule, const MlcViewAside *aside)
 		tried.parser = aside->path;
 	if (follows || (aside && aside->same))
 	{
-		if ((error = mlc_subxact_try_lasting(replace, &rebinding)) == NULL)
+		if ((error = try_replace(&rebinding)) == NULL)
 		{
 			record_drift(rule, written, follows ? NULL : mlc_formats_zone_drift(rule), NULL);
 			return rebinding.differs;
@@ -410,7 +433,7 @@ mlc_rebind(const MlcRule *rule, const MlcViewAside *aside)
 		drift = error->message;
 	}
 	rebinding.sql = last_query;
-	error = last_query ? mlc_subxact_try_lasting(replace, &rebinding) : NULL;
+	error = last_query ? try_replace(&rebinding) : NULL;
 	if (drift == NULL)
 		drift = error ? error->message : find_drift(rebinding);
 	if (drift == NULL)

@@ -35,7 +35,7 @@ extern MlcViewAside *mlc_rebind_step_aside(MlcRule *rule, bool adds_column);
 
 /*
  * After DDL: gives the view the best query that can be had, and records any drift.
- * aside may be NULL.  True if the view has changed.
+ * aside may be NULL.  True if the view has changed.  May raise what mlc_broad_check() does.
  */
 extern bool mlc_rebind(const MlcRule *rule, const MlcViewAside *aside);
 

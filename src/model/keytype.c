@@ -142,6 +142,28 @@ mlc_keytype_has_text(const MlcTemplate *template)
 	return false;
 }
 
+uint32
+mlc_keytype_broad_columns(const MlcTemplate *template)
+{
+	uint32		columns = 0;
+	bool		follows_separator = false;
+
+	for (int i = 0; i < template->nparts; i++)
+	{
+		const MlcKeyPart *part = &template->parts[i];
+
+		if (part->is_column && template->types[part->column] == MLC_KEY_TEXT && !follows_separator)
+			columns |= 1U << part->column;
+
+		/*
+		 * A separator is a byte that no value shows, so a verbatim template
+		 * has none.
+		 */
+		follows_separator = !part->is_column && !mlc_key_text_has(template, part->text[part->len - 1]);
+	}
+	return columns;
+}
+
 /*
  * Between two separators there may be one text.  The values before it are read
  * from the left, and those behind it from the right.

@@ -36,6 +36,12 @@ extern void mlc_keytype_make_list(MlcTemplate *template, int number);
 /* Has it a column that can give nearly any text? */
 extern bool mlc_keytype_has_text(const MlcTemplate *template);
 
+/*
+ * Returns a bit for each column whose text can run on into keys of another form, as in
+ * 'user_{name}' beside "user_session_9f8e".  A template with such a column is broad.
+ */
+extern uint32 mlc_keytype_broad_columns(const MlcTemplate *template);
+
 /* Do separators and types together tell where each value ends? */
 extern bool mlc_keytype_is_delimited(const MlcTemplate *template);
 

@@ -17,6 +17,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "audit/health/takeover.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_proc.h"
@@ -52,6 +53,7 @@ typedef struct Deploy
 	Jsonb	   *file;
 	bool		prune;
 	List	   *steps;
+	bool		has_looked;		/* at the keys of the new rules */
 	int			changes;		/* of deploy_rules(): how many it has to make */
 	int			committed;		/* and how many it has made */
 } Deploy;
@@ -124,7 +126,7 @@ alter(const MlcDeployStep *step, bool is_query)
 {
 	Bitmapset  *options = bms_copy(step->differing);
 
-	/* The word confirms the rule only on the servers that the entry names. */
+	/* The purge of the confirmation is for the servers that the entry names. */
 	if (bms_is_member(MLC_ENTRY_SERVERS, options))
 		set_servers(step);
 	if (bms_is_member(MLC_ENTRY_CONFIRMED, options))
@@ -151,6 +153,14 @@ forget_former_names(const MlcDeployStep *step)
 }
 
 static void
+attach(void *arg)
+{
+	const MlcDeployStep *step = arg;
+
+	call(step->entry->values[MLC_ENTRY_QUERY] ? "attach_query" : "attach", arguments_of(step));
+}
+
+static void
 take_step(void *arg)
 {
 	const MlcDeployStep *step = arg;
@@ -160,13 +170,34 @@ take_step(void *arg)
 	if (step->change == MLC_DEPLOY_DETACH && !mlc_rule_exists(step->entry->rule))
 		return;
 	if (step->change == MLC_DEPLOY_ATTACH)
-		call(is_query ? "attach_query" : "attach", arguments_of(step));
+		mlc_takeover_without_looks(attach, arg);
 	else if (step->change == MLC_DEPLOY_DETACH)
 		call(is_query ? "detach_query" : "detach", arguments_of(step));
 	else if (step->change == MLC_DEPLOY_ALTER)
 		alter(step, is_query);
 	if (step->has_former_names)
 		forget_former_names(step);
+}
+
+static void
+look_at_keys(void *arg)
+{
+	const MlcDeployStep *step = arg;
+
+	mlc_takeover_check_draft(step->draft, step->entry->elements[MLC_ENTRY_SERVERS]);
+}
+
+/* Only the first plan looks at Redis, since a later attempt may begin with a lock. */
+static void
+plan(Deploy *deploy, bool moves_keys)
+{
+	deploy->steps = mlc_deploy_plan(deploy->file, deploy->prune, moves_keys);
+	foreach_ptr(MlcDeployStep, step, deploy->has_looked ? NIL : deploy->steps)
+	{
+		if (step->change == MLC_DEPLOY_ATTACH)
+			mlc_rule_file_run(step->entry, look_at_keys, step);
+	}
+	deploy->has_looked = true;
 }
 
 /* attach() and its kin warn of another database's keys themselves. */
@@ -206,7 +237,7 @@ plan_and_apply(void *arg)
 {
 	Deploy	   *deploy = arg;
 
-	deploy->steps = mlc_deploy_plan(deploy->file, deploy->prune, false);
+	plan(deploy, false);
 	foreach_ptr(MlcDeployStep, step, deploy->steps)
 		mlc_rule_file_run(step->entry, take_step, step);
 	if (deploy->prune)
@@ -274,7 +305,7 @@ mlc_sql_apply_rules(PG_FUNCTION_ARGS)
 	deploy.file = PG_ARGISNULL(0) ? NULL : mlc_file_text_parse_jsonb(PG_GETARG_JSONB_P(0));
 	deploy.prune = PG_GETARG_BOOL(1);
 	if (PG_GETARG_BOOL(2))
-		deploy.steps = mlc_deploy_plan(deploy.file, deploy.prune, false);
+		plan(&deploy, false);
 	else
 		apply_in_turn(&deploy);
 	mlc_deploy_warn(deploy.steps);
@@ -428,7 +459,7 @@ mlc_sql_deploy_rules(PG_FUNCTION_ARGS)
 	deploy.prune = PG_GETARG_BOOL(1);
 	commit();
 	take_turn(&turn, true);
-	deploy.steps = mlc_deploy_plan(deploy.file, deploy.prune, true);
+	plan(&deploy, true);
 	mlc_deploy_warn(deploy.steps);
 	commit();
 	deploy_steps(&deploy);

@@ -18,6 +18,9 @@
 #include "miscadmin.h"
 #include "model/rule.h"
 
+/* What applications put between the parts of a key. */
+#define DELIMITERS ":/|"
+
 #define SHARED_BY 3				/* keys that make a word literal */
 #define MOST_SIBLINGS 50		/* literal words at one place */
 #define LONGEST_FAMILY 200		/* bytes, after which the rest varies */
@@ -86,7 +89,7 @@ run_length(MlcFamilyKey **keys, int nkeys)
 static bool
 is_literal(const MlcFamilyKey *key, int sharing, int least, const KnownTokens *known)
 {
-	if (key->len == 0 || strchr(MLC_FAMILY_DELIMITERS, key->rest[0]))
+	if (key->len == 0 || strchr(DELIMITERS, key->rest[0]))
 		return true;
 	for (int i = 0; i < key->len; i++)
 	{
@@ -115,7 +118,7 @@ least_sharing(MlcFamilyKey **keys, int nkeys, const KnownTokens *known)
 static void
 pass_value(MlcFamilyKey *key)
 {
-	size_t		len = strcspn(key->rest, MLC_FAMILY_DELIMITERS);
+	size_t		len = strcspn(key->rest, DELIMITERS);
 
 	key->len = strspn(key->rest, "0123456789") == len ? VARIES_AS_NUMBER : VARIES_AS_TEXT;
 	key->rest += len;

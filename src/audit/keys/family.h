@@ -12,9 +12,6 @@
 
 #include "nodes/pg_list.h"
 
-/* What applications put between the parts of a key. */
-#define MLC_FAMILY_DELIMITERS ":/|"
-
 typedef struct MlcFamilyKey
 {
 	const char *name;

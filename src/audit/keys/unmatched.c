@@ -359,11 +359,11 @@ find_unmatched(UnmatchedSearch *search, List *rules, List *reachable)
 }
 
 List *
-mlc_unmatched_check(List *rules, const MlcDeclaration *declaration, int timeout)
+mlc_unmatched_check(MlcRule *rule, const MlcDeclaration *declaration, int timeout)
 {
 	UnmatchedSearch search = {.declaration = declaration,.timeout = timeout};
 
-	return find_unmatched(&search, rules, mlc_server_all());
+	return find_unmatched(&search, list_make1(rule), mlc_server_all());
 }
 
 List *

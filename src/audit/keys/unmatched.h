@@ -25,10 +25,10 @@ typedef struct MlcUnmatched
 } MlcUnmatched;
 
 /*
- * For a rule that is being attached, or for rules that come to another Redis.  Returns a list of
- * MlcUnmatched.  The declaration is as in MlcPreview.  timeout is in ms, for each of a few steps.
+ * For a rule that is being attached.  Returns a list of MlcUnmatched.
+ * The declaration is as in MlcPreview.  timeout is in ms, for each of a few steps.
  */
-extern List *mlc_unmatched_check(List *rules, const MlcDeclaration *declaration, int timeout);
+extern List *mlc_unmatched_check(MlcRule *rule, const MlcDeclaration *declaration, int timeout);
 
 /*
  * The same for health(), which is polled and may repeat itself for long.  So it reads fewer

@@ -11,6 +11,7 @@
 #include "access/xact.h"
 #include "base/catalog.h"
 #include "base/compat.h"
+#include "base/strings.h"
 #include "commands/trigger.h"
 #include "executor/executor.h"
 #include "writeback/merge/owner.h"
@@ -247,23 +248,12 @@ mlc_site_table_open(Oid relid)
 	return table;
 }
 
-static bool
-is_among(const char *name, const List *names)
-{
-	ListCell   *lc;
-
-	foreach(lc, names)
-		if (strcmp(name, lfirst(lc)) == 0)
-		return true;
-	return false;
-}
-
 MlcSiteColumn *
 mlc_site_table_column(const MlcSiteTable *table, const char *name)
 {
 	for (int i = 0; i < table->ncolumns; i++)
 		if (strcmp(table->columns[i].merge.name, name) == 0 ||
-			is_among(name, table->columns[i].merge.former))
+			mlc_strings_contain(table->columns[i].merge.former, name))
 			return &table->columns[i];
 	return NULL;
 }
@@ -271,7 +261,7 @@ mlc_site_table_column(const MlcSiteTable *table, const char *name)
 bool
 mlc_site_table_dropped(const MlcSiteTable *table, const char *name)
 {
-	return is_among(name, table->dropped);
+	return mlc_strings_contain(table->dropped, name);
 }
 
 char *
