@@ -100,7 +100,8 @@ sub attach_pages
 	my $rows = join ', ', map { "('" . s/^page://r . "', 0)" } @PAGES;
 
 	$self->sql("CREATE TABLE page (name text PRIMARY KEY, n int); INSERT INTO page VALUES $rows");
-	return $self->apply("SELECT mlcache.attach('page', 'page:{name}', action => 'delete')");
+	return $self->apply("SET mlcache.confirm_template = 'page:{name}';"
+		  . " SELECT mlcache.attach('page', 'page:{name}', action => 'delete')");
 }
 
 # Sets the delays, which hold for the deletions that are pending too.
