@@ -68,7 +68,6 @@ mlc_frontier_set(MlcTarget *target, const char *nonce, MlcVersion applied, MlcVe
 	strlcpy(frontier->nonce, nonce, sizeof(frontier->nonce));
 	frontier->applied = frontier->published = frontier->known = applied;
 	frontier->applying = applying;
-	frontier->purged_to = InvalidXLogRecPtr;
 	frontier->has_sent_pending = false;
 	frontier->unanswered = 0;
 	frontier->pause = MLC_PUBLISH_PAUSE;

@@ -43,19 +43,8 @@ has_expired(const MlcBatchEvent *event, int64 ttl)
 }
 
 /*
- * Commits from before a purge come again only for the keys that it has spared.  Their values would
- * show old rows to a plain GET, and bring back free keys that the application has consumed.  A later
- * connection sends the rows, which Redis may have lost after their refill.  Redis itself refuses those free keys.
- */
-static bool
-is_purged(const MlcTarget *target, const MlcBatchEvent *event)
-{
-	return event->op != MLC_OP_TOUCH && event->version.lsn <= target->frontier->purged_to;
-}
-
-/*
- * Returns the event, or a removal in its place if its value has expired, was purged, or is too large
- * for the target or its stream.  The stream has no use for the ttl of a rule, and gets all changes.
+ * Returns the event, or a removal in its place if its value has expired or is too large for
+ * the target or its stream.  The stream has no use for the ttl of a rule.
  */
 static MlcBatchEvent *
 fit(MlcTarget *target, MlcBatchEvent *event, bool oom, bool streamed)
@@ -67,8 +56,7 @@ fit(MlcTarget *target, MlcBatchEvent *event, bool oom, bool streamed)
 		(mlc_event_has_body(event->op) &&
 		 !mlc_event_body_open(&body, event->payload, event->payloadlen)))
 		return event;
-	if (!has_expired(event, body.ttl) && (streamed || !is_purged(target, event)) &&
-		(!streamed || mlc_share_fits(target, body.valuelen)) &&
+	if (!has_expired(event, body.ttl) && (!streamed || mlc_share_fits(target, body.valuelen)) &&
 		mlc_size_fits(target->conn, event->key, event->keylen, body.value, body.valuelen))
 	{
 		if (!oom)
