@@ -17,7 +17,6 @@
 #include "delivery/cluster/map.h"
 #include "delivery/cluster/rebuilt.h"
 #include "delivery/deliver/frontier.h"
-#include "delivery/deliver/joining.h"
 #include "delivery/deliver/pipeline.h"
 #include "miscadmin.h"
 #include "redis/members.h"
@@ -359,6 +358,5 @@ mlc_map_discover(MlcDestination *destination)
 		mlc_destination_drop_target(destination, &master->target);
 	}
 	destination->unsure = destination->targets == NIL;
-	mlc_joining_review(destination->server);
 	return NULL;
 }
