@@ -513,8 +513,6 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how, List **result)
 			changing = list_append_unique_oid(changing, source->relid);
 	}
 
-	if (how & MLC_FOLLOW_ROWS_ONLY)
-		changing = NIL;
 	if ((how & MLC_FOLLOW_IF_LOCKED) && !writers_are_locked_out(changing))
 	{
 		put_off(rule, gaining);
@@ -934,28 +932,6 @@ mlc_document_prepare(const MlcDeclaration *declaration)
 	attach.relid = rule->relid;
 	mlc_ready_servers(attach.servers, attach.nservers, mlc_claim_template(attach.key, rule->template, MLC_CLAIM_NEW_ORIGIN));
 	mlc_attach_await_slot(&attach);
-}
-
-MlcRule *
-mlc_document_rehearse(const MlcDeclaration *declaration)
-{
-	MlcDraft   *draft;
-	List	   *tables;
-	MlcRule    *rule;
-	int			nestlevel;
-
-	if (declaration->query == NULL)
-		return mlc_document_draft_rule(declaration);
-	nestlevel = NewGUCNestLevel();
-	draft = draft_of(declaration);
-	tables = owned_tables(declaration, draft);
-	rule = store(declaration, draft);
-	bind_text(rule);
-	AtEOXact_GUC(true, nestlevel);
-	mlc_access_hand_over(rule, tables);
-	(void) mlc_document_follow(rule, mlc_document_read(rule), MLC_FOLLOW_BY_USER | MLC_FOLLOW_ROWS_ONLY, NULL);
-	CommandCounterIncrement();
-	return rule;
 }
 
 List *

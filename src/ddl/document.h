@@ -42,12 +42,6 @@ extern void mlc_document_prepare(const MlcDeclaration *declaration);
 /* A rule that has only the key that the declaration would give.  It is not stored. */
 extern MlcRule *mlc_document_draft_rule(const MlcDeclaration *declaration);
 
-/*
- * Returns a rule that can load what the declaration would.  It holds off no writer and makes
- * no trigger, so the caller must roll back whatever it has stored.
- */
-extern MlcRule *mlc_document_rehearse(const MlcDeclaration *declaration);
-
 /* Attaches a query that has been prepared, and returns its MlcSources.  how is 0 or MLC_FOLLOW_ONE_TABLE. */
 extern List *mlc_document_attach(const MlcDeclaration *declaration, int how);
 
@@ -72,12 +66,10 @@ extern MlcTree *mlc_document_read(const MlcRule *rule);
 #define MLC_FOLLOW_BY_USER 0x1
 /* Sources that are the same get new rules, too. */
 #define MLC_FOLLOW_ANEW 0x2
-/* Only the rows are stored, for a rehearsal. */
-#define MLC_FOLLOW_ROWS_ONLY 0x4
 /* It locks out no writers, so it is put off unless the transaction has done that. */
-#define MLC_FOLLOW_IF_LOCKED 0x8
+#define MLC_FOLLOW_IF_LOCKED 0x4
 /* The transaction locks out the writers of one table at most.  The other tables are put off. */
-#define MLC_FOLLOW_ONE_TABLE 0x10
+#define MLC_FOLLOW_ONE_TABLE 0x8
 
 /*
  * Makes the document's sources those of the tree, and stores these in *result unless that is

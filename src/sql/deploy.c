@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * sql/deploy.c
- *	  SQL: apply_rules, deploy_rules, and the sidecar's decode_file.
+ *	  SQL: apply_rules, deploy_rules, a helper of export_rules, and the sidecar's decode_file.
  *
  * Both deploys take the steps of a plan (ddl/deploy_plan.h) by calling attach() and its kin.  They
  * call them through SQL, so whoever has been denied one of them is denied it here too.
@@ -28,9 +28,11 @@
 #include "ddl/renamed.h"
 #include "funcapi.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "rule/ended.h"
 #include "rule/spi.h"
 #include "rule/template.h"
+#include "rule/unconfirmed.h"
 #include "shm/segment.h"
 #include "sql/rule_servers.h"
 #include "storage/lmgr.h"
@@ -45,6 +47,7 @@
 PG_FUNCTION_INFO_V1(mlc_sql_apply_rules);
 PG_FUNCTION_INFO_V1(mlc_sql_decode_file);
 PG_FUNCTION_INFO_V1(mlc_sql_deploy_rules);
+PG_FUNCTION_INFO_V1(mlc_sql_is_confirmed_broad);
 
 static const char *const change_names[] = {"keep", "extra", "attach", "alter", "detach"};
 
@@ -470,6 +473,19 @@ mlc_sql_deploy_rules(PG_FUNCTION_ARGS)
 	(void) LockRelease(&turn, ExclusiveLock, true);
 	SPI_finish();
 	PG_RETURN_VOID();
+}
+
+/* ---- export_rules ---- */
+
+/* mlcache.is_confirmed_broad(rule).  The word would confirm an unconfirmed rule at the next deploy. */
+Datum
+mlc_sql_is_confirmed_broad(PG_FUNCTION_ARGS)
+{
+	MlcRule    *rule = mlc_rule_read(PG_GETARG_INT32(0));
+
+	if (rule == NULL || rule->tag)
+		PG_RETURN_BOOL(false);
+	PG_RETURN_BOOL(mlc_keytype_broad_columns(rule->template) != 0 && !mlc_unconfirmed_is_held(rule));
 }
 
 /* ---- the sidecar ---- */

@@ -58,7 +58,7 @@ typedef struct UnmatchedRule
 
 typedef struct UnmatchedSearch
 {
-	const MlcDeclaration *declaration;
+	bool		is_new_query;	/* which cannot be loaded before it is stored */
 	bool		is_poll;
 	int			timeout;
 
@@ -111,9 +111,9 @@ take_sample(UnmatchedSearch *search, const MlcKeyspace *keyspace, MlcNameVisitor
 static MlcPreview
 look_up(const UnmatchedSearch *search, const UnmatchedRule *each, List *keys)
 {
-	MlcPreview	preview = {.rule = each->rule,.declaration = search->declaration,.matches = keys,.lookup_timeout = search->timeout};
+	MlcPreview	preview = {.rule = each->rule,.matches = keys,.lookup_timeout = search->timeout};
 
-	if (keys != NIL && mlc_preview_look_up(&preview) != NULL)
+	if (keys != NIL && !search->is_new_query && mlc_preview_look_up(&preview) != NULL)
 		preview.with_row = preview.without_row = NIL;
 	return preview;
 }
@@ -256,7 +256,7 @@ explain_spelling(const UnmatchedSearch *search, const UnmatchedRule *each, const
 	char	   *detail = psprintf("Server \"%s\" has keys that would match if the template had another %s.", server, of_prefix ? "prefix" : "spelling");
 	MlcUnmatched *result;
 
-	result = unmatched(rule, detail, rule->document || search->declaration ? pstrdup("SELECT * FROM mlcache.coverage();") :
+	result = unmatched(rule, detail, rule->document || search->is_new_query ? pstrdup("SELECT * FROM mlcache.coverage();") :
 					   psprintf("SELECT nearest FROM mlcache.preview(%s, %s);", mlc_hint_regclass(rule->relid), quote_literal_cstr(rule->key)));
 	result->is_guess = of_prefix;
 	return result;
@@ -359,9 +359,9 @@ find_unmatched(UnmatchedSearch *search, List *rules, List *reachable)
 }
 
 List *
-mlc_unmatched_check(MlcRule *rule, const MlcDeclaration *declaration, int timeout)
+mlc_unmatched_check(MlcRule *rule, bool is_new_query, int timeout)
 {
-	UnmatchedSearch search = {.declaration = declaration,.timeout = timeout};
+	UnmatchedSearch search = {.is_new_query = is_new_query,.timeout = timeout};
 
 	return find_unmatched(&search, list_make1(rule), mlc_server_all());
 }

@@ -10,7 +10,6 @@
 
 #include "postgres.h"
 
-#include "ddl/document.h"
 #include "model/rule.h"
 #include "nodes/pg_list.h"
 
@@ -24,11 +23,8 @@ typedef struct MlcUnmatched
 								 * else */
 } MlcUnmatched;
 
-/*
- * For a rule that is being attached.  Returns a list of MlcUnmatched.
- * The declaration is as in MlcPreview.  timeout is in ms, for each of a few steps.
- */
-extern List *mlc_unmatched_check(MlcRule *rule, const MlcDeclaration *declaration, int timeout);
+/* For a rule that is being attached.  Returns a list of MlcUnmatched.  timeout is in ms, for each of a few steps. */
+extern List *mlc_unmatched_check(MlcRule *rule, bool is_new_query, int timeout);
 
 /*
  * The same for health(), which is polled and may repeat itself for long.  So it reads fewer
