@@ -111,6 +111,7 @@ DROP TABLE long;
 
 -- a key that would be mlcache's own
 CREATE TABLE own (v text, id int, PRIMARY KEY (v, id));
+SET mlcache.confirm_template = 'm{v}:{id}';
 SELECT mlcache.attach('own', key => 'm{v}:{id}');
 SELECT listen() \gset
 INSERT INTO own VALUES ('lc', 1), ('ld', 1);

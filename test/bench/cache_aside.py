@@ -100,6 +100,7 @@ def measure_locales(seconds: int, reach: str, template: str, condition: str) -> 
     """Reads 100 products in two locales, while one changes each second."""
     chance = random.Random(1)
     keys = [f"product:{row}:{locale}" for row in range(100) for locale in ("en", "de")]
+    sql(f"SET mlcache.confirm_template = '{template}'")
     sql(f"SELECT mlcache.attach_query('{template}',"
         f" 'SELECT * FROM item WHERE {condition}', 'delete')")
     settle()

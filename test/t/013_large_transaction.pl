@@ -215,7 +215,9 @@ $t->clear_fault;
 $t->sql('ALTER SYSTEM SET mlcache.purge_threshold = 1');
 $t->set_relay_fault();
 $redis->command('MSET', map { ("new$_:1", 'foreign') } 1 .. 10);
-$t->sql("SET client_min_messages = warning; BEGIN; UPDATE plain SET n = 0 WHERE id < 1100;"
+my $templates = join "\n", map { "new$_:{id}" } 1 .. 10;
+$t->sql("SET client_min_messages = warning; SET mlcache.confirm_template = '$templates';"
+	  . " BEGIN; UPDATE plain SET n = 0 WHERE id < 1100;"
 	  . " SELECT mlcache.attach('fresh', key => 'new' || g || ':{id}') FROM generate_series(1, 10) g; COMMIT");
 $t->wait_applied;
 is($redis->command('EXISTS', map { "new$_:1" } 1 .. 10), 0, 'every rule of a large transaction is heard of');

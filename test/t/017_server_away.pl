@@ -10,7 +10,7 @@ use MlcRedis;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('away', cold => 100, bare => 1, conf => "mlctest.deadlines = 'sample-scan'");
+my $t = MlcTest->new('away', cold => 100, bare => 1);
 
 $t->create_server;
 $t->sql(<<'SQL');
@@ -40,7 +40,6 @@ my $hole = IO::Socket::UNIX->new(Local => $path, Listen => 5) or die "$path: $!"
 chmod 0777, $path;
 $t->sql("CREATE SERVER hole FOREIGN DATA WRAPPER mlcache OPTIONS"
 	  . " (url 'unix://$path', connect_timeout '3600000', timeout '3600000')");
-$hole->accept;	# the check of the rule's keys, which has given up
 ok(IO::Select->new($hole)->can_read(60), 'the relay has connected');
 my $silent = $hole->accept;
 sysread($silent, my $word, 4);

@@ -205,7 +205,8 @@ SKIP:
 	like($dom, qr/Keys that rules cover.*own:\{id\}/s, 'with only the action "delete" it shows coverage and rules');
 	unlike($dom, qr/hit ratio|read in SQL|shared memory/i, '...and nothing about hits');
 
-	$t->apply("CREATE TABLE person (name text PRIMARY KEY); SELECT mlcache.attach('person', 'user:{name}', action => 'delete');"
+	$t->apply("SET mlcache.confirm_template = 'user:{name}\nsearch/{rest}';"
+		  . " CREATE TABLE person (name text PRIMARY KEY); SELECT mlcache.attach('person', 'user:{name}', action => 'delete');"
 		  . " SELECT mlcache.attach_query('search/{rest}', 'SELECT {rest}::text FROM p, early', 'delete')");
 	$t->quiesce;
 	$t->redis->command('MSET', map { $_ => '' } 'search/a', 'search/b', 'search/c', 'user:token');

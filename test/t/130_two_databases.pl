@@ -133,7 +133,9 @@ like(attach('b:{n}'), qr/WARNING: .* used by another database\nDETAIL:  The name
 $other->("ALTER SERVER redis OPTIONS (SET url '$url?db=1')");
 like(attach('a:{n}'), qr/DETAIL:  The namespace/, 'also in another numbered database of Redis');
 $other->("ALTER SERVER redis OPTIONS (SET url '$url', SET namespace 'other')");
-like(attach('a{kind}:{n}'), qr/DETAIL:  The keys "a:\{id\}"/, 'attach: another template that may give the same keys');
+like(($t->node->psql('other', "SET mlcache.confirm_template = 'a{kind}:{n}';"
+		  . " BEGIN; SELECT mlcache.attach('b', key => 'a{kind}:{n}'); ROLLBACK"))[2],
+	qr/DETAIL:  The keys "a:\{id\}"/, 'attach: another template that may give the same keys');
 unlike(attach('a:{kind}:{n}', 'COMMIT'), qr/ERROR|WARNING/, 'one that cannot is taken');
 $t->wait_for('both to serve', sub { $other->('SELECT state FROM mlcache.stat_servers') eq 'armed' });
 $other->("SELECT mlcache.attach('b', key => 'later:{n}'); SELECT mlcache.wait_applied(mlcache.last_commit_version(), NULL)");

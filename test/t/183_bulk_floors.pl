@@ -92,7 +92,8 @@ LUA
 	$redis->command('MSET', map { ("{a}other$_", 'x') } 1 .. 20_000);
 	$redis->command('SET', 'late:9', 'foreign');
 	$hold->('a new rule that replicates',
-		"SELECT mlcache.attach('late', key => 'late:{id}', action => 'replicate'); INSERT INTO late VALUES (3)");
+		"SET mlcache.confirm_template = 'late:{id}';"
+		  . " SELECT mlcache.attach('late', key => 'late:{id}', action => 'replicate'); INSERT INTO late VALUES (3)");
 	$finish->();
 	is(join(' ', map { $redis->command('EXISTS', "late:$_") } 1, 3, 9), '1 1 0', '...which has its rows and no others');
 

@@ -57,6 +57,7 @@ SELECT mlcache.attach('deleted', 'deleted:{id}:{en|de}', action => 'delete');
 SELECT mlcache.attach('deleted', 'all_deleted', action => 'delete');
 SELECT mlcache.attach('valued', 'valued:{id}', action => 'update');
 SELECT mlcache.attach('captured', 'captured:{id}', capture => 'trigger');
+SET mlcache.confirm_template = 'typed:{n}:{u}:{c}:{d}:{m}';
 SELECT mlcache.attach('typed', 'typed:{n}:{u}:{c}:{d}:{m}', action => 'delete');
 SELECT mlcache.attach('colored', 'colored:{id}:{c}');
 SELECT mlcache.attach('named', 'named:{name}');

@@ -14,6 +14,7 @@ my @new = $cluster->add_nodes(MlcTest::LONG ? 3 : 2);
 my $ranges = 0;
 
 $t->apply("CREATE TABLE fence (n int);
+	SET mlcache.confirm_template = 'page:{name}';
 	CREATE TABLE page (name text PRIMARY KEY); SELECT mlcache.attach('page', 'page:{name}', action => 'delete');
 	CREATE TABLE stock (id int PRIMARY KEY, n int); SELECT mlcache.attach('stock', 'stock:{id}', action => 'replicate');
 	SELECT mlcache.attach('page', tag => 'tag:{name}')");

@@ -60,6 +60,7 @@ sub left_by_late_attach
 
 	$t->put("$name:1");
 	$t->sql(<<"SQL");
+SET mlcache.confirm_template = '$name:{id}';
 BEGIN;
 DO \$\$ BEGIN FOR i IN 1 .. 1020 LOOP UPDATE mlcache.rule SET id = id WHERE key = 'packed:{id}'; END LOOP; END \$\$;
 SELECT mlcache.attach('thin', '$name:{id}');

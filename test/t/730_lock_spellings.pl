@@ -68,6 +68,7 @@ CREATE TABLE line (owner uuid, n int, PRIMARY KEY (owner, n));
 INSERT INTO line VALUES ('$uuid', 1);
 SELECT mlcache.attach('line', 'line:{owner}:{n}');
 SELECT mlcache.attach('t_ci', 'loaded:{id}', loader => 'SELECT n FROM t_ci WHERE id = \$1');
+SET mlcache.confirm_template = 'app/{id}';
 SELECT mlcache.attach('t_ci', 'app/{id}', action => 'delete');
 SELECT mlcache.attach_query('page:{id}', 'SELECT n FROM t_int WHERE id = {id}');
 SELECT mlcache.attach_query('cipage:{id}', 'SELECT n FROM t_ci WHERE id = {id}');

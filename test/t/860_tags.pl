@@ -175,13 +175,14 @@ are_fresh('after a move and a DELETE', loaded => 'author_1 author_2 poem_6 poem_
 
 $t->apply(<<'SQL');
 CREATE TABLE label (name text PRIMARY KEY);
+SET mlcache.confirm_template = E'other:{name}\npoem-{name}';
 SELECT mlcache.attach('label', 'other:{name}', action => 'delete'), mlcache.attach('label', 'poem-{name}', action => 'delete');
 SQL
 $t->apply("INSERT INTO label VALUES ('7'); SELECT mlcache.invalidate_pattern('other:*')");
 $t->apply('TRUNCATE label');
 are_fresh('beside rules that name no tags', loaded => '', clears => 0);
 
-while_frozen("SELECT mlcache.attach('label', 'tag:{name}', action => 'delete')");
+while_frozen("SET mlcache.confirm_template = 'tag:{name}'; SELECT mlcache.attach('label', 'tag:{name}', action => 'delete')");
 are_fresh('after a new rule', clears => 1);
 $t->apply("INSERT INTO label VALUES (''), ('a/b:{c}'), ('42'), ('caf\xc3\xa9 *'), ('poem-7')");
 are_fresh('beside tags that a framework refuses', loaded => 'poem_7', clears => 0);
