@@ -56,7 +56,6 @@ class Record(NamedTuple):
     was_open: bool = False
     hiders: frozenset[int] = frozenset()    # masters that may have stray keys
     has_floor: bool = False
-    has_lost_changes: bool = False          # its purges spare no unconfirmed rule
 
 
 class State(NamedTuple):
@@ -116,13 +115,13 @@ def is_connected(master: Master) -> bool:
     return not master.is_new or bool(master.mending)
 
 
-def invalidate(s: State, follows: bool = False, by_key: bool = False) -> State:
+def invalidate(s: State, follows: bool = False) -> State:
     """What the owner refuses goes to all targets, behind ASKING.  An outsider shows its index."""
     reached = {s.owner}
     if s.migrating_to is not None:
         reached |= {n for n in s.importing if n < s.targets}
     named = {n for n in s.importing if follows and n == s.migrating_to}
-    if by_key or any(s.masters[n].index for n in reached | named):
+    if any(s.masters[n].index for n in reached | named):
         for n in reached:
             s = change(s, n, entry=None, index=False)
     return s
@@ -137,7 +136,6 @@ class Model:
     is_restricted: bool = False     # by the ACL of release 1.7
     is_upgraded: bool = False
     has_snapshots: bool = True
-    is_unconfirmed: bool = False    # the entry is a key of such a rule, and has no index
     without: str = ''
 
     def has(self, rule: str) -> bool:
@@ -156,8 +154,8 @@ class Model:
     def migrate(self, s: State, source: int, to: int, *keys: str) -> State:
         for key in keys:
             if value := getattr(s.masters[source], key):
-                counts_all = self.is_restricted or self.is_unconfirmed
-                s = change(s, to, **{key: value}, has_received=counts_all or is_unrecorded(s, to))
+                s = change(s, to, **{key: value},
+                           has_received=self.is_restricted or is_unrecorded(s, to))
                 s = change(s, source, **{key: getattr(Master(), key)},
                            has_sent=is_unrecorded(s, source))
         return self.count(s, source, to)
@@ -219,7 +217,7 @@ class Model:
         """The relay stores values at a master that is not armed, too."""
         owner = s.masters[s.owner]
         if is_connected(owner) and s.migrating_to is None and not owner.entry:
-            yield 'store', change(s, s.owner, entry=Entry(), index=not self.is_unconfirmed)
+            yield 'store', change(s, s.owner, entry=Entry(), index=True)
         outdated = change_entries(s, is_old=True)
         if outdated != s:
             yield 'commit', outdated._replace(is_pending=True)
@@ -227,33 +225,17 @@ class Model:
     # ---------- the relay ----------
 
     def deliver(self, s: State) -> State:
-        follows = s.record.kind != 'erased' and self.has('following to an outsider')
-        return invalidate(s, follows, by_key=self.is_unconfirmed)
+        return invalidate(s, s.record.kind != 'erased' and self.has('following to an outsider'))
 
     def erase(self, s: State) -> State:
         has_floor = self.has('the floor')
         if self.hides_strays or self.is_restricted:
             s = change_entries(s, is_below_floor=True)
-        has_lost = s.record.has_lost_changes
-        return s._replace(record=Record('erased', has_floor=has_floor, has_lost_changes=has_lost))
-
-    def erase_in_doubt(self, s: State) -> State:
-        """may_have_lost_changes() and note_lost_changes(), after one loss."""
-        may_have_strays = self.is_restless(s) and self.has('counting strays as lost changes')
-        has_arrived = any(m.has_received and not m.is_new for m in s.masters)
-        has_moved = has_arrived or s.owner != s.record.owner or s.record.was_open
-        if self.is_unconfirmed and (
-                may_have_strays or (has_moved and self.has('counting a move as lost changes'))):
-            s = s._replace(record=s.record._replace(has_lost_changes=True),
-                           masters=tuple(m._replace(mending='') for m in s.masters))
-        return self.erase(s)
+        return s._replace(record=Record('erased', has_floor=has_floor))
 
     def purge(self, s: State, n: int) -> State:
         """No command reaches the keys of a hash slot that the master neither owns nor imports."""
-        if self.is_unconfirmed and not s.record.has_lost_changes:
-            if s.masters[n].is_behind and n == s.owner:
-                s = self.deliver(s)
-        elif n == s.owner or n in s.importing:
+        if n == s.owner or n in s.importing:
             if s.masters[n].index and self.has("purging an index's members everywhere"):
                 s = invalidate(s)
             s = change(s, n, entry=None, index=False)
@@ -348,10 +330,7 @@ class Model:
     def review(self, s: State) -> Steps:
         """mlc_record_review().  Each master's purge counts until a move disturbs that master."""
         if s.record.kind != 'erased':
-            if self.is_in_doubt(s):
-                yield 'erase', self.erase_in_doubt(s)
-            else:
-                yield 'accept', self.accept(s)
+            yield ('erase', self.erase(s)) if self.is_in_doubt(s) else ('accept', self.accept(s))
         elif all(m.mending == 'purged' for m in s.masters[:s.targets]) and not self.is_restless(s):
             yield 'accept', self.accept(s)
 
@@ -378,10 +357,6 @@ class Model:
         yield from self.use(s)
         yield from self.relay(s)
         for step, new in *self.reshard(s), *self.fix(s):
-            # A limit: a hash slot that leaves and returns between two surveys is no known loss.
-            returns = s.record.kind == 'good' and s.owner != new.owner == s.record.owner
-            if self.is_unconfirmed and returns:
-                continue
             if self.adds_outsider or new.targets == s.targets:
                 yield step, new
         for n in range(OUTSIDER) if s.losses else ():
@@ -450,8 +425,6 @@ SCENARIOS = {
         ['assuming strays under the old ACL', 'doubting any loss under the old ACL']),
     'the old ACL, an added master': (Model(losses=0, is_restricted=True, has_outsider=True), [
         'doubting all arrivals']),
-    'an unconfirmed rule': (Model(is_unconfirmed=True), [
-        'counting strays as lost changes', 'counting a move as lost changes']),
     'an upgrade': (Model(is_upgraded=True), ['doubting a resharded one']),
 }
 if os.environ.get('MLC_LONG'):
