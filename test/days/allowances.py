@@ -5,10 +5,9 @@ from day import Day, split
 from promises import HOSTED_DDL, HOSTED_LOSS, HOSTED_RESTART, HOSTED_REWRITE, PURGES, promise_of
 from steps import STEPS
 
-# The manual has a row for an operation of the first list that meets one of the second.
+# The manual has a row for a move of hash slots that meets an operation of the next two lists.
 TWO_AT_ONCE = "Redis or the relay restarts during"
 MOVE = "Hash slots move"
-RECOVERIES = ("Redis is flushed", "Moving to a Redis", MOVE, "A master of a cluster")
 RESTARTS = ("Redis is unreachable", "Redis loses its last writes", "A master of a cluster",
             "Redis returns empty", "FUNCTION FLUSH", "The relay", "PostgreSQL restarts",
             "Changing a server", HOSTED_RESTART)
@@ -59,9 +58,7 @@ def patterns_of(day: Day, index: int) -> list[str]:
     # The relay takes seconds to see that a move is over, and the next round may begin sooner.
     if index > 0 and MOVE in rows_of(day, index - 1):
         rows.append(MOVE)
-    if (MOVE in rows and any(row in WHOLE_PURGES for row in rows)) or any(
-            one in RECOVERIES and other in RESTARTS
-            for i, one in enumerate(rows) for j, other in enumerate(rows) if i != j):
+    if MOVE in rows and any(row in RESTARTS + WHOLE_PURGES for row in rows):
         patterns += promise_of(TWO_AT_ONCE).allows("")
     if "FUNCTION FLUSH" in rows and any(row in NEW_PROCESSES for row in rows):
         patterns += promise_of(WITHOUT_LIBRARY).allows("")

@@ -117,7 +117,7 @@ def generate(seed: int, only: str = "", main: str = "") -> Day:
     names = [name for name, step in STEPS.items()
              if step.fits(kind) and name not in PLACED and re.search(only, name)]
     weights = [weight_of(name, kind) for name in names]
-    busy = dice.sample(TABLES, 2) + ["member"]
+    busy = dice.sample(TABLES, 3)
     rounds = []
     for _ in range(dice.randint(4, 7) if names else 0):
         chosen = dice.choices(names, weights, k=dice.randint(1, 3))

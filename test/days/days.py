@@ -7,7 +7,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from allowances import (LOSSES, MIGRATIONS, OLD_PASSWORD, RECOVERIES, RESTART_AFTER_DDL, RESTARTS,
+from allowances import (LOSSES, MIGRATIONS, MOVE, OLD_PASSWORD, RESTART_AFTER_DDL, RESTARTS,
                         TWO_AT_ONCE, WHOLE_PURGES, WITHOUT_LIBRARY, WITHOUT_RELAY, WITHOUT_WINDOW)
 from day import CAN_RUN_HOSTED, KINDS, Day, generate, parse, read_list, smaller
 from play import Harm, Outcome
@@ -117,7 +117,7 @@ def table_agrees() -> bool:
              for row in (step.operation, step.sidecar, step.hosted) if row}
     found = list(disagreements(named | {TWO_AT_ONCE, OLD_PASSWORD, RESTART_AFTER_DDL,
                                         WITHOUT_LIBRARY, WITHOUT_RELAY, WITHOUT_WINDOW}))
-    listed = {*LOSSES, *MIGRATIONS, *RECOVERIES, *RESTARTS, *WHOLE_PURGES}
+    listed = {*LOSSES, *MIGRATIONS, MOVE, *RESTARTS, *WHOLE_PURGES}
     found += [f'no step names "{row}"' for row in listed - named]
     print("not ok" if found else "ok", "- the steps and the manual's table agree", *found,
           sep="\n#   " if found else " ")

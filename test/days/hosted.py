@@ -22,8 +22,6 @@ WITNESS = "visit:0"
 
 
 class HostedWorld(World):
-    # A rule that matched the logins would be unconfirmed, and the health check would never pass.
-    logins: list[str] = []
     prefixes = ["account"]
 
     def settings(self) -> list[str]:
@@ -32,8 +30,6 @@ class HostedWorld(World):
     def set_up_mlcache(self) -> None:
         self.rules = {table: dict(options) for table, options in schema.HOSTED_RULES.items()}
         self.more_rules: list[dict[str, Any]] = []
-        self.foreign = self.foreign + schema.HOSTED_LOGINS
-        self.log_in()
 
         self.primary.configure("SET max_slot_wal_keep_size = '1GB'")
         self.primary.sql("CREATE ROLE cache LOGIN REPLICATION IN ROLE pg_read_all_data;"
@@ -67,8 +63,7 @@ class HostedWorld(World):
         self.address.symlink_to(server.dir)
 
     def file_of_rules(self, without: str = "") -> str:
-        entries: list[dict[str, Any]] = [
-            {"relation": "barrier", "key": "barrier:{id}", "confirmed": True}]
+        entries: list[dict[str, Any]] = [{"relation": "barrier", "key": "barrier:{id}"}]
         for table, rule in self.rules.items():
             relation = {} if "query" in rule else {"relation": table}
             entries.append({"key": table + ":{id}", **relation, **rule})

@@ -8,7 +8,7 @@ from typing import Any, Callable, Iterable, Iterator
 from application import Application
 from hosted import HostedWorld
 from lockers import check_ledger
-from schema import BEHIND, CANARIES, IDS, LATE, PROBE, keys, rows
+from schema import BEHIND, CANARIES, IDS, LATE, LOGINS, PROBE, keys, rows
 from waiting import within
 from world import World
 
@@ -79,13 +79,20 @@ class Oracle:
         if not within(self.patience, lambda: not list(look())):
             yield from look()
 
+    def missing(self, harm: str, names: list[str]) -> Harms:
+        if (left := self.world.redis.count(names)) < len(names):
+            yield harm, f"{left} of {len(names)} keys are left"
+
+    def lost_logins(self) -> Harms:
+        """Also the verdict on each step, since a later one may empty Redis and store them anew."""
+        return self.missing("2 login", LOGINS)
+
     def missing_keys(self) -> Harms:
-        expected = {"2 foreign": self.world.foreign, "2 login member": self.world.logins}
-        expected |= {f"3 purge {table}": keys(table, CANARIES) for table in self.world.rules
-                     if table not in self.world.prefixes}
-        for harm, names in expected.items():
-            if (left := self.world.redis.count(names)) < len(names):
-                yield harm, f"{left} of {len(names)} keys are left"
+        yield from self.lost_logins()
+        yield from self.missing("2 foreign", self.world.foreign)
+        for table in self.world.rules:
+            if table not in self.world.prefixes:
+                yield from self.missing(f"3 purge {table}", keys(table, CANARIES))
 
     def mirror(self) -> Harms:
         table = rows(self.world.sql, "price")
@@ -116,11 +123,9 @@ class Oracle:
             yield f"3 uncached {table}", f"Redis lacks the rows {missing}"
 
     def findings(self) -> dict[str, str]:
-        """Returns what health() reports, except for the rule that is meant to be unconfirmed."""
         return dict(self.world.admin(
             """SELECT finding, concat(subject, ': ', detail) FROM mlcache.health()
-               WHERE severity <> 'info'
-               AND NOT (finding = 'rule not confirmed' AND subject ~ 'member')"""))
+               WHERE severity <> 'info'"""))
 
     def brief_findings(self) -> Harms:
         for finding, detail in self.findings().items():
@@ -184,13 +189,8 @@ class Oracle:
     def refill(self) -> Harms:
         """Caches every row and login, so that whatever the next steps miss or remove will show."""
         world = self.world
-        if world.redis.count(world.logins + world.foreign) < len(world.logins + world.foreign):
+        if world.redis.count(LOGINS + world.foreign) < len(LOGINS + world.foreign):
             world.log_in()
-        if world.logins and "sidecar" not in world.kind and not world.admin(
-                "SELECT 1 FROM mlcache.health() WHERE finding = 'rule not confirmed'"):
-            # That is right only if the rule was sampled while the logins were gone.
-            yield "2 login member", "its rule counts as confirmed"
-            self.unconfirm_member()
         for table in self.filled_by_app:
             world.redis.pipeline([("DEL", key) for key in keys(table)] + [
                 ("SET", f"{table}:{id}", world.spell(row))
@@ -201,15 +201,6 @@ class Oracle:
     def uncached_after_read(self, table: str) -> Harms:
         self.values(table, "mget")
         return self.uncached(table)
-
-    def unconfirm_member(self) -> None:
-        """The purge that this causes is no harm of the round."""
-        world, seen = self.world, dict(self.world.seen)
-        world.apply_rules("SELECT mlcache.detach('member')")
-        world.await_quiet()
-        self.app.follow()
-        world.log_in()
-        world.seen = seen
 
 
 class HostedOracle(Oracle):

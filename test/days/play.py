@@ -72,6 +72,7 @@ class Player:
         world = self.world
         for step in steps:
             yield from self.play_step(step)
+            yield from self.oracle.lost_logins()
             with suppress(psycopg2.Error):      # a failover may be under way
                 yield from self.oracle.brief_findings()
             self.app.await_ticks(self.app.random.choice([0, 1, 3, 10]))

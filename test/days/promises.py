@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Iterator
 
-from schema import TABLES
-
 HEADER = "| Operation | Purge | Writers wait | Errors | Stale keys | Findings |"
 
 # The rows for a sidecar with a JSON file.
@@ -21,16 +19,14 @@ PURGES: dict[str, list[str]] = {
     "Gap": ["3 gap"],
     "Documents": ["3 purge basket"],
     "Partitioned": ["3 purge visit"],
-    "Table": ["3 purge {t}", "2 login {t}"],
-    "Table, if confirmed": ["3 purge {t}"],
-    "Confirmed rules": ["3 purge *", "3 gap"],
-    "All rules": ["3 purge *", "3 gap", "2 login *"],
+    "Table": ["3 purge {t}"],
+    "All rules": ["3 purge *", "3 gap"],
 }
 WAITS: dict[str, list[str]] = {"No": [], "Yes": ["5 wait"]}
 STALE_KEYS: dict[str, list[str]] = {
     "No": [],
     "Meanwhile": ["1 reported"],
-    "Leftovers": ["1 late {t}", "1 stale member"],
+    "Leftovers": ["1 late {t}"],
 }
 
 
@@ -63,10 +59,7 @@ class Promise:
     def allows(self, table: str) -> list[str]:
         """Returns patterns for the oracle's names.  The document basket also reads item."""
         tables = [table, "basket"] if table == "item" else [table]
-        patterns = {pattern.replace("{t}", t) for pattern in self.patterns() for t in tables}
-        if table in TABLES and table != "member":
-            patterns.discard("1 stale member")      # the operation does not concern that rule
-        return sorted(patterns)
+        return sorted({pattern.replace("{t}", t) for pattern in self.patterns() for t in tables})
 
 
 def quoted(cell: str) -> list[str]:

@@ -12,17 +12,17 @@ RULES: dict[str, dict[str, str]] = {
     "account": {"ttl": "1 h", "consistency": "strong"},
     "visit": {"ttl": "1 h"},                                # has partitions
     "page": {"action": "delete"},
-    "member": {"action": "delete"},                         # unconfirmed, since logins match
+    "member": {"action": "delete"},
     "basket": {"ttl": "1 h", "shape": "row", "query": BASKET + " WHERE b.id = {id}"},
 }
 SIDECAR_RULES = {table: {"action": "delete"} for table in ("item", "visit", "page", "member")}
-# With a JSON file, all rules have the action delete too.  The sample of its keys confirms member.
+# With a JSON file, all rules have the action delete too.  Only the prefix has a broad template.
 HOSTED_RULES: dict[str, dict[str, Any]] = {
-    "item": {"confirmed": True},
-    "visit": {"confirmed": True},
-    "page": {"confirmed": True},
+    "item": {},
+    "visit": {},
+    "page": {},
     "member": {},
-    "basket": {"confirmed": True, "query": RULES["basket"]["query"]},
+    "basket": {"query": RULES["basket"]["query"]},
     "account": {"confirmed": True, "key": "account:{rest}",
                 "query": "SELECT {rest}::text FROM account"},
 }
@@ -40,14 +40,11 @@ CANARIES = range(59, 64)
 # The last five are in a partition that a step attaches.
 IDS = [*range(1, 64), *range(200, 205)]
 
-# Keys that belong to no row.  The logins match the template of the table member.
-LOGINS = [f"member:{n}" for n in range(1000, 1140)]
-# Rows of that table that exist only while a step needs more cached rows than logins.
-WARM = range(2000, 2600)
+# Keys that belong to no row.  The logins resemble the keys of rows, a join and a prefix, but they
+# match no template.
+LOGIN_FORMS = ["member:session:", "item:session:", "visit:1:", "basket:guest-", "accounts:"]
+LOGINS = [f"{form}{n}" for form in LOGIN_FORMS for n in range(20)]
 FOREIGN = ["session:9f8e", "page:import_lock", "item:042", "stock:7:lock", "member:count"]
-# With a JSON file, the logins only resemble the keys of a row, a join and a prefix.
-HOSTED_LOGINS = [f"{name}{n}" for name in ("member:login:", "basket:guest-", "accounts:")
-                 for n in range(20)]
 CROWD = [f"session:{n}" for n in range(20_000)]
 
 

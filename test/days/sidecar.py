@@ -18,8 +18,7 @@ class SidecarWorld(World):
         self.primary.sql("CREATE ROLE cache LOGIN REPLICATION IN ROLE pg_read_all_data")
         self.dir = self.machine.new_dir()
         (self.dir / "rules").write_text("".join(
-            f"{table} {table}:{{id}} {'' if table == 'member' else 'confirmed'}\n"
-            for table in [*self.rules, "barrier"]))
+            f"{table} {table}:{{id}}\n" for table in [*self.rules, "barrier"]))
         self.start_sidecar()
 
     def start_sidecar(self) -> None:

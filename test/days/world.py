@@ -22,8 +22,6 @@ def least_rights() -> str:
 class World:
     """README.md lists the words of a kind."""
 
-    # The keys that match the template of the table member, and belong to no row.
-    logins = schema.LOGINS
     # The tables of which any change deletes all keys.
     prefixes: list[str] = []
 
@@ -70,8 +68,9 @@ class World:
         self.admin(Path("quiesce.sql").read_text())
         self.rules = {table: dict(options) for table, options in schema.RULES.items()}
         self.apply_rules()
-        # A release is built without the tests' switches, so a slow sample can leave this undone.
-        self.sql("SELECT mlcache.confirm('page:{id}')")
+        if "old" in self.kind:
+            # Release 1.11 leaves such a rule unconfirmed if its sample of the keys is slow.
+            self.sql("SELECT mlcache.confirm('page:{id}'), mlcache.confirm('member:{id}')")
 
     def session(self, user: str = "app") -> Session:
         return Session(lambda: self.primary.dir, user)
@@ -97,7 +96,7 @@ class World:
 
     def log_in(self) -> None:
         """Stores the keys that belong to no row."""
-        self.redis.pipeline([("SET", key, "mine") for key in self.logins + self.foreign])
+        self.redis.pipeline([("SET", key, "mine") for key in schema.LOGINS + self.foreign])
 
     def file_of_rules(self, without: str = "") -> str:
         entries = [{"relation": "counter", "key": "counter:{id}", "ttl": "1 h"}]

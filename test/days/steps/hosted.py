@@ -154,7 +154,7 @@ def change_file(world: HostedWorld, table: str) -> None:
 @hosted_step(HOSTED_LOSS, may_wait=False)
 def name_new_column(world: HostedWorld, _: str) -> None:
     """The file gains a rule on a column that no other rule names, or loses it again."""
-    rule = {"relation": "page", "key": "page:shelf:{shelf}", "confirmed": True}
+    rule = {"relation": "page", "key": "page:shelf:{shelf}"}
     world.more_rules = [] if world.more_rules else [rule]
     bounce_sidecar(world, "fast")
 

@@ -7,7 +7,7 @@ import time
 import redis
 
 from redis_node import Node
-from schema import CANARIES, STEP, TABLES, WAITING, WARM, keys
+from schema import CANARIES, STEP, TABLES, WAITING, keys
 from step import step
 from topologies import Cluster, Sentinel, Single
 from waiting import until
@@ -152,19 +152,11 @@ def copy_redis(world: World, switch: str) -> None:
         until("the copy is purged", lambda: world.admin(purges) != before)
 
 
-@step("Moving to a Redis", ["empty", "snapshot", "replica", "copy", "detached"],
-      needs="single", calm=True)
+@step("Moving to a Redis", ["empty", "snapshot", "replica", "copy"], needs="single", calm=True)
 def new_url(world: World, how: str) -> None:
-    """Moves to another Redis, in which cached rows outnumber the logins.
-
-    With "copy", that Redis was promoted before it got its keys one by one.  With "detached", the
-    rule that matches the logins is detached after the move, and attached again.
-    """
+    """With "copy", the new Redis was promoted before it got its keys one by one."""
     old, new = world.redis.masters[0], world.redis.new_node()
-    warm = keys("member", WARM)
-    world.sql("INSERT INTO member (id) SELECT unnest(%s)", list(WARM))
     world.await_quiet()
-    world.redis.pipeline([("SET", key, "{}") for key in warm])
     if how != "empty":
         new.follow(old)
         new("REPLICAOF", "NO", "ONE")
@@ -172,7 +164,7 @@ def new_url(world: World, how: str) -> None:
         until("the AOF is written", lambda: not any(
             new.client.info("persistence")[f"aof_rewrite_{state}"]
             for state in ("scheduled", "in_progress")))
-    if how in ("snapshot", "detached"):
+    if how == "snapshot":
         new.stop()
         new.start()
     world.sql(f"UPDATE item SET n = DEFAULT WHERE id = {WAITING}")
@@ -185,10 +177,6 @@ def new_url(world: World, how: str) -> None:
     if how == "empty":
         world.log_in()
     world.await_quiet()
-    world.sql(f"DELETE FROM member WHERE id >= {WARM[0]}")
-    if how == "detached":
-        world.await_quiet()
-        world.apply_rules("SELECT mlcache.detach('member')")
 
 
 def squeeze(world: World, policy: str) -> None:

@@ -71,7 +71,13 @@ def plant_lost_key(world: World, _: str) -> None:
 
 @plant
 def plant_confirmation(world: World, _: str) -> None:
-    world.sql("SELECT mlcache.confirm('member:{id}')")
+    """Confirms a broad template that matches logins, so that the rule's first purge takes them."""
+    world.sql("""CREATE TABLE profile (name text PRIMARY KEY);
+        SET LOCAL mlcache.confirm_template = 'accounts:{name}';
+        SELECT mlcache.attach('profile', 'accounts:{name}', action => 'delete')""")
+    world.await_quiet()
+    world.sql("DROP TABLE profile")
+    world.await_quiet()
 
 
 @plant_also_hosted
