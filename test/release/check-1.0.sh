@@ -28,7 +28,9 @@ check_1_0()						# N WHEN
 		RETURNING token > ALL (SELECT token FROM guarded)")" t "$2: fencing tokens grow"
 	is "$(is_served product:plain:1 "$(namespace)" && echo hit)" hit "$2: an application has hits"
 	is "$(query "SET client_min_messages = warning; SELECT * FROM mlcache.audit('item')" 2>&1)" '' "$2: no copy is wrong"
-	is "$(query "SELECT * FROM my_health WHERE severity = 'critical'" 2>&1)" '' "$2: nothing is critical"
+	# check-1.6.sh and check-1.11.sh look at these two rules.
+	is "$(query "SELECT * FROM my_health WHERE severity = 'critical'
+		AND NOT (finding = 'rule not confirmed' AND subject ~ 'login|buoy')" 2>&1)" '' "$2: nothing is critical"
 	is "$(stored_rules)" "$rules" "$2: the rules are the same"
 }
 

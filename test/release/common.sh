@@ -46,9 +46,11 @@ restart_with_today()			# SERVER REDIS
 	start_postgres "$1"
 }
 
+# Leaves the messages of the update in "update_said".
 update_extension()
 {
-	query "SET lock_timeout = '$MLC_PATIENCE s'; ALTER EXTENSION mlcache UPDATE"
+	update_said=$(query "SET lock_timeout = '$MLC_PATIENCE s'; ALTER EXTENSION mlcache UPDATE" 2>&1) ||
+		mlc_die "not ok: the update fails: $update_said"
 	is "$(query "SELECT extversion FROM pg_extension WHERE extname = 'mlcache'")" \
 		"$(sed -n "s/^default_version = '\(.*\)'/\1/p" "$MLC_TOP/mlcache.control")" "it is updated"
 	is "$(query "SELECT obj_description(oid, 'pg_extension') FROM pg_extension WHERE extname = 'mlcache'")" \
