@@ -15,8 +15,8 @@ from mlctest import until
 from world import SCRIPT, Primary, Sidecar, cache, fill
 
 GUIDE = pathlib.Path("sidecar.md").read_text("utf-8")
-GUIDES_FILE = re.search(r"```json\n(.*?)```", GUIDE, re.S)[1]
-GUIDES_RULES = json.loads(GUIDES_FILE)
+GUIDES_FILE, GUIDES_PREFIX = re.findall(r"```json\n(.*?)```", GUIDE, re.S)
+GUIDES_RULES = [*json.loads(GUIDES_FILE), json.loads(GUIDES_PREFIX)]
 NO_REPEATS = "--mlcache.delete_delays="
 SHOP = """
     CREATE TABLE category (id int PRIMARY KEY, name text);
