@@ -18,7 +18,7 @@ TURNS = int(os.environ.get("BENCH_REPETITIONS", "5"))
 
 @contextlib.contextmanager
 def sidecar(*options):
-    started = Sidecar(primary, "t t:{id} confirmed", *options).healthy()
+    started = Sidecar(primary, "t t:{id}", *options).healthy()
     time.sleep(3)  # the first purge is repeated
     yield started.reader()
     started.stop()

@@ -200,40 +200,6 @@ class File(Case):
         self.sidecar.healthy()
         self.assertFalse(cache.exists(BOOK))
 
-
-class Sample(Case):
-    LOGINS = [f"user/{number}" for number in range(900, 905)]
-
-    def test_logins_stay_until_the_rule_is_confirmed(self):
-        self.sql(SHOP)
-        self.publish("book")
-        fill(*self.LOGINS, "named/9f8e")
-        rules = [rule("book", "user/{id}"), rule("book", "named/{title}")]
-        self.sidecar = self.launch(rules)
-        self.assertIn('give the entry "confirmed": true', self.complains("entry 2 "))
-        with self.away(rules[:1]):
-            pass
-        self.complains("rule not confirmed")
-        for migration in "GRANT SELECT ON book TO PUBLIC", "VACUUM FULL book":
-            self.sql(migration)
-            self.complains("rule not confirmed")
-        self.assertEqual(cache.exists(*self.LOGINS, "named/9f8e"), 6)
-        with self.away([{**rules[0], "confirmed": True}]):
-            pass
-        self.sidecar.healthy()
-        self.assertEqual(cache.exists(*self.LOGINS), 0)
-
-    def test_a_sample_that_could_not_be_taken_is_repeated(self):
-        self.sql(SHOP)
-        self.publish("book")
-        cache.execute_command("ACL SETUSER sampler on >p ~* &* +@all -scan")
-        self.addCleanup(cache.execute_command, "ACL DELUSER sampler")
-        url = f"unix://sampler:p@{cache.get_connection_kwargs()['path']}?timeout={PATIENCE}000"
-        self.sidecar = self.launch([rule("book", "user/{id}")], MLCACHE_REDIS_URL=url)
-        self.complains("entry 1 ")
-        cache.execute_command("ACL SETUSER sampler +scan")
-        self.sidecar.healthy()
-
     def test_an_entry_is_attached_once_redis_can_be_used(self):
         self.sql(SHOP)
         self.publish("book")
@@ -247,30 +213,55 @@ class Sample(Case):
         with self.deleting(BOOK):
             self.sql("UPDATE book SET title = 'Persuasion' WHERE id = 1")
 
-    def test_the_sample_waits_for_a_copy_that_is_behind(self):
-        self.follow([CATEGORIES])
-        with self.away([CATEGORIES, rule("book", "user/{id}")]):
-            self.sql("INSERT INTO category SELECT generate_series(10, 200000)")
-            self.sql("INSERT INTO book SELECT generate_series(900, 905)")
-            self.sql("INSERT INTO category VALUES (9)")
-            fill(*self.LOGINS)
+
+class Confirmation(Case):
+    LOGIN = "user/session/9f8e"
+
+    def assert_only_entry_2_needs_the_word(self):
+        """The first entry is CATEGORIES."""
+        self.assertRegex(self.complains("must be confirmed"),
+                         '^[^\n]*entry 2 .*give the entry "confirmed": true.\n$')
+        fill(CATEGORY)
+        self.sql("UPDATE category SET name = name WHERE id = 8")
+        until(lambda: not cache.exists(CATEGORY), "the other entry")
+
+    def confirm(self, entry):
+        with self.away([CATEGORIES, {**entry, "confirmed": True}]):
+            pass
         self.sidecar.healthy()
 
-    def test_a_sample_holds_across_copies_until_a_type_changes(self):
-        self.follow([rule("book", "user/{id}")])
-        publish = "ALTER PUBLICATION mlcache SET (publish = '%s')"
-        fill("user/1")
-        self.sql(publish % "insert")
-        until(lambda: not cache.exists("user/1"), "the purge at the end of the copy")
-        fill(*self.LOGINS)
-        self.sql(publish % "insert, update, delete, truncate")
-        self.sidecar.healthy()
+    def test_a_broad_entry_needs_the_word_and_costs_only_itself(self):
+        named = rule("book", "user/{title}")
+        self.sql(SHOP)
+        fill(self.LOGIN)
+        self.sidecar = self.launch([CATEGORIES, named])
+        self.assertRegex(self.complains("CREATE PUBLICATION"), 'entry 2 .*"confirmed": true')
+        self.sidecar.stop()
+        self.publish("book, category")
+        for entry in query("user/{rest}", "SELECT {rest}::text FROM book"), named:
+            self.sidecar.start(json.dumps([CATEGORIES, entry]))
+            self.assert_only_entry_2_needs_the_word()
+            self.assertTrue(cache.exists(self.LOGIN))
+            self.sidecar.stop()
+        self.confirm(named)
+        self.assertFalse(cache.exists(self.LOGIN))
+        self.deletes("TRUNCATE book", "user/Emma")
 
-        logins = [f"user/session/{number}" for number in range(5)]
-        fill(*logins)
+    def test_keys_without_a_row_need_no_word(self):
+        gone = [f"shop:book/{number}" for number in range(900, 905)]
+        fill(*gone, "shop:book/import_lock")
+        self.follow([BOOKS])
+        self.assertEqual(cache.keys("shop:*"), ["shop:book/import_lock"])
+
+    def test_a_key_column_that_becomes_a_text_needs_the_word(self):
+        users = rule("book", "user/{id}")
+        self.follow([CATEGORIES, users])
+        fill("user/1", self.LOGIN)
         self.sql("ALTER TABLE book ALTER id TYPE text")
-        self.complains("have no row")
-        self.assertEqual(cache.exists(*logins), 5)
+        self.assert_only_entry_2_needs_the_word()
+        self.assertEqual(cache.keys("user/*"), [self.LOGIN])
+        self.confirm(users)
+        self.deletes("INSERT INTO book VALUES ('emma')", "user/emma", "user/1")
 
 
 main()

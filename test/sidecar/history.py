@@ -15,7 +15,7 @@ from mlctest import LONG, main, until
 from world import Network, Primary, Sidecar, cache, execute, fill
 
 ROWS = 300
-RULES = "item item:{id} confirmed"
+RULES = "item item:{id}"
 MIGRATIONS = [
     "ALTER TABLE item ALTER n TYPE bigint USING n + 1",
     (
@@ -28,7 +28,7 @@ MIGRATIONS = [
     ),
 ]
 
-# In steps.  They keep the rows, so no rule needs "confirmed".
+# In steps.  During the last migration the key's column is a text, so the line is refused meanwhile.
 SLOW_MIGRATIONS = [
     ["BEGIN", "ALTER TABLE page ALTER n TYPE bigint USING n + 1", "COMMIT"],
     [
@@ -164,8 +164,7 @@ class History(unittest.TestCase):
                         execute(migration, step)
                 with self.subTest(after=steps[moment - 1]):
                     until(lambda: not cache.exists(*keys), "the end of the old keys")
-                    # A rule whose sample has met an empty table is held until a key has a row.
-                    until(lambda: fill(keys[0]) or not sidecar.complaint(), "health", pause=0.1)
+                    sidecar.healthy()
                     fill(keys[0])
                     primary.sql("UPDATE page SET n = 0 WHERE id = 1")
                     until(lambda: not cache.exists(keys[0]), "a deletion")

@@ -181,7 +181,7 @@ class Following(Case):
             link.symlink_to(standby.dir)
 
     def test_partitions(self):
-        self.follow([rule("sale", "sales/{shop}", confirmed=True)], "sale", SALES)
+        self.follow([rule("sale", "sales/{shop}")], "sale", SALES)
         self.deletes("UPDATE sale SET shop = 3", "sales/1 sales/3")
         with self.subTest("one comes and goes between two looks"):
             with self.deleting("sales/2"):
@@ -244,6 +244,24 @@ class Following(Case):
         self.sidecar = second
         self.deletes("UPDATE book SET cost = 2 WHERE id = 1", BOOK, CATEGORY)
 
+    def test_a_rule_that_is_attached_while_the_copy_is_behind_misses_no_change(self):
+        self.follow([rule("book", "shop:book/{id}")])
+        sender = self.admin("SELECT active_pid FROM pg_replication_slots WHERE NOT temporary")
+        is_done = "SELECT status = 'attached' AND NOT is_purge_owed FROM sidecar.entry"
+        os.kill(sender, signal.SIGSTOP)
+        try:
+            self.sql("UPDATE book SET cost = 1 WHERE id = 1")
+            self.sidecar.sql("SELECT mlcache.detach('book');"
+                             "UPDATE sidecar.entry SET status = 'due'")
+            until(lambda: self.sidecar.sql(is_done), "the new rule")
+            until(lambda: self.sidecar.sql(
+                "SELECT mlcache.wait_applied(mlcache.fill_version(), '1 s')"), "its purges")
+            fill(BOOK, "shop:book/2")
+        finally:
+            os.kill(sender, signal.SIGCONT)
+        self.sidecar.healthy()
+        self.assertEqual(cache.keys("shop:book/*"), ["shop:book/2"])
+
     def test_a_slow_reader_is_covered_when_a_rule_is_attached(self):
         self.follow(RULES[:1], options=["--mlcache.delete_delays=15s"])
         fill(BOOK)
@@ -255,14 +273,15 @@ class Meaning(Case):
         self.admin("CREATE EXTENSION citext; CREATE EXTENSION ltree")
         odd = '"My S"."T%x"'
         self.follow([
-            rule(odd, "t/{I d}/{mood}/{path}/{at}"),
+            rule(odd, "t/{I d}/{mood}/{path}/{at}", confirmed=True),
             query("low/{m}", f"SELECT * FROM {odd} WHERE mail = {{m}}", confirmed=True),
-            query("tag/{t}", f"SELECT * FROM {odd} WHERE {{t}} = ANY (tags) AND mood < 'a''$$'"),
+            query("tag/{t}", f"SELECT * FROM {odd} WHERE {{t}} = ANY (tags) AND mood < 'a''$$'",
+                  confirmed=True),
             query("invites/{id}", f'SELECT i.* FROM {odd} a JOIN public.guest i USING (mail)'
                                   ' WHERE "I d" = {id}', search_path='"My S"'),
-            rule("invite", "invite/{code}"),
-            rule("invite", "invited/{mail}"),
-            rule("invite", "seat/{seat}"),
+            rule("invite", "invite/{code}", confirmed=True),
+            rule("invite", "invited/{mail}", confirmed=True),
+            rule("invite", "seat/{seat}", confirmed=True),
         ], f"{odd}, guest, invite", f"""
             CREATE TYPE mood AS ENUM ('z', 'a''$$'); CREATE DOMAIN whole AS int;
             CREATE DOMAIN serial_number AS whole; CREATE SCHEMA "My S";
@@ -290,8 +309,9 @@ class Meaning(Case):
             "SELECT 1 FROM invite WHERE code::text = {x}": "the query compares code",
             f"SELECT 1 FROM {odd} t(a, b) WHERE a = {{x}}": "by their positions",
         }
-        with self.away([*(query(f"no{n}/{{x}}", text) for n, text in enumerate(refused)),
-                        rule("invite", "invite/{code}")]):
+        with self.away([*(query(f"no{n}/{{x}}", text, confirmed=True)
+                          for n, text in enumerate(refused)),
+                        rule("invite", "invite/{code}", confirmed=True)]):
             pass
         self.complains("by their positions")
         for number, fragment in enumerate(refused.values(), 1):
@@ -303,7 +323,7 @@ class Meaning(Case):
     def test_the_locale_and_the_settings_are_the_primarys(self):
         self.use_database("TEMPLATE template0 LOCALE 'C.utf8'")
         self.follow([query("who/{m}", "SELECT * FROM who WHERE lower(mail) = {m}"
-                                      " AND born < '02.01.2020 00:00'")], "who", """
+                                      " AND born < '02.01.2020 00:00'", confirmed=True)], "who", """
             CREATE TABLE who (id int PRIMARY KEY, mail text, born timestamptz, age int);
             INSERT INTO who VALUES (1, 'Émile', '2020-01-01 14:00Z'),
                                    (2, 'Ann', '2020-01-01 16:00Z')""")

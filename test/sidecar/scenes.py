@@ -114,8 +114,8 @@ class Scenes(unittest.TestCase):
         self.out = tuple(name for name in self.out if name != "remote-late")
         self.switch("remote-soon-late")
 
-    def attach(self, table="s.t", columns="id int", template="k:{id}"):
-        sidecar.attach(table, columns, template)
+    def attach(self, table="s.t", columns="id int", template="k:{id}", confirmed=False):
+        sidecar.attach(table, columns, template, confirmed)
         settle()
 
     def expect(self, gone, kept=()):
@@ -195,6 +195,7 @@ class Scenes(unittest.TestCase):
             table,
             """name text OPTIONS (column_name 'n"é'), b bool, x numeric""",
             "k:{name}:{b}:{x}",
+            confirmed=True,
         )
         self.deletes(
             f"""INSERT INTO {table} VALUES (E'"\\\\\\n\\x01 é😀', true, 1.50),
@@ -208,7 +209,7 @@ class Scenes(unittest.TestCase):
     def test_formats(self):
         self.reconnect()
         primary.sql("CREATE TABLE s.d (day date, at timestamptz, PRIMARY KEY (day, at))")
-        self.attach("s.d", "day date, at timestamptz", "k:{day}:{at}")
+        self.attach("s.d", "day date, at timestamptz", "k:{day}:{at}", confirmed=True)
         self.deletes(
             "INSERT INTO s.d VALUES ('2020-01-31', '2020-01-31 12:00+00')",
             ["k:2020-01-31:2020-01-31 12:00:00+00"],
@@ -220,13 +221,13 @@ class Scenes(unittest.TestCase):
             "ALTER TABLE s.t ADD name text, REPLICA IDENTITY FULL; ALTER TABLE s.t ALTER name SET"
             " STORAGE EXTERNAL;UPDATE s.t SET name = repeat(id::text, 9000)"
         )
-        self.attach(columns="name text", template="k:{name}")
+        self.attach(columns="name text", template="k:{name}", confirmed=True)
         self.deletes("UPDATE s.t SET n = 1 WHERE id = 1", ["k:" + "1" * 9000], ["k:other"])
 
     def test_huge_row_and_key(self):
         primary.sql("ALTER TABLE s.t ADD name text, REPLICA IDENTITY FULL")
         self.attach(columns="id int, name text")
-        self.attach(template="k:name:{name}")
+        self.attach(template="k:name:{name}", confirmed=True)
         self.deletes(
             f"UPDATE s.t SET name = repeat('x', {300 if LONG else 5}000000) WHERE id = 1",
             ["k:1", "k:name:a"],
@@ -278,7 +279,7 @@ class Scenes(unittest.TestCase):
     def test_purges_wait_for_their_pause(self):
         primary.sql("ALTER TABLE s.t ADD x numeric, REPLICA IDENTITY FULL")
         settle()
-        self.attach(columns="x numeric", template="k:{x}")
+        self.attach(columns="x numeric", template="k:{x}", confirmed=True)
         self.switch("remote-pause-clock")
         self.deletes("UPDATE s.t SET n = 1 WHERE id = 1", ["k:5"])
         self.deletes("UPDATE s.t SET n = 2 WHERE id = 1", [], ["k:5"])
@@ -504,15 +505,11 @@ class Scenes(unittest.TestCase):
         sidecar.sql(mapping, PASSWORD)
         self.expect([], ["tick:2"])
 
-    def test_preview_audit_and_confirm(self):
+    def test_preview_and_audit(self):
         primary.sql("INSERT INTO s.t SELECT generate_series(100, 20000); ANALYZE s.t")
-        settle()
+        self.attach()
         keys = ["k:1", "k:7", "k:8", "k:9"]
         fill(*keys)
-        self.attach()
-        self.reconnect()
-        self.expect([], keys)
-        self.assertIn("rule not confirmed", sidecar.complaint())
         self.assertEqual(
             sidecar.sql(
                 "SELECT without_row FROM mlcache.preview('s.t', 'k:{id}', timeout => '1 min')"
@@ -533,8 +530,6 @@ class Scenes(unittest.TestCase):
         self.assertEqual(
             primary.sql("SELECT seq_tup_read FROM pg_stat_user_tables WHERE relname = 't'"), 0
         )
-        sidecar.sql("SELECT mlcache.confirm('k:{id}')")
-        self.expect(keys)
 
     def test_reader_reports_what_the_primary_lacks(self):
         primary.sql("CREATE TABLE s.f (x float PRIMARY KEY); CREATE VIEW s.v AS TABLE s.t")
@@ -543,10 +538,10 @@ class Scenes(unittest.TestCase):
             ("s.f", "x float", "float or bytea"),
             ("s.v", "id int", "for a view"),
         ):
-            sidecar.attach(table, column, f"k:{{{column.split()[0]}}}")
+            sidecar.attach(table, column, f"k:{{{column.split()[0]}}}", confirmed=table == "s.f")
             until(lambda: words in sidecar.complaint(), words)
 
-    def test_sample_reads_one_row_of_a_key(self):
+    def test_preview_reads_one_row_of_a_key(self):
         primary.sql(
             "CREATE TYPE s.mood AS ENUM ('a'); CREATE TABLE s.c (n int, x numeric, mood s.mood);"
             "INSERT INTO s.c SELECT g % 3, 1.50, 'a' FROM generate_series(1, 9000) g;"
@@ -578,6 +573,13 @@ class Scenes(unittest.TestCase):
             ),
             ("SELECT mlcache.alter_rule('s.t', action => 'invalidate')", "subscriber"),
             ("SELECT mlcache.alter_rule('s.t', filter => 'n > 0')", 'cannot use "filter"'),
+            (table("w (name text)", "") + attach("w", "name", ""), "must be confirmed"),
+            (
+                "CREATE FOREIGN TABLE s.w (id int) SERVER main;"
+                + attach("w", "id", "")
+                + "; ALTER FOREIGN TABLE s.w ALTER id TYPE text",
+                "must be confirmed",
+            ),
             (attach("t", "id", ", columns => '{n}'"), 'cannot use "columns"'),
             (attach("t", "id", ", capture => 'trigger'"), 'cannot use "trigger"'),
             (attach("t", "id", ", consistency => 'strong'"), "cannot be strong"),

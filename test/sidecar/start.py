@@ -241,7 +241,7 @@ class Start(unittest.TestCase):
         other.start("--wal_level=replica")
         other.sql("ALTER ROLE cache NOLOGIN", user="postgres")
         fill("n:1", "n:lock", "shop/7")
-        sidecar = self.start(other, "n n:{id} confirmed\nn shop/{shop}", NO_DEADLINES)
+        sidecar = self.start(other, "n n:{id}\nn shop/{shop} confirmed", NO_DEADLINES)
         self.assert_is_told(sidecar, "line 1, line 2: .*not permitted to log in")
         other.sql("ALTER ROLE cache LOGIN", user="postgres")
         self.assert_is_told(sidecar, "line 2: the primary has no table public.n")
@@ -265,28 +265,43 @@ class Start(unittest.TestCase):
         until(lambda: not cache.exists("shop/x"), "a purge with the new type")
         sidecar.healthy()
 
-    def test_sample_is_repeated(self):
-        primary.sql(
-            "CREATE TABLE m (id int PRIMARY KEY, name text); ALTER TABLE m REPLICA IDENTITY FULL;"
-            "INSERT INTO m SELECT g, g FROM generate_series(1, 3) g"
+    def assert_needs_the_word(self, sidecar, line, template):
+        refusal = (
+            f"could not attach line {line}: key template '{re.escape(template)}' must be confirmed"
+            '.* end the rule\'s line with "confirmed"'
         )
-        right, absent = ["m:1", "m:2", "m:3"], ["new:7", "new:8", "new:9"]
-        fill(*right, *absent, "user_session")
-        with contextlib.closing(primary.connect()) as migration:
-            execute(migration, "BEGIN; ALTER TABLE m ADD n int")
-            sidecar = self.start(primary, "m m:{id}\nm new:{id}\nm user_{name}")
-            until(lambda: "rules attached" in sidecar.log.read_text(), "the first round")
-            self.assertRegex(sidecar.log.read_text(), "line 1: WARNING:  could not look up")
-            execute(migration, "COMMIT")
-        until(lambda: not cache.exists(*right), "the purge")
-        refusal = 'could not attach line 3: .*no row.*"confirmed"'
-        until(lambda: re.search(refusal, sidecar.complaint()), "the refusal", pause=0.1)
-        self.assert_is_told(sidecar, 'line 2: rule not confirmed.* 3 have none.*"confirmed"')
-        self.assertEqual(cache.exists(*absent), 3)
-        if LONG:
-            primary.sql("INSERT INTO m VALUES (7), (8), (9)")
-            until(lambda: fill(*absent) or "line 2" not in sidecar.complaint(), "the release")
-        self.assertTrue(cache.delete("user_session"))
+        self.assert_is_told(sidecar, refusal)
+        self.assertEqual(sidecar.complaint().count("could not attach"), 1)
+
+    def test_broad_line_needs_the_word_and_costs_only_itself(self):
+        primary.sql("CREATE TABLE m (id int, name text, PRIMARY KEY (id, name))")
+        fill("m:7", "nick:gone", "user_session")
+        rules = "m nick:{name} confirmed\nm m:{id}\nm user_{name}"
+        sidecar = self.start(primary, rules)
+        self.assert_needs_the_word(sidecar, 3, "user_{name}")
+        until(lambda: not cache.exists("m:7", "nick:gone"), "the purges of the other lines")
+        self.assertTrue(cache.exists("user_session"))
+
+        sidecar.stop()
+        sidecar.start(rules + " confirmed").healthy()
+        until(lambda: not cache.exists("user_session"), "the purge of the confirmed line")
+
+    def test_key_column_that_becomes_a_text_needs_the_word(self):
+        primary.sql("CREATE TABLE member (id int, club int, PRIMARY KEY (id, club))")
+        rules = "member club:{club}\nmember member:{id}"
+        sidecar = self.start(primary, rules).healthy()
+        fill("member:1", "member:session:9f8e")
+        primary.sql("ALTER TABLE member ALTER id TYPE text")
+        self.assert_needs_the_word(sidecar, 2, "member:{id}")
+        until(lambda: not cache.exists("member:1"), "the purge with the old type")
+        change = "DELETE FROM member; INSERT INTO member VALUES ('ann', 1)"
+        until(lambda: is_deleted_alone(change, "club:1", "club:2"), "the other line")
+        self.assertTrue(cache.exists("member:session:9f8e"))
+
+        sidecar.stop()
+        fill("member:ann")
+        sidecar.start(rules + " confirmed").healthy()
+        until(lambda: not cache.exists("member:ann"), "the purge with the new type")
 
     def test_bad_line_and_bad_bytes_cost_their_rule(self):
         primary.sql(
@@ -294,7 +309,10 @@ class Start(unittest.TestCase):
         )
         primary.sql("CREATE TABLE t (name text PRIMARY KEY)", dbname="raw")
         sidecar = self.start(
-            primary, "later later:{id}\nt 'the {name}'", "--mlcache.delete_delays=", database="raw"
+            primary,
+            "later later:{id}\nt 'the {name}' confirmed",
+            "--mlcache.delete_delays=",
+            database="raw",
         )
         until(lambda: "not followed until now" in sidecar.log.read_text(), "the good rule")
         until(

@@ -368,6 +368,11 @@ class Sidecar(Server):
             ",".join(name if "=" in name else f"{name}=skip" for name in names),
         )
 
-    def attach(self, table, columns, template, more=""):
+    def attach(self, table, columns, template, confirmed=False):
         self.sql(f"CREATE FOREIGN TABLE IF NOT EXISTS {table} ({columns}) SERVER main")
-        self.sql(f"SELECT mlcache.attach(%s, %s, action => 'delete' {more})", table, template)
+        self.sql(
+            "SET mlcache.confirm_template = %s; SELECT mlcache.attach(%s, %s, action => 'delete')",
+            template if confirmed else "",
+            table,
+            template,
+        )
