@@ -263,5 +263,19 @@ class Confirmation(Case):
         self.confirm(users)
         self.deletes("INSERT INTO book VALUES ('emma')", "user/emma", "user/1")
 
+    def test_a_rule_that_an_older_release_left_unconfirmed_keeps_its_logins(self):
+        users = rule("book", "user/{id}")
+        self.follow([CATEGORIES, users])
+        self.sidecar.sql("INSERT INTO mlcache.held_rule SELECT id, 'redis', 'keys have no row'"
+                         " FROM mlcache.rules WHERE key = 'user/{id}'")
+        for release in "the one that stored the rule", "the next":
+            with self.away():
+                fill("user/900")
+                (self.sidecar.dir / "sidecar-data/purpose").write_text(release)
+            self.assert_only_entry_2_needs_the_word()
+            self.assertTrue(cache.exists("user/900"))
+        self.confirm(users)
+        self.assertFalse(cache.exists("user/900"))
+
 
 main()
