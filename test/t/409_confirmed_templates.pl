@@ -46,7 +46,7 @@ sub cure { return ($_[0] =~ /run this first: (SET .*?';)/s)[0] // die "no statem
 # ---------- which templates are broad ----------
 
 like(tried(attach(@$_)), $broad, "refused: @$_")
-  for [ 'user:{name}', 'delete' ], [ '{name}:card', 'delete' ], [ 'user_{name}', 'invalidate' ], [ '{name}:card', 'update' ],
+  for [ 'user:{name}', 'delete' ], [ '{name}:card', 'delete' ], [ 'user_{name}', 'invalidate' ], [ 'user-{name}:card', 'update' ],
   [ 'user:{id}.{name}', 'invalidate' ];
 like(tried(attach(@$_)), $no_error, "taken: @$_")
   for [ 'user_{id}', 'delete' ], [ 'user:{uid}:{en|de}', 'delete' ], [ 'members', 'delete' ], [ 'user:{name}', 'invalidate' ],
@@ -127,7 +127,7 @@ unlike(tried('SET ROLE app; ' . attach('cart:{id}', 'invalidate')), qr/\A(?!.*$t
 like(tried(query('cart:{n}', 'SELECT * FROM member WHERE id = {n}', 'refresh')), $taken, 'so is a query');
 like(tried(cure($said) . attach('cart:{id}', 'invalidate')), $no_error, 'a confirmation gives them up');
 like($t->messages("SET mlcache.fault_points = 'preview-scanned=error'; BEGIN; " . attach('cart:{id}', 'invalidate') . '; ROLLBACK'),
-	qr/\A[^\n]*WARNING:  could not check the keys(?!.*ERROR)/s, 'a look that fails passes, and says so');
+	qr/\A(?!.*ERROR).*WARNING:  could not check the keys/s, 'a look that fails passes, and says so');
 
 # Each file has a good entry first.
 for ([ entry('user:{name}', action => 'delete'), $broad ], [ entry('cart:{id}'), $taken ])
@@ -223,7 +223,8 @@ $t->set_relay_fault;
 $t->put(@logins);
 
 # The stopgap of this migration would have the reach "all", since another session keeps it from following the new table.
-$t->sql(qq{CREATE VIEW roster AS SELECT id, team FROM member; SELECT mlcache.alter_query('list:{t}:{n}', '} . ($list =~ s/member/roster/r) . q{')});
+$t->sql(qq{CREATE VIEW roster AS SELECT id, team FROM member; ALTER VIEW roster OWNER TO app; ALTER TABLE team OWNER TO app;
+	SELECT mlcache.alter_query('list:{t}:{n}', '} . ($list =~ s/member/roster/r) . q{')});
 
 my $writer = $t->node->background_psql('postgres');
 
