@@ -20,9 +20,8 @@ BEGIN
 	BEGIN
 		-- The monitor's commit is visible before sessions get its invalidations.  Its locks go last.
 		RETURN EXISTS (SELECT FROM mlcache.document WHERE unchecked)
-			OR EXISTS (SELECT FROM mlcache.held_rule WHERE reason ^@ 'The check was cut short')
 			OR EXISTS (SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.database
-					   WHERE relation IN ('mlcache.document'::regclass, 'mlcache.held_rule'::regclass)
+					   WHERE relation = 'mlcache.document'::regclass
 					   AND datname = current_database() AND mode = 'RowExclusiveLock' AND pid <> pg_backend_pid());
 	END
 	$$;

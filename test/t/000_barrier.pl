@@ -44,18 +44,23 @@ for my $kind (qw(cluster single))
 
 # ---------- the monitor ----------
 
-my $held = 'SELECT count(*) FROM mlcache.held_rule';
+my $unchecked = 'SELECT count(*) FROM mlcache.document WHERE unchecked';
+my $writer = $t->node->background_psql('postgres');
 
-$t->enlarge;
-is($t->sql(<<"SQL"), "1\nt\n0", 'it waits for a sample that is left to the monitor');
-BEGIN; LOCK page; SET client_min_messages = error; SET mlcache.fault_points = 'takeover-scan-time=skip';
-SELECT mlcache.attach('page', 'late:{name}', action => 'delete') \\gset
-$held; COMMIT;
-SELECT mlctest.quiesce('$PATIENCE s'); $held;
+$t->sql(<<'SQL');
+CREATE TABLE rating (id int PRIMARY KEY);
+CREATE VIEW card AS SELECT n AS id FROM page;
+SELECT mlcache.attach_query('card:{id}', 'SELECT * FROM card WHERE id = {id}')
 SQL
+$writer->query_safe('BEGIN; INSERT INTO rating VALUES (1)');
+$t->sql('CREATE OR REPLACE VIEW card AS TABLE rating');
+like($t->messages("SELECT mlctest.quiesce('300 ms')"), qr/ERROR:  the monitor has not/, 'it waits for a query that is left to the monitor');
+$writer->quit;
+is($t->sql("SELECT mlctest.quiesce('$PATIENCE s'); $unchecked"), "t\n0", '...until it is done');
 
 # ---------- a purge in steps ----------
 
+$t->enlarge;
 $t->put('page:a');
 $t->set_relay_fault('void-step=skip');
 $t->sql('TRUNCATE page');

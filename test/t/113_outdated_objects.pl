@@ -20,7 +20,6 @@ sub serves { return $t->look_up($_[0]) =~ /^\{/ }
 # The objects of 1.8 pass for today's while they have the column by which the library tells them.
 sub store_rules
 {
-	$t->put(@logins);
 	$t->sql(<<"SQL");
 CREATE EXTENSION mlcache VERSION '1.8';
 ALTER TABLE mlcache.attached_table ADD deletes boolean NOT NULL DEFAULT true;
@@ -31,9 +30,9 @@ SELECT mlcache.attach('account', 'account:{id}', consistency => 'strong');
 SELECT mlcache.attach('session', 'session:{id}', action => 'delete');
 SQL
 	$t->wait_armed;
-	$t->quiesce;
+	$t->unconfirm('session:{id}');
 	$t->wait_for("item:$_ in Redis", sub { $t->sql("SELECT mlcache.get('item:$_')"); serves("item:$_") }) for 1, 2;
-	$t->put('own:1', 'own:2');
+	$t->put('own:1', 'own:2', @logins);
 	return;
 }
 
@@ -46,7 +45,8 @@ sub restart_outdated
 
 sub update
 {
-	is($t->messages('ALTER EXTENSION mlcache UPDATE'), '', 'the update has nothing to say');
+	like($t->messages('ALTER EXTENSION mlcache UPDATE'), qr/\A.*WARNING:  cache rule 'session:\{id\}' is never purged.*\nHINT: .*\z/,
+		'the update warns only of the unconfirmed rule');
 	$t->wait_armed;
 	$t->quiesce;
 	return;
@@ -105,7 +105,7 @@ $t->ok_soon(sub { !serves('item:1') && !serves('item:2') }, 'Redis stops serving
 is($t->present(@cached), join(',', @cached), '...and nothing is deleted yet');
 isnt($t->slot('slot_name'), '', 'the slot is kept');
 $t->sql('BEGIN; ALTER EXTENSION mlcache UPDATE; ROLLBACK');
-like(said("BEGIN; ALTER EXTENSION mlcache UPDATE; SELECT mlcache.lock_token(); ROLLBACK; SELECT mlcache.get('item:1')"),
+like(said("BEGIN; SET LOCAL client_min_messages = error; ALTER EXTENSION mlcache UPDATE; SELECT mlcache.lock_token(); ROLLBACK; SELECT mlcache.get('item:1')"),
 	qr/\Apsql:<stdin>:2: $refused/, 'an update that is rolled back changes nothing');
 
 my $position = $t->log_position;

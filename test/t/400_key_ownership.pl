@@ -46,13 +46,14 @@ sub finds_all_keys
 {
 	my ($type) = @_;
 	my ($extremes, $random) = @{ $values{$type} };
+	my $confirm = $type eq 'text' ? "SET mlcache.confirm_template = 'typed_{v}_{n}';" : '';
 
 	$t->apply(<<"SQL");
 SELECT setseed(0.25);
 CREATE TABLE typed AS SELECT v, -7 AS n FROM unnest('{$extremes}'::$type\[]) v
 	UNION SELECT ($random)::$type, g FROM generate_series(1, 130) g;
 ALTER TABLE typed ADD PRIMARY KEY (v, n);
-SELECT mlcache.attach('typed', 'typed_{v}_{n}')
+$confirm SELECT mlcache.attach('typed', 'typed_{v}_{n}')
 SQL
 	my $rows = $t->sql('SELECT count(mlcache.get_row(NULL::typed, v, n)) FROM typed');
 
@@ -61,15 +62,16 @@ SQL
 	return is_deeply($redis->command('KEYS', '*typed_*'), [], '...which a purge finds');
 }
 
+my $confirm_code = "SET mlcache.confirm_template = 'code_{id}';";
+
 for my $size (qw(small large))
 {
-	# The sample of a large Redis may run out of time, which holds back the purges of an unconfirmed rule.
-	my ($confirm_user, $confirm_code) = map { $size eq 'large' ? "SET mlcache.confirm_template = '${_}_{id}';" : '' } qw(user code);
-
 	$t->enlarge if $size eq 'large';
 	finds_all_keys($_) for sort keys %values;
 	for my $action (@actions)
 	{
+		# The key of a row is in Redis without a guard, which refuses a rule that stores values.
+		my $confirm_user = $action eq 'delete' ? '' : "SET mlcache.confirm_template = 'user_{id}';";
 		my $attach = "$confirm_user SELECT mlcache.attach('users', 'user_{id}', action => '$action')";
 		my $create = 'CREATE TABLE users (id ident PRIMARY KEY)';
 
@@ -88,7 +90,7 @@ for my $size (qw(small large))
 	}
 	for my $method (qw(apply without_relay))
 	{
-		$t->apply("CREATE TABLE code (id text PRIMARY KEY); SELECT mlcache.attach('code', 'code_{id}')");
+		$t->apply("CREATE TABLE code (id text PRIMARY KEY); $confirm_code SELECT mlcache.attach('code', 'code_{id}')");
 		$t->put('code_007');
 		$t->$method('ALTER TABLE code ALTER id TYPE int USING id::int');
 		is($t->present('code_007'), '', "$size, $method: a new type removes the keys of the old one");
@@ -97,10 +99,9 @@ for my $size (qw(small large))
 		is($t->present('code_lock'), 'code_lock', '...only once');
 		for my $action (@actions, 'replicate')
 		{
-			$t->apply('CREATE TABLE code (id int PRIMARY KEY);'
-				  . "$confirm_code SELECT mlcache.attach('code', 'code_{id}', action => '$action')");
+			$t->apply("CREATE TABLE code (id int PRIMARY KEY); SELECT mlcache.attach('code', 'code_{id}', action => '$action')");
 			$t->put('code_7', 'code_lock');
-			$t->$method('TRUNCATE code; ALTER TABLE code ALTER id TYPE text');
+			$t->$method("TRUNCATE code; $confirm_code ALTER TABLE code ALTER id TYPE text");
 			is($t->present('code_7', 'code_lock'), 'code_lock', "...$action: purges up to a wider type keep the old one");
 			$t->apply('DROP TABLE code');
 			is($t->present('code_lock'), '', '...and later ones take the new one');
@@ -116,12 +117,13 @@ INSERT INTO users VALUES (42);
 INSERT INTO settings VALUES (42, 'dark');
 SELECT mlcache.attach('users', 'user_{id}', action => 'update');
 SELECT mlcache.attach('settings', 'user_settings_{id}', consistency => 'strong');
+SET mlcache.confirm_template = 'look_{theme}_{size}';
 SELECT mlcache.attach('settings', 'look_{theme}_{size}')
 SQL
 like($t->sql("SELECT mlcache.get('user_settings_42')"), qr/dark/, 'types tell two rules apart');
 is($t->sql("SELECT mlcache.get('user_042')"), '{"id":42}', 'a read takes another spelling');
 like($t->messages($_), qr/invalid key template/, "ambiguous: $_")
-  for 'ALTER TABLE settings ALTER size TYPE text',
+  for "SET mlcache.confirm_template = 'look_{theme}_{size}'; ALTER TABLE settings ALTER size TYPE text",
   map { "SELECT mlcache.attach('settings', 's_$_')" } qw({theme}_{font} {id}1{size} {theme}-{id} {id}{size});
 
 # Release 1.4 has left a template without types, and the state does not say what was applied.

@@ -46,13 +46,16 @@ my @lists = ('list:all', 'by:New York', 'upper:NEW YORK', 'paged:2');
 $t->sql(<<'SQL');
 SELECT mlcache.attach_query('list:all', 'SELECT * FROM page', 'delete');
 SELECT mlcache.attach_query('by:{name}', 'SELECT n FROM page WHERE name = {name}');
+SET mlcache.confirm_template = 'by:{name}';
 SELECT mlcache.alter_query('by:{name}', action => 'delete');
+SET mlcache.confirm_template = 'upper:{name}';
 SELECT mlcache.attach_query('upper:{name}', 'SELECT n FROM page WHERE upper(name) = {name}', 'delete');
 SQL
 like($t->messages("SELECT mlcache.attach_query('paged:{p}', 'SELECT * FROM page LIMIT 2 OFFSET {p}', 'delete')"),
 	qr/WARNING: .*takes a scan of Redis/, 'a document warns of scans');
 like($t->messages(<<'SQL'), qr/each change of "page" takes(?!.*WARNING).*is not strict/s, '...once, with the obstacle that the user can remove');
 BEGIN;
+SET mlcache.confirm_template = 'twice:{k}';
 SELECT mlcache.attach_query('twice:{k}', 'SELECT 1 FROM page a, page b WHERE concat(a.name) = {k}', 'delete')
 SQL
 like($t->messages("SELECT mlcache.attach_query('x', 'TABLE page', 'del')"), qr/HINT: .*'delete'/,
@@ -109,7 +112,7 @@ $t->loses_late_set('when the relay and the data of Redis are both lost',
 		$t->put(@pages);
 	});
 
-my $attach = "SELECT mlcache.attach('page', 'page:{name}', action => 'delete')";
+my $attach = "SET mlcache.confirm_template = 'page:{name}'; SELECT mlcache.attach('page', 'page:{name}', action => 'delete')";
 
 $t->loses_late_set('when a migration attaches the rule anew',
 	change => "BEGIN; UPDATE page SET n = 4; SELECT mlcache.detach('page'); $attach; COMMIT");

@@ -1,7 +1,6 @@
 # The action "delete" loses no deletion when hash slots move or a master is replaced.
 use strict;
 use warnings;
-use File::Path qw(remove_tree);
 use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcKeys;
@@ -31,6 +30,7 @@ is($t->present(@pages), '', 'a pattern reaches all masters');
 my @parts = map { "part:a:$_" } 1 .. 9;
 
 $t->apply(<<'SQL');
+SET mlcache.confirm_template = 'part:{s}:{n}';
 SELECT mlcache.attach_query('part:{s}:{n}', 'SELECT * FROM page WHERE name = {s} OFFSET {n}', 'delete');
 SELECT mlcache.attach('page', '{a|b|c}', action => 'delete')
 SQL
@@ -75,54 +75,6 @@ $t->loses_late_set('when Sentinel replaces the master',
 		$t->delays('1ms');
 		$t->{redis} = $set->wait_master_is_not($t->redis);
 	});
-
-# Nothing tells the age of a snapshot without a state.
-my @logins = map { "session:$_" } 1 .. 5;
-
-$t->put(@logins);
-$t->sql('CREATE TABLE session (id int PRIMARY KEY)');
-like($t->messages("SELECT mlcache.attach('session', 'session:{id}', action => 'delete')"), qr/held back/, 'a rule is held');
-$t->apply("SELECT mlcache.invalidate('fence')");
-$t->redis->command(qw(ACL SETUSER default -fcall));
-$t->redis->command('DEL', 'mlc:state:' . $t->ns);
-$t->redis->command('SAVE');
-$t->redis->kill9;
-$t->redis->start('--port', $t->redis->{port});
-$t->is_soon(sub { $t->present(@logins) }, '', '...but loses its keys when the master loads such a snapshot');
-$t->apply("SELECT mlcache.invalidate('fence')");
-$t->quiesce;
-$t->put(@logins);
-$t->without_relay(
-	sub {
-		$t->redis->command('DEL', 'mlc:state:' . $t->ns);
-		$t->redis->command('SAVE');
-		$t->redis->kill9;
-		$t->redis->start('--port', $t->redis->{port});
-	});
-is($t->present(@logins), '', '...also if the relay restarts meanwhile');
-
-# Returns the logins that are left after the relay has met a new process with an AOF and no state.
-sub restart_with_aof
-{
-	my ($is_replayed, @options) = @_;
-
-	$t->quiesce;
-	$t->without_relay(
-		sub {
-			$t->redis->kill9;
-			remove_tree(map { $t->redis->{dir} . "/$_" } qw(dump.rdb appendonlydir));
-			$t->redis->start('--port', $t->redis->{port}, qw(--appendonly yes --appendfsync always), @options);
-			$t->put(@logins);
-			return if !$is_replayed;
-			$t->redis->kill9;
-			$t->redis->start;
-		});
-	return $t->present(@logins);
-}
-
-is(restart_with_aof(0), join(',', @logins), 'a process that began a new AOF costs it nothing');
-is(restart_with_aof(1), '', '...unlike one that has replayed commands');
-is(restart_with_aof(1, qw(--aof-use-rdb-preamble no)), '', '...also without a preamble');
 $t->stop;
 
 # With a second server the relay decodes on, so only a purge brings the change to the first.

@@ -1,4 +1,4 @@
-# preview(), the same look by attach, and the audit of keys that an application fills.
+# preview(), and the audit of keys that an application fills.
 use strict;
 use warnings;
 use FindBin;
@@ -44,19 +44,12 @@ for my $key ('login:{a}:{b}', 'token:{list}')
 	is($t->sql("SET ROLE app; SELECT * FROM mlcache.preview('odd', '$key', $patiently)"),
 		'redis|1|1|t|{}|||', "a key whose row cannot be looked up is not shown: $key");
 	like($t->messages("BEGIN; SELECT mlcache.attach('odd', '$key', action => 'delete')"),
-		qr/ERROR:  most keys that match/, '...nor deleted without a confirmation');
+		qr/ERROR:  key template .* must be confirmed/, '...nor deleted without a confirmation');
 }
 
-my $attach = "SELECT mlcache.attach('users', 'user_{name}', action => 'delete')";
-
-like($t->messages($_), qr/ERROR:  most keys that match/, "refused: $_")
-  for $attach, "SELECT mlcache.attach_query('user_{n}', 'SELECT id FROM users WHERE name = {n}', 'delete')";
-like($t->messages("BEGIN; SELECT mlcache.attach('users', 'user_{name}');"
-		  . " SELECT mlcache.alter_rule('users', action => 'delete')"),
-	qr/WARNING:  most keys.*ERROR:  most keys/s, 'another action warns, and is no way round');
-is($t->present(@logins), join(',', @logins), '...and the logins are there');
-$t->apply("SET mlcache.confirm_template = 'user_{name}'; $attach");
-is($t->present(@logins), '', 'the user can confirm');
+is($t->present(@logins), join(',', @logins), 'the logins are still there');
+$t->apply("SET mlcache.confirm_template = 'user_{name}'; SELECT mlcache.attach('users', 'user_{name}', action => 'delete')");
+is($t->present(@logins), '', 'a rule deletes the keys without a row that its preview has shown');
 
 # ---------- the audit ----------
 
@@ -73,7 +66,7 @@ is($t->sql("SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlcac
 like($t->messages("SELECT mlcache.audit('users')"),
 	qr/WARNING: .* in: active, age.*11 cached keys compared: 2 orphan, 9 not comparable/s, '...but warns of the fields that differ');
 $t->apply("CREATE TABLE pass (token text PRIMARY KEY, who int); INSERT INTO pass VALUES ('sesame', 1);"
-	  . " SELECT mlcache.attach('pass', 'pass:{token}', action => 'delete');"
+	  . " SET mlcache.confirm_template = 'pass:{token}'; SELECT mlcache.attach('pass', 'pass:{token}', action => 'delete');"
 	  . " CREATE TABLE part (id int PRIMARY KEY, sku int UNIQUE); INSERT INTO part VALUES (2, 7);"
 	  . " SELECT mlcache.attach('part', 'part:{sku}', action => 'delete')");
 $t->quiesce;
@@ -118,8 +111,9 @@ sub with_scans
 sub repair_query
 {
 	my ($template, $query, $shape, @keys) = @_;
+	my $confirm = $template =~ /\{(?:rest|q)\}/ ? "SET mlcache.confirm_template = '$template';" : '';
 
-	$t->apply("SELECT mlcache.attach_query('$template', \$q\$$query\$q\$, 'delete', shape => '$shape')");
+	$t->apply("$confirm SELECT mlcache.attach_query('$template', \$q\$$query\$q\$, 'delete', shape => '$shape')");
 	$t->quiesce;
 	$t->put(@keys);
 	my @result = split /\n/, with_scans("SELECT coalesce(string_agg(key, ','), 'none') FROM mlcache.audit('book', repair => true)");
@@ -156,21 +150,12 @@ for my $case (
 	is("$kept $orphans", "$case->[3] $case->[4]", "a key that selects rows can be an orphan: $case->[1]");
 }
 
-$t->apply("SELECT mlcache.attach_query('s:{rest}', 'SELECT {rest}::text, a.name FROM book, author a', 'delete'); ALTER TABLE author DROP name");
+$t->apply("SET mlcache.confirm_template = 's:{rest}';"
+	  . " SELECT mlcache.attach_query('s:{rest}', 'SELECT {rest}::text, a.name FROM book, author a', 'delete'); ALTER TABLE author DROP name");
 $t->quiesce;
 $t->put('s:1');
 like($t->messages("SELECT mlcache.audit('book')"), qr/WARNING: .*does not fit the schema.*1 not comparable/s, 'a broken query does not fail the audit');
 $t->apply("SELECT mlcache.detach_query('s:{rest}')");
-
-my @logins = map { "login:90$_" } 1 .. 4;
-
-$t->put(@logins);
-$t->apply("SELECT mlcache.attach_query('login:{n}', 'SELECT {n}::int FROM book, author', 'delete')");
-$t->quiesce;
-is($t->present(@logins), join(',', @logins), 'a prefix of numbers over an empty table is unconfirmed');
-$t->apply("SELECT mlcache.detach_query('login:{n}')");
-
-my $prefix = "SELECT mlcache.attach_query('search/{rest}', 'SELECT {rest}::text FROM book, author', 'delete')";
 
 my $preview_prefix = "SELECT * FROM mlcache.preview('book', 'search/{rest}', $patiently)";
 
@@ -180,11 +165,15 @@ is($t->sql("SET ROLE app; $preview_prefix"), 'redis|3|3|t|{}|||', '...without na
 like($t->messages("SET ROLE stranger; $preview_prefix"), qr/must be owner/, '...and not for others');
 like($t->messages("SELECT mlcache.preview('book', 'search/{nmae}')"), qr/ERROR:  column "nmae".*HINT: .*\{rest\}/s, 'a mistyped column is an error');
 like($t->messages("SELECT mlcache.attach('book', 'search/{rest}', action => 'delete')"), qr/ERROR:  column "rest"/, '...as {rest} is for attach()');
-like($t->messages($prefix), qr/WARNING:  most keys .* cannot be traced to a row/, 'an empty table does not refuse a prefix');
-is(with_scans("SELECT sum(keys) FROM mlcache.coverage($patiently) WHERE template ~ '^search'"), "3\n0", 'coverage() reads no table for it');
+$t->apply("SET mlcache.confirm_template = 'search/{rest}';"
+	  . " SELECT mlcache.attach_query('search/{rest}', 'SELECT {rest}::text FROM book, author', 'delete')");
+$t->quiesce;
+$t->put('search/a', 'search/b', 'search/c');
+is(with_scans("SELECT sum(keys) FROM mlcache.coverage($patiently) WHERE template ~ '^search'"), "3\n0", 'coverage() reads no table for an attached prefix');
 is(with_scans($preview_prefix), "redis|3|3|t|{}|{search/a,search/b,search/c}|{}|{}\n0", '...nor does preview()');
 
-$t->apply("SELECT mlcache.attach_query('seen:{b}:{token}', 'SELECT {token}::text FROM book WHERE id = {b}', 'delete');"
+$t->apply("SET mlcache.confirm_template = 'seen:{b}:{token}';"
+	  . " SELECT mlcache.attach_query('seen:{b}:{token}', 'SELECT {token}::text FROM book WHERE id = {b}', 'delete');"
 	  . " SELECT mlcache.attach_query('page:{id}', 'SELECT * FROM book WHERE id = {id}', 'delete')");
 $t->quiesce;
 $t->put('seen:1:secret', 'seen:2:secret', 'seen:lock:secret', 'page:1');
@@ -195,8 +184,6 @@ is($t->sql($preview_query), 'redis|2|1|t|{seen:1:secret}|{seen:2:secret}|{}|{}',
 is($t->sql("SET ROLE app; $preview_query"), 'redis|2|1|t|{}|||', '...but no names to its owner, since a row gives only a part of them');
 like($t->messages("SET ROLE stranger; $preview_query"), qr/must be owner/, '...and nothing to others');
 is($t->sql("SELECT without_row FROM mlcache.preview('author', 'page:{id}', $patiently)"), 1, 'a table that has all columns is previewed itself');
-
-like($t->messages('ALTER TABLE users ALTER id TYPE text'), qr/WARNING: .*now matches keys with any text/, 'a wider type warns');
 
 $t->sql('CREATE DOMAIN slow AS int CHECK (pg_sleep(20) IS NOT NULL); CREATE TABLE tardy (id slow)');
 $t->put('tardy:1');

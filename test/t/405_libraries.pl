@@ -46,7 +46,8 @@ for my $library ([ 'shop:', 'ruby', 'rails.rb' ], [ $laravel, 'php', 'laravel.ph
 	$t->sql('INSERT INTO users VALUES (1), (2)');
 	$t->redis->command('RPUSH', "${prefix}user_mail_queue", 'job');
 	$fetch->('a');
-	$t->apply("SELECT mlcache.attach('users', '${prefix}user_{id}', action => 'delete'),"
+	$t->apply("SET mlcache.confirm_template = '${prefix}page/{name}';"
+		  . " SELECT mlcache.attach('users', '${prefix}user_{id}', action => 'delete'),"
 		  . " mlcache.attach('page', '${prefix}page/{name}', action => 'delete')");
 	is($fetch->('b'), "a b b b b b b\n", "$program[1]: attach leaves the login");
 	is($t->sql("SELECT count(*) FROM mlcache.audit('page')"), 0, '...the audit has no finding');

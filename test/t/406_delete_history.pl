@@ -33,7 +33,10 @@ sub history
 }
 
 is(history('item:{}'), 0, '...and none stays');
-$t->apply(q(SELECT mlcache.attach_query('part:{id}:{l}', 'SELECT n, {l}::text FROM item WHERE id = {id}', 'delete')));
+$t->apply(<<'SQL');
+SET mlcache.confirm_template = 'part:{id}:{l}';
+SELECT mlcache.attach_query('part:{id}:{l}', 'SELECT n, {l}::text FROM item WHERE id = {id}', 'delete')
+SQL
 is(history('part:{}:en'), 0, '...nor where a row gives only a part of the key');
 $t->delays('');
 cmp_ok(history('item:{}'), '>', 0, '...and without the later deletions some do');

@@ -48,10 +48,11 @@ sub attach
 {
 	my ($key, $how) = @_;
 	my $where = join ' AND ', 'true', map { sprintf($how, $_) . " = {$_}" } $how =~ /%/ ? $key =~ /\{(\w+)\}/g : ();
+	my $confirm = $key =~ /\{a\}/ ? "SET mlcache.confirm_template = '$key';" : '';
 
 	$where =~ s/id \|\| ''/id + 0/;
-	return "SELECT mlcache.attach_query('$key', \$\$SELECT * FROM item WHERE $where\$\$, 'delete');" if $how =~ /%/;
-	return "SELECT mlcache.attach('item', '$key', action => 'delete', capture => '$how');";
+	return "$confirm SELECT mlcache.attach_query('$key', \$\$SELECT * FROM item WHERE $where\$\$, 'delete');" if $how =~ /%/;
+	return "$confirm SELECT mlcache.attach('item', '$key', action => 'delete', capture => '$how');";
 }
 
 $t->apply("CREATE TABLE heap (n int); SELECT mlcache.attach('heap', '{top|new}', action => 'delete')");
@@ -87,6 +88,7 @@ for my $change ('INSERT INTO heap VALUES (1)', 'DELETE FROM heap', 'TRUNCATE hea
 $t->apply(<<'SQL');
 CREATE TABLE item (id int PRIMARY KEY, "en|de" text, name text, seen int);
 INSERT INTO item VALUES (1, 'fr', 'a_b', 0);
+SET mlcache.confirm_template = E'bar:{en|de}:{x|y}\nq:{a|b}:{x|y}';
 SELECT mlcache.attach('item', 'bar:{en|de}:{x|y}', action => 'delete');
 SELECT mlcache.attach('item', '{id}:name:{x|y}', action => 'delete', columns => '{name}');
 SELECT mlcache.attach_query('q:{a|b}:{x|y}', 'SELECT * FROM item WHERE name = {a|b}', 'delete');

@@ -25,6 +25,7 @@ CREATE TABLE locale (code text PRIMARY KEY);
 INSERT INTO product VALUES (1, 'a*', 0), (2, 'ab', 0), (3, 'a:b', 0), (4, NULL, 0)
 SQL
 like($t->messages(<<'SQL'), qr/\A[^\n]*each change of "product", "locale", "image" takes a scan of Redis(?!.*WARNING).*list them/s, 'one warning names all tables, and recommends a list');
+SET mlcache.confirm_template = 'p:{s}:{l}';
 SELECT mlcache.attach_query('p:{s}:{l}', 'SELECT p.*, (SELECT count(*) FROM image WHERE product_id = p.id)
 	FROM product p, locale WHERE slug = {s} AND code = {l}', 'delete')
 SQL

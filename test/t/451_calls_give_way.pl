@@ -103,98 +103,20 @@ for my $call (q{attach('doomed', 'd:{id}')}, q{attach('doomed', tag => 'd')}, q{
 	like($admin->finish, qr/does not exist/, "the table is dropped while $call waits");
 }
 
-# ---------- Redis is sampled while writers go on ----------
+# ---------- Redis is looked at while writers go on ----------
 
-$t->sql(<<'SQL');
-CREATE FUNCTION gated(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
-BEGIN
-	PERFORM pg_advisory_xact_lock_shared(1);
-	RETURN $1;
-END $$;
-CREATE TABLE product (id int PRIMARY KEY);
-INSERT INTO product VALUES (1), (2), (3);
-SELECT mlcache.attach('product', 'rule:{id}', consistency => 'strong');
-SELECT mlcache.attach_query(name || ':{id}', 'SELECT * FROM product WHERE id = {id}') FROM unnest('{same,other}'::text[]) name;
-SQL
-my ($url) = $t->sql('SELECT srvoptions FROM pg_foreign_server') =~ /url=([^,}"]*)/;
+my $gate = q{(classid, objid) FROM mlcache.fault_lock('preview-scanned')};
 
-$t->sql("CREATE SERVER two FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=1', namespace 'two', $TIMEOUTS);"
-	  . " SELECT mlcache.set_servers('rule:{id}', '{redis}')");
-$t->wait_applied;
-$admin->run(q{SET mlcache.fault_points = 'takeover-sample=wait'});
-$t->redis->command('MSET', map { ("query:$_", 1, "same:$_", 1, "other:$_", 1) } 1 .. 3);
-
-my $gate = q{(classid, objid) FROM mlcache.fault_lock('takeover-sample')};
-for my $call (
-	q{attach('product', 'new:{id}', action => 'delete')},
-	q{attach_query('query:{id}', 'SELECT * FROM product WHERE id = {id}', 'delete')},
-	q{set_servers('rule:{id}', '{redis,two}')},
-	q{alter_rule('product', 'rule:{id}', action => 'delete', consistency => 'eventual', reset => '{capture}')},
-	q{alter_query('same:{id}', action => 'delete')},
-	q{alter_query('other:{id}', 'SELECT id FROM product WHERE id = {id}', action => 'delete')},
-  )
+$t->sql('CREATE TABLE product (id int PRIMARY KEY)');
+$admin->run(q{SET mlcache.fault_points = 'preview-scanned=wait'});
+for my $call (q{attach('product', 'new:{id}')}, q{attach_query('query:{id}', 'SELECT * FROM product WHERE id = {id}')})
 {
 	$application->run("SELECT pg_advisory_lock$gate");
-	ok($admin->start("SELECT mlcache.$call"), "$call samples");
+	ok($admin->start("SELECT mlcache.$call"), "$call looks at Redis");
 	is($t->sql("SELECT count(*) FROM pg_locks WHERE relation = 'product'::regclass AND pid = " . $admin->pid), 0, '...without a lock');
 	$application->run("SELECT pg_advisory_unlock$gate");
 	is($admin->finish, '', '...and succeeds');
 }
-
-# This session's lookups keep their time limit.
-$admin->run(q{RESET mlcache.fault_points; SET mlctest.deadlines = 'sample-lookup'});
-
-my $slow = q{SELECT mlcache.attach_query('slow:{id}', 'SELECT gated(id) FROM product WHERE id = {id}', 'delete', servers => '{redis}')};
-my $held = q{SELECT reason ~ 'cut short' FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule WHERE key = 'slow:{id}'};
-
-$t->redis->command('MSET', map { ("slow:$_", 1) } 1 .. 3);
-$application->run('SELECT pg_advisory_lock(1)');
-is($admin->run("BEGIN; LOCK product; $slow; $held") =~ s/.*\n//sr, 't', 'under an older lock the sample is cut short');
-$application->run('SELECT pg_advisory_unlock(1)');
-$admin->run('COMMIT');
-$t->is_soon($held, '', 'the monitor repeats it');
-$t->ok_soon(sub { !$t->redis->command('EXISTS', 'slow:1') }, '...and purges the rule');
-
-# On the second server the template matches logins.
-my @logins = map { "both:$_" } 101 .. 103;
-my $reasons = q{SELECT server, substring(reason FROM 'cut short|has passed|have none') FROM mlcache.held_rule h}
-  . q{ JOIN mlcache.rule r ON r.id = h.rule WHERE key = 'both:{id}' ORDER BY 1};
-
-$t->redis->command('MSET', map { ("both:$_", 1) } 1 .. 3);
-$t->redis->command('SELECT', 1);
-$t->redis->command('MSET', map { ($_, 1) } @logins);
-$application->run('SELECT pg_advisory_lock(1)');
-$admin->run(q{BEGIN; LOCK product; SELECT mlcache.attach_query('both:{id}', 'SELECT gated(id) FROM product WHERE id = {id}', 'delete')});
-$application->run('SELECT pg_advisory_unlock(1)');
-$admin->run('COMMIT');
-$t->is_soon($reasons, "redis|has passed\ntwo|have none", 'a rule that passes on one server stays held for the other');
-$t->sql('INSERT INTO fence VALUES (1)');
-$t->wait_applied;
-is($t->redis->command('EXISTS', @logins), 3, '...which keeps its logins');
-$t->redis->command('SELECT', 0);
-
-# The first page of a large Redis has one matching key, and only that one has no row.
-$t->redis->command('MSET', (map { ("filler:$_", 1) } 1 .. 5000), map { ("thin:$_", 1) } 1 .. 100);
-my ($stale, @early) = @{ $t->redis->command(qw(SCAN 0 MATCH thin:* COUNT 2000))->[1] };
-my $hurried = q{BEGIN; LOCK product; SET LOCAL mlcache.fault_points = 'takeover-scan-time=skip'};
-
-$t->redis->command('DEL', @early);
-$t->sql("CREATE TABLE word AS SELECT n::text AS name FROM generate_series(1, 100) n WHERE 'thin:' || n <> '$stale'");
-is($admin->error_of("$hurried; SELECT mlcache.attach('word', 'thin:{name}', action => 'delete', servers => '{redis}')"),
-	'', 'a short sample refuses nothing for one key');
-$admin->run('COMMIT');
-$t->is_soon($held =~ s/slow:\{id\}/thin:{name}/r, '', '...and the full one passes');
-$t->redis->command('DEL', map { "filler:$_" } 1 .. 5000);
-
-# An altered rule cannot be held, so its refusal needs the full sample.
-$admin->run('RESET mlctest.deadlines');
-$t->sql(q{SELECT mlcache.attach('word', 'login:{name}', servers => '{redis}')});
-$t->wait_applied;
-$t->redis->command('MSET', map { ("login:$_", 1) } 'a' .. 'e');
-like($admin->error_of(q{BEGIN; LOCK product; SET LOCAL mlcache.fault_points = 'takeover-haste=error';}
-		  . q{ SELECT mlcache.alter_rule('word', 'login:{name}', action => 'delete')}),
-	qr/most keys/, 'a rule that is altered under a lock gets the full sample');
-$admin->run('ROLLBACK');
 
 $t->stop;
 done_testing();

@@ -59,6 +59,7 @@ sub is_deleted
 	$t->apply("CREATE EXTENSION mlcache; CREATE SERVER single $create (url '@{[ $single->url ]}', $TIMEOUTS);
 		CREATE TABLE session (id int PRIMARY KEY); SELECT mlcache.attach('session', 'copy:{id}');
 		SELECT mlcache.attach('session', 'session:{id}', action => 'delete')");
+	$t->unconfirm('session:{id}');
 	$t->put(@logins, @copies);
 	$late->command(qw(ACL SETUSER default -fcall));
 	my $purge = $t->hold('relay-purge');

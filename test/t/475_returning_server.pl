@@ -79,18 +79,6 @@ $t->sql("SELECT mlcache.resume('$_')") for keys %redis;
 is(entries('single'), '', 'values take longer, so fewer of them make a purge');
 $t->wait_armed('cluster');
 
-$single->command('SET', "login:$_", 'valid') for 11 .. 15;
-$t->sql(<<'SQL');
-SELECT mlcache.attach('item', 'login:{id}', action => 'delete', servers => '{single}');
-TRUNCATE valued;
-SQL
-absence('valued', 13_000);
-$t->sql("SELECT mlcache.resume('$_')") for keys %redis;
-is(entries('single'), '2', 'a server with an unconfirmed rule is caught up all the same');
-is($single->command('EXISTS', map { "login:$_" } 11 .. 15), 5, '...and keeps the keys that have no row');
-$t->wait_armed('cluster');
-$t->sql("SELECT mlcache.detach('item', 'login:{id}')");
-
 # Enough keys for several slices of a scan.
 my $populate = q{for i = 1, ARGV[1] do redis.call('SET', '{' .. KEYS[1] .. '}' .. i, '') end};
 

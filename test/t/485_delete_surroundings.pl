@@ -95,6 +95,7 @@ CREATE TABLE team (id int PRIMARY KEY, name text); CREATE TABLE member (team_id 
 INSERT INTO team VALUES (1, 'secret'), (2, 'other');
 GRANT SELECT ON team, member TO reader;
 ALTER TABLE team ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+SET mlcache.confirm_template = E'team:{name}\nsize:{n}';
 SELECT mlcache.attach('team', 'team:{name}', action => 'delete');
 SELECT mlcache.attach_query('size:{n}', 'SELECT count(*) FROM team JOIN member ON team_id = id WHERE name = {n}', 'delete');
 ALTER TABLE member ENABLE ROW LEVEL SECURITY

@@ -1,4 +1,4 @@
-# coverage() on one Redis and on a cluster, right templates that also match their siblings, and the sample of a cluster.
+# coverage() on one Redis and on a cluster, templates that also match their siblings, and the sample of a cluster.
 use strict;
 use warnings;
 use FindBin;
@@ -25,6 +25,7 @@ INSERT INTO product SELECT g, g % 3 FROM generate_series(1, 20) g;
 INSERT INTO users SELECT n, n || '@example.org' FROM unnest('{ann,bob,cy}'::text[]) n;
 SELECT mlcache.attach('product', 'shop:product/{id}', action => 'delete');
 SELECT mlcache.attach('product', 'shop:prodcut/{id}/price', action => 'delete');
+SET mlcache.confirm_template = 'shop:user:{name}';
 SELECT mlcache.attach('users', 'shop:user:{name}', action => 'delete');
 SELECT mlcache.attach_query('shop:list.{c}', 'SELECT * FROM product WHERE cat = {c}', 'delete')
 SQL
@@ -90,19 +91,18 @@ SELECT count(*) FILTER (WHERE template ~ 'tardy' AND keys = 0), bool_or(complete
 SQL
 $t->apply("SELECT mlcache.detach('tardy')");
 
-$t->put(map { "shop:stock/$_" } 20 .. 29);
 $t->apply("SELECT mlcache.attach('product', 'shop:stock/{id}', action => 'delete')");
-is(coverage('status, keys', "family ~ 'stock'"), "covered|1\nunknown|9", 'an unconfirmed rule covers the keys of its rows');
-$t->apply("SELECT mlcache.confirm('shop:stock/{id}')");
 $t->put("\xac\xedshop:stock/1", "shop:stock/\0", map { "shop:stock/$_" } 20 .. 29);
-is(coverage('status, keys', "family ~ 'stock'"), 'covered|10', '...and a confirmed one all that match');
+is(coverage('status, keys', "family ~ 'stock'"), 'covered|10', 'a rule covers all keys that match, even if most have no row');
 is(coverage('status, keys, example', "family = '(binary)'"), 'unknown|2|', 'keys that are no text are counted');
 
 # No table gives a part of these keys, so none is known to be a row's.
+$t->apply(<<'SQL');
+SET mlcache.confirm_template = 'api:products?page={rest}';
+SELECT mlcache.attach_query('api:products?page={rest}', 'SELECT *, {rest}::text FROM product', 'delete')
+SQL
 $t->put(map { "api:products?page=$_" } '1&sort=id', '2&sort=id', '1&sort=cat');
-like($t->messages("SELECT mlcache.attach_query('api:products?page={rest}', 'SELECT *, {rest}::text FROM product', 'delete')"),
-	qr/WARNING:  most keys .* cannot be traced to a row/, 'a query for any text is not said to lack rows');
-is(coverage('status, sum(keys)', "template ~ '^api:' GROUP BY 1"), 'matched|3', '...and its keys are matched');
+is(coverage('status, sum(keys)', "template ~ '^api:' GROUP BY 1"), 'matched|3', 'the keys of a query for any text are matched');
 
 # Redis counts replies towards maxmemory, so these calls must not fetch values.
 $t->redis->command('SET', "shop:product/$_", 'x' x 300_000) for 1 .. 20;
@@ -125,24 +125,13 @@ $t->sql('DROP SERVER gone');
 
 # ---------- siblings ----------
 
-$t->sql(<<'SQL');
-CREATE TABLE model (id text PRIMARY KEY, base text, title text);
-INSERT INTO model SELECT 'm' || g, 'b' || g, 'title' || g FROM generate_series(1, 4) g;
+$t->apply(<<'SQL');
+CREATE TABLE model (id text PRIMARY KEY, base text);
+INSERT INTO model SELECT 'm' || g, 'b' || g FROM generate_series(1, 4) g;
+SET mlcache.confirm_template = E'a:{id}\na:{base}:list';
+SELECT mlcache.attach('model', 'a:{id}', action => 'delete');
+SELECT mlcache.attach('model', 'a:{base}:list', action => 'delete')
 SQL
-for my $case (
-	[ 'WARNING', 'lists', 'a:{id}', 'a:m1', map { "a:b$_:list" } 1 .. 4 ],
-	[ 'WARNING', 'keys by another column', 'b:{id}', 'b:m1', map { "b:title$_" } 1 .. 4 ],
-	[ 'WARNING', 'empty lists', 'c:{base}:list', map { "c:x$_:list" } 1 .. 4 ],
-	[ 'ERROR', 'logins', 'd:{id}', 'd:m1', map { "d:session:t$_" } 1 .. 4 ])
-{
-	my ($level, $name, $template, @keys) = @$case;
-
-	$t->put(@keys);
-	like($t->messages("SELECT mlcache.attach('model', '$template', action => 'delete')"), qr/$level:  most keys/, "$level beside $name");
-	$t->apply("SELECT mlcache.invalidate('fence')");
-	is($t->present(@keys), join(',', @keys), '...and nothing is purged');
-}
-$t->apply("SELECT mlcache.attach('model', 'a:{base}:list', action => 'delete')");
 $t->put('a:b1:list', 'a:gone');
 is($t->sql("SELECT key FROM mlcache.audit('model') WHERE key ~ '^a:'"), 'a:gone', 'the key of another rule is no orphan');
 $t->sql('CREATE TABLE post (id int PRIMARY KEY, tags int[])');
@@ -162,7 +151,6 @@ fill_shop('a cluster gives the same');
 # All logins lie on one master, and from Redis 7.4 on its scan comes to them late.
 my $cluster = $t->redis;
 my $tag = $cluster->key_in(16_000);
-my $attach = "SELECT mlcache.attach('page', 'web:{slug}', action => 'delete')";
 
 # Each master sets those of the keys that are its own.
 sub put_many
@@ -178,9 +166,8 @@ $t->sql("CREATE TABLE page (slug text PRIMARY KEY, n int UNIQUE); INSERT INTO pa
 put_many('web:about-', 4000);
 put_many("web:$tag:", 12_000);
 
-like($t->messages($attach), qr/ERROR:  most keys/, 'logins that share a hash tag refuse a template');
 is($t->sql("SELECT matching BETWEEN 4000 AND 10000, round(20.0 * without_row / matching), complete FROM mlcache.preview('page', 'web:{slug}')"),
-	't|15|f', 'preview() finds their share in a bounded sample');
+	't|15|f', 'preview() finds the share of logins with one hash tag in a bounded sample');
 
 my $biased = qr/NOTICE:  the counts .* only some of its hash slots/;
 my $cut = "SET mlctest.deadlines = 'sample-scan'; SELECT mlcache.";
@@ -189,17 +176,15 @@ unlike($t->messages("SELECT mlcache.preview('page', 'web:{slug}')"), $biased, '.
 like($t->messages("${cut}preview('page', 'web:{slug}', timeout => '1 ms')"), $biased, 'it says when it is not');
 like($t->messages("${cut}coverage(timeout => '1 ms')"), $biased, '...and so does coverage()');
 
-# All keys that match this template have rows.
-my $pages = "SELECT mlcache.attach('page', 'web:about-{n}', action => 'delete')";
+for my $master ($cluster->masters)
+{
+	my ($key) = grep { $cluster->owner($cluster->slot($_)) == $master } map { "cart:$_" } 1 .. 20;
 
-like($t->messages("SET mlcache.fault_points = 'takeover-scan-time=skip'; $pages"),
-	qr/WARNING:  could not scan all keys.*may not be typical of the cluster/s, 'a scan of a cluster that ends early confirms no rule');
-$t->apply("SELECT mlcache.invalidate('fence')");
-is($t->present('web:about-1'), 'web:about-1', '...so its keys are not purged');
-$t->apply("SELECT mlcache.detach('page')");
-unlike($t->messages($pages), qr/WARNING/, 'a whole scan does');
-$t->is_soon(sub { $t->present('web:about-1') }, '', '...and they are');
-is($t->present("web:$tag:1"), "web:$tag:1", 'the logins have stayed');
+	$t->put($key);
+	like($t->messages("SELECT mlcache.attach('page', 'cart:{n}')"), qr/ERROR: .* that mlcache has not stored/,
+		'one key on any master refuses a rule that stores values');
+	$cluster->command('DEL', $key);
+}
 $t->stop;
 
 done_testing();

@@ -57,8 +57,8 @@ for my $case (
 
 $redis->command('SELECT', 1);
 fill();
-like($t->messages($server), qr/no key was found.*Redis database 1 of/s, 'a new server has the wrong database number');
-$t->is_soon(\&findings, 'rule matches nothing: shop:product/{id}', '...which is a finding');
+$t->sql($server);
+$t->is_soon(\&findings, 'rule matches nothing: shop:product/{id}', 'a wrong database number is a finding');
 says(attach('shop:product/{category_id}'), qr/Redis database 1 of/, '...and attach says so too');
 $redis->command('FLUSHDB');
 is(findings(), '', '...for as long as it is true');
@@ -88,7 +88,7 @@ says(attach($_), qr/WARNING: .*another prefix/s) for 'product/{id}', 'app:shop:p
 says(attach($_), qr/WARNING: .*another spelling/s)
   for 'shop:products/{id}', 'shop:prodcut/{id}', 'shop:product:{id}', 'Shop:Product/{id}', 'shop:product/{id} ', '"shop:product/{id}"',
   'code:{code}', 'sold:{id}:{sold}';
-unlike($t->messages('BEGIN; ' . attach($_)), qr/WARNING|ERROR/, "no warning for $_")
+unlike($t->messages("BEGIN; SET mlcache.confirm_template = 'user:{name}'; " . attach($_)), qr/WARNING|ERROR/, "no warning for $_")
   for 'shop:product/{id}', 'order#{id}', 'shop:card/{id}', 'shop:review/{id}', 'shop:product/{id}/price', 'user:{name}', 'shop:product/count',
   'offer:{id}', 'review:{id}';
 
@@ -98,7 +98,7 @@ says(attach('shop:product/#{product.id}'), qr/column "product.id" .*does not exi
 says(attach('shop:product/{id'), qr/brace is opened and not closed/);
 says(attach('shop:product/{}'), qr/column has no name/);
 says(attach('{id}'), qr/must have literal text/);
-says(attach('shop:product/{name}'), qr/most keys that match .* have no row/);
+says(attach('shop:product/{name}'), qr/must be confirmed.*SET mlcache.confirm_template/s);
 says(attach('page:{1 | 2}'), qr/cannot begin or end with a blank/);
 
 $t->apply(attach('shop:product/*') . '; ' . attach('product/{id}') . '; ' . attach('shop:review/{id}'));

@@ -64,8 +64,7 @@ my $sleeps = ('DEBUG SLEEP 0.4' . ' ' x 16_384 . "\r\n") x 1000;
 my $file = PostgreSQL::Test::Utils::tempdir() . '/sleeps';
 
 append_to_file($file, $sleeps);
-my @brake = ([ $ENV{MLC_REDIS_CLI}, '-s', $others[0]->socket, '--pipe' ], '<', $file, '>', '/dev/null');
-my $brake = IPC::Run::start(@brake);
+my $brake = IPC::Run::start([ $ENV{MLC_REDIS_CLI}, '-s', $others[0]->socket, '--pipe' ], '<', $file, '>', '/dev/null');
 
 $t->sql("UPDATE page SET body = repeat('s', 100000)");
 $t->is_soon(sub { holders('s', @others[ 1 .. 5 ]) }, 5, 'the others get past one that is slow');
@@ -80,22 +79,6 @@ $_->freeze for @others;
 $t->sql("UPDATE page SET body = repeat('d', 100000)");
 $t->ok_soon(sub { peak_mb() - $before > $bound }, '...but not without waiting for the sockets');
 $_->thaw for @others;
-
-$t->set_relay_fault;
-$t->wait_armed("other$_") for 0 .. $#others;
-$t->apply("SELECT mlcache.invalidate('fence')");
-$others[0]->command('MSET', map { ("login:$_", 'kept') } 1 .. 5);
-$t->apply(<<'SQL');
-SET client_min_messages = error;
-CREATE TABLE login (id int PRIMARY KEY);
-SELECT mlcache.attach('login', 'login:{id}', action => 'delete')
-SQL
-$brake = IPC::Run::start(@brake);
-$t->sql("UPDATE page SET body = repeat('u', 100000)");
-$t->is_soon(sub { holders('u', @others[ 1 .. 5 ]) }, 5, 'they also get past a slow one with an unconfirmed rule');
-$brake->kill_kill;
-$t->is_soon(sub { holders('u', $others[0]) }, 1, '...which gets the batch');
-is($others[0]->command('GET', 'login:1'), 'kept', '...and is not purged');
 
 $t->stop;
 $_->stop for @others, $cluster;

@@ -87,7 +87,6 @@ $t->node->safe_psql('prepared', "$prepare; CREATE SERVER redis FOREIGN DATA WRAP
 	  . " OPTIONS (url 'unix://@{[ $t->redis->socket ]}', namespace 'ci', $MlcWait::TIMEOUTS)");
 $t->put('v2:1');
 clone_template();
-in_copy("SELECT mlcache.confirm('v2:{n}')");
 $t->is_soon(sub { in_copy($refused) . $t->present('v2:1') }, '1v2:1', 'a deploy for CI purges nothing');
 stays_out('a database for CI', 'v2:1');
 

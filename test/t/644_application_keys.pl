@@ -11,9 +11,10 @@ my $t = MlcKeys->new('application_keys', conf => "mlcache.delete_delays = ''");
 
 sub warnings_of
 {
-	my ($call) = @_;
+	my ($call, $broad) = @_;
+	my $confirm = $broad ? "SET mlcache.confirm_template = '$broad';" : '';
 
-	return $t->messages("SET client_min_messages = warning; BEGIN; SELECT mlcache.$call; ROLLBACK");
+	return $t->messages("SET client_min_messages = warning; $confirm BEGIN; SELECT mlcache.$call; ROLLBACK");
 }
 
 $t->apply(<<'SQL');
@@ -26,12 +27,13 @@ SQL
 # ---------- the action is left out ----------
 
 $t->put('id:1', 'name:New York');
-like(warnings_of($_), qr/WARNING.*has not stored.*action => 'delete'/s, "a warning: $_")
-  for "attach('city', 'id:{id}')", "attach('city', 'name:{name}')",
-  "attach_query('id:{n}', 'SELECT name FROM city WHERE id = {n}')",
+like(warnings_of($_), qr/ERROR.*has not stored.*action => 'delete'/s, "refused: $_")
+  for "attach('city', 'id:{id}')", "attach_query('id:{n}', 'SELECT name FROM city WHERE id = {n}')",
   q{apply_rules('[{"relation": "city", "key": "id:{id}"}]')};
+like(warnings_of("attach('city', 'name:{name}')"), qr/WARNING.*has not stored.*action => 'delete'(?!.*ERROR)/s,
+	'a key that the action would spell otherwise gets a warning');
 $t->apply("SELECT mlcache.get('ours:1'); SELECT mlcache.set('free:Rome', 'x'), mlcache.set('free:New York', 'x')");
-is(warnings_of($_), '', "none: $_")
+is(warnings_of($_), '', "no message: $_")
   for "attach('city', 'id:{id}', action => 'delete')", "attach('city', 'new:{id}')", "attach('street', 'ours:{id}')",
   "attach('city', 'free:{name}')";
 
@@ -65,10 +67,6 @@ my $purge = sub {
 };
 unlike(log_of_sample("attach('city', 'ours:{id}')", $purge), qr/WARNING|ERROR/, "...and is not taken for an application's when it goes");
 
-$t->put('brief:job');
-like(log_of_sample("attach('city', 'brief:{name}', action => 'delete')", sub { $t->redis->command('DEL', 'brief:job') }),
-	qr/ERROR.*have no row/, 'a key with a short life still refuses a rule that would delete it');
-
 # ---------- hashes ----------
 
 for my $hash ("md5(id || ':' || name)", 'md5(name || code)', "encode(sha256(convert_to(name || '/' || id, 'UTF8')), 'hex')")
@@ -78,7 +76,8 @@ for my $hash ("md5(id || ':' || name)", 'md5(name || code)', "encode(sha256(conv
 	my ($old, $other) = split /\n/, $t->sql($keys);
 	my ($new) = split /\n/, $t->sql("BEGIN; $update; $keys; ROLLBACK");
 
-	$t->apply("SELECT mlcache.attach_query('hash:{h}', \$\$SELECT * FROM city WHERE $hash = {h}\$\$, 'delete')");
+	$t->apply("SET mlcache.confirm_template = 'hash:{h}';"
+		  . " SELECT mlcache.attach_query('hash:{h}', \$\$SELECT * FROM city WHERE $hash = {h}\$\$, 'delete')");
 	$t->put($old, $new, $other);
 	$t->apply($update);
 	is($t->present($old, $new, $other), $other, "only the row's old and new key go: $hash");
@@ -92,7 +91,7 @@ for (
 {
 	my ($key, $rest, $cause) = @$_;
 
-	like(warnings_of("attach_query('hash:$key', \$\$SELECT id FROM city $rest\$\$, 'delete')"),
+	like(warnings_of("attach_query('hash:$key', \$\$SELECT id FROM city $rest\$\$, 'delete')", "hash:$key"),
 		qr/WARNING.*\nDETAIL.*the expression for \{h\} .*$cause/, "the cause is named: $rest");
 }
 
@@ -142,6 +141,8 @@ for ([ 1, 'by default', "attach_query($copy, 'delete')" ],
 {
 	my ($counts, $name, $call) = @$_;
 
+	# These keys would refuse a query that stores values.
+	$t->redis->command('DEL', 'note:1', 'note:2');
 	$t->sql("SELECT mlcache.apply_rules('[]', prune => true); SELECT mlcache.$call");
 	is(is_deleted_by($unread), $counts, 'an unread column ' . ($counts ? 'counts' : 'does not count') . " $name");
 }
@@ -160,16 +161,17 @@ for ([ 'new', 'a new query', "attach_query($copy, 'delete')" ], [ 'old', 'a quer
 	is(restored_columns($_), 'all', "...also in a restore of pg_dump $_") for '--format=plain', '--schema-only';
 }
 
-# New sources would purge the query.
+# New sources purge a query, unless it is unconfirmed.
 my @logins = map { "note:$_" } 901 .. 905;
 
 $t->sql("SELECT mlcache.attach('city', 'ours:{id}'); SELECT mlcache.detach_query('note:{id}')");
-$t->quiesce;
+$t->sql("SELECT mlcache.$as_in_1_9");
+$t->unconfirm('note:{id}');
 $t->put(@logins);
-like($t->messages("SELECT mlcache.$as_in_1_9"), qr/WARNING:  most keys/, 'a query of 1.9 is unconfirmed');
+is(is_deleted_by($unread), 0, 'an unconfirmed query of 1.9 has its list of columns');
 $t->sql('SELECT mlcache.repair_rules()');
-is(is_deleted_by($unread), 0, '...so the repair of an update leaves it its list of columns');
-is($t->present(@logins), join(',', @logins), '...and its logins');
+is(is_deleted_by($unread), 1, '...until the repair of an update gives it all columns');
+is($t->present(@logins), join(',', @logins), '...which leaves its logins');
 
 $t->stop;
 done_testing();

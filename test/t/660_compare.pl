@@ -256,11 +256,11 @@ $session->quit;
 
 $t->apply("CREATE TABLE login (id int PRIMARY KEY, token text UNIQUE, who int, kind int DEFAULT 1, note text);"
 	  . " INSERT INTO login SELECT g, 't' || g, g + 100 FROM generate_series(1, 12) g;"
-	  . " SELECT mlcache.attach('login', 'login:{token}', action => 'delete')");
+	  . " SET mlcache.confirm_template = 'login:{token}'; SELECT mlcache.attach('login', 'login:{token}', action => 'delete')");
 $t->quiesce;
 $t->sql("CREATE TABLE pass AS SELECT md5(id::text)::uuid AS id, token, kind FROM login; ALTER TABLE pass ADD PRIMARY KEY (id), ADD UNIQUE (token);"
 	  . ' ALTER TABLE login OWNER TO app');
-$t->apply("SELECT mlcache.attach('pass', 'pass:{token}', action => 'delete')");
+$t->apply("SET mlcache.confirm_template = 'pass:{token}'; SELECT mlcache.attach('pass', 'pass:{token}', action => 'delete')");
 $t->quiesce;
 
 my $twelve_differ = qr/WARNING:  12 values .* in: id\n.*: 12 not comparable/s;

@@ -10,6 +10,7 @@ my $conf = "mlcache.delete_delays = '20ms'\nmlcache.relay_work_mem = 1MB\nwal_re
 my $t = MlcKeys->new('late', conf => $conf);
 my @pages = @MlcKeys::PAGES;
 my $update = 'UPDATE page SET n = n + 1';
+my $attach = "SET mlcache.confirm_template = 'page:{name}'; SELECT mlcache.attach('page', 'page:{name}', action => 'delete')";
 
 sub limit { return $t->sql("ALTER SYSTEM SET mlcache.delete_max_lag = '$_[0]'; SELECT pg_reload_conf()") && $t->set_relay_fault }
 sub found { return $t->sql("SELECT subject FROM mlcache.health() WHERE finding = '$_[0]'") }
@@ -134,7 +135,7 @@ sub stale_after_attach
 	my ($before, $meanwhile) = @_;
 
 	replay('pause');
-	$t->apply("BEGIN; $before; SELECT mlcache.attach('page', 'page:{name}', action => 'delete'); COMMIT");
+	$t->apply("BEGIN; $before; $attach; COMMIT");
 	$meanwhile->() if $meanwhile;
 	return stale_after(sub { replay('resume') });
 }
@@ -148,18 +149,13 @@ $t->apply("SELECT mlcache.attach('page', 'other:{name}'); SELECT mlcache.detach(
 $t->quiesce;
 is(stale_after_attach($update), '', '...or a further rule');
 
-my @logins = map { "login:$_" } 1001 .. 1005;
-my $unconfirmed = "SELECT mlcache.attach('page', 'login:{n}', action => 'delete')";
-
 detach_all();
-$t->put(@logins);
-is(stale_after_attach("$update; $unconfirmed", sub { $t->pass_delays; $t->without_relay('SELECT') }), '', '...also by the next relay');
-is($t->present(@logins), join(',', @logins), '...but not the keys of an unconfirmed rule');
+is(stale_after_attach($update, sub { $t->pass_delays; $t->without_relay('SELECT') }), '', '...also by the next relay');
 
 detach_all();
 $t->delays('10min');
 replay('pause');
-$t->apply("BEGIN; $update; SELECT mlcache.attach('page', 'page:{name}', action => 'delete'); COMMIT");
+$t->apply("BEGIN; $update; $attach; COMMIT");
 $t->put(@pages);
 limit(0);
 $t->delays('20ms');

@@ -137,12 +137,34 @@ is($t->present(@pages, 'page:unchanged'), 'page:unchanged', 'a deletion that wai
 
 my @logins = map { "user:$_" } 1000 .. 1299;
 
-$t->put(@logins);
 $t->apply("CREATE TABLE member (id int PRIMARY KEY); INSERT INTO member VALUES (1); SELECT mlcache.attach('member', 'user:{id}', action => 'delete')");
-$t->quiesce;
+$t->unconfirm('user:{id}');
+$t->put(@logins);
 is(left_after(sub { $t->without_relay(\&lose_state); 0 }), '', 'a purge that spares the unconfirmed rule loses no deletion');
 is($t->present(@logins), join(',', @logins), '...and leaves the logins');
 is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'deleted early'"), 0, 'none of that is a finding');
+
+# ---------- a value behind a pending deletion ----------
+
+# Each connection goes back to that deletion, and so to the commit of the code.
+$t->delays('10min');
+$t->apply($update);
+$t->apply("SELECT mlcache.set('code', 'once')");
+$t->redis->command('GETDEL', 'code') eq 'once' or die 'the code was not stored';
+for my $case ([ 'FLUSHALL', sub { $t->redis->command('FLUSHALL') } ], [ 'a new connection', sub { reset_connections($t->redis) } ],
+	[ 'a new relay', \&restart_relay ])
+{
+	my ($name, $fault) = @$case;
+	my $position = $t->log_position;
+
+	$fault->();
+	$t->wait_log(qr/server "redis" is armed/, $position);
+	$t->apply("SELECT mlcache.invalidate('fence')");
+	$t->wait_for('the pending position', sub { $t->pending ne '' });
+	is($t->present('code'), '', "a code that was used does not come back after $name");
+}
+$t->delays('20ms');
+$t->quiesce;
 
 # ---------- a hot key ----------
 
@@ -202,6 +224,14 @@ for my $case ([ 'max_slot_wal_keep_size', '20ms', 'a reader' ], [ 'mlcache.slot_
 	$t->delays('20ms');
 	limit($setting, 'DEFAULT');
 }
+
+# Release 1.9 let the slot pass deletions that waited, so Redis can name a position whose WAL is gone.
+$t->quiesce;
+my $position = $t->log_position;
+
+$t->without_relay(sub { $t->redis->command('HSET', 'mlc:state:' . $t->ns, pending => '000000010000000000000001') });
+is($t->purges($position), 0, 'deletions that an older release has let go cause no purge');
+like(early(), qr/lost, in the upgrade/, '...and are reported');
 $t->stop;
 
 # ---------- a cluster ----------

@@ -117,20 +117,12 @@ sub is_taken_up
 $t->sql("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url 'redis://127.0.0.1:$port', cluster 'true', $MlcTest::TIMEOUTS)");
 $t->wait_applied;
 
-# Nobody knows which changes the keys of a new cluster have missed, so an unconfirmed rule loses them too.
-my @sessions = map { "session:$_" } 1 .. 5;
-
-sub sessions { return scalar grep { $other->command('EXISTS', $_) } @sessions }
-
-$t->put(@sessions);
-$t->sql('CREATE TABLE session (id int PRIMARY KEY)');
-like($t->messages("SELECT mlcache.attach('session', 'session:{id}', action => 'delete')"), qr/held back/, 'a rule is held');
-$t->wait_applied;
+sub pages_left { return scalar grep { $other->command('EXISTS', $_) } @pages }
 
 # The node leaves the url's address, but its cluster goes on.  Its replica must not copy the other one.
 $cluster->wait_replicated($survivor)->command(qw(CONFIG SET masterauth wrong));
 $survivor->kill9;
-start_other($port, @pages, @sessions);
+start_other($port, @pages);
 like($t->messages("SELECT mlcache.take_over('redis')"), qr/ERROR:.*known one still answers.*Stop the old cluster/s,
 	'take_over() says why it does not follow the url');
 $_->kill9 for grep { $_ != $survivor } $cluster->running;
@@ -138,22 +130,19 @@ $t->ok_soon(sub { finding('server down', 'advice') =~ /take_over\('redis'\)/ }, 
 is(intrusions(), '', 'nothing is written before');
 is($t->sql("SELECT mlcache.take_over('redis')"), 't', 'take_over() takes the new cluster');
 is_taken_up('and the relay arms it');
-is(sessions(), 0, '...without the keys of the unconfirmed rule');
+is(pages_left(), 0, '...without the keys that it came with');
 
 $other->kill9;
 start_other($port);
 is_taken_up('an empty one is taken up by itself');
 
-$other->command('SET', $_, 'ours') for @sessions;
-like($t->messages("ALTER SERVER redis OPTIONS (SET url 'redis://127.0.0.1:$port,localhost:$port')"), qr/held back/, 'the rule stays held');
+$t->sql("ALTER SERVER redis OPTIONS (SET url 'redis://127.0.0.1:$port,localhost:$port')");
 $t->wait_for('the old url to be forgotten', sub { 1 == (() = glob $t->node->data_dir . '/mlcache/*.nodes') && $t->record =~ /localhost/ });
-
-# A cluster that came before the new url has served would get a first purge, which spares the rule.
 $t->wait_applied;
 $other->kill9;
-start_other($port, @pages, @sessions);
+start_other($port, @pages);
 is_taken_up('and so is one that has all addresses of a longer url');
-is(sessions(), 0, '...which loses those keys too');
+is(pages_left(), 0, '...which loses those keys too');
 
 $t->stop;
 $other->stop;

@@ -230,17 +230,8 @@ is($app->error_of(deploy([ +{ %{ $private[0] }, relation => 'b' }, map { +{ rela
 is($app->error_of(deploy([$joined])), '', 'a query of both');
 $t->is_soon("SELECT count(*) FROM mlcache.health() WHERE subject = 'both:{id}'", 0, '...is complete soon');
 
-my @carts = map { "cart:$_" } 101 .. 105;
-my $cart = { key => 'cart:{id}', query => $joined->{query}, action => 'delete' };
-
-$t->put(@carts);
-like($t->messages(deploy([$cart])), qr/together with the others.*HINT:  Pause.*may match unrelated keys|held back/s,
-	'a query that would be unconfirmed gets all its tables or none');
-$t->is_soon('SELECT count(*) FROM mlcache.document WHERE unchecked', 0, '...so the monitor has no work');
-$t->apply("SELECT mlcache.invalidate('fence')");
-is($t->present(@carts), join(',', @carts), '...and the keys stay');
-like($t->messages(deploy([ +{ %$cart, key => 'pair:{id}', query => 'SELECT a.n FROM a JOIN b ON b.id = a.n WHERE a.id = {id}' } ])),
-	qr/CREATE INDEX ON public.a \(n\).*attached query/s, 'one whose keys are not in doubt gets through, and suggests its index');
+like($t->messages(deploy([ { key => 'pair:{id}', query => 'SELECT a.n FROM a JOIN b ON b.id = a.n WHERE a.id = {id}', action => 'delete' } ])),
+	qr/CREATE INDEX ON public.a \(n\).*attached query/s, 'one that deletes gets through too, and suggests its index');
 $load->signal('TERM');
 $load->finish;
 undef $load;
@@ -449,13 +440,13 @@ for ([ 'a copy that had the key too', [ $from_a, $from_b ], [$from_b], 'b' ],
 $app->run("UPDATE a SET name = 'y' WHERE id = 3");
 for my $source ({ relation => 'a' }, { query => 'SELECT name FROM a WHERE name = {name}' })
 {
-	$app->run($_) for deploy([ +{ %$source, key => 'm:{name}' } ], 'prune'), deploy([ +{ %$source, key => 'm:v2-{name}' } ]);
+	$app->run($_) for deploy([ +{ %$source, key => 'm:{name}' } ], 'prune'), deploy([ +{ %$source, key => 'm:v2-{name}', confirmed => \1 } ]);
 	like(read_key('m:v2-y'), qr/"name": ?"y"/, 'a new version of a key is not read through the old template');
 }
-my ($page, $page_v2) = map { +{ relation => 'a', key => "page_$_\{name}", columns => [$_ ? 'n' : 'id'] } } '', 'v2_';
+my ($page, $page_v2) = map { +{ relation => 'a', key => "page_$_\{name}", columns => [$_ ? 'n' : 'id'], confirmed => \1 } } '', 'v2_';
 
 $app->run(deploy([$page], 'prune'));
-like($t->messages(deploy([ { relation => 'a', key => $page_v2->{key} } ])), qr/not in the file.*HINT:  Give this entry/s, 'a longer template gets a hint that works');
+like($t->messages(deploy([ { relation => 'a', key => $page_v2->{key}, confirmed => \1 } ])), qr/not in the file.*HINT:  Give this entry/s, 'a longer template gets a hint that works');
 like($app->error_of(deploy($_)), qr/older rule 'page_\{name\}' also matches/, '...and is refused beside a listed rule too')
   for [ $page, $page_v2 ], [ $page_v2, $page ];
 $app->run($_) for deploy([], 'prune'), deploy([ $page_v2, $page ]);
@@ -538,9 +529,9 @@ $buyer->run(deploy([$cost]));
 unlike($t->messages("SET ROLE buyer; SELECT mlcache.detach('cost')"), qr/WARNING|ERROR/, '...but not if its rule only invalidated the key');
 $app->run(deploy([], 'prune'));
 
-$t->put(map { "both:$_" } 901 .. 904);
 $seller->run("SELECT mlcache.attach('item', 'both:{id}', action => 'delete')");
 $buyer->run("SELECT mlcache.attach('cost', 'both:{id}', action => 'delete')");
+$t->unconfirm('both:{id}');
 is($t->sql("SET ROLE $_; SELECT mlcache.confirm('both:{id}'), mlcache.confirm('both:{id}')"), '1|0', "the $_ confirms only her own rule of a shared key")
   for qw(seller buyer);
 $app->run($_) for deploy([], 'prune'), 'DROP TABLE item, item_page, cost';
@@ -579,21 +570,26 @@ sub left_after
 	return join ' ', ($said =~ /(WARNING|ERROR)/)[0] // 'quiet', $t->present(@rowless) eq '' ? 'purged' : 'kept', $t->sql($unconfirmed);
 }
 
+sub deploy_unconfirmed
+{
+	my ($entry) = @_;
+
+	$app->run($_) for $start_over, deploy([$entry]);
+	return $t->unconfirm($entry->{key});
+}
+
 for my $source ({ relation => 'a' }, { query => 'SELECT n FROM a WHERE id = {id}' })
 {
 	my %plain = (%$source, key => 'shop:{id}', action => 'delete');
 	my %confirmed = (%plain, confirmed => \1);
 	my $dry_run = "SELECT change, options FROM mlcache.apply_rules('" . encode_json([ \%confirmed ]) . "', dry_run => true) WHERE key ~ 'shop'";
 
-	$app->run($start_over);
-	is(left_after(deploy([ +{ %plain, confirmed => \0 } ])), 'WARNING kept 1', join(' ', keys %$source) . ': keys without rows leave it unconfirmed');
+	deploy_unconfirmed(\%plain);
+	is(left_after(deploy([ +{ %plain, confirmed => \0 } ])), 'quiet kept 1', join(' ', keys %$source) . ': "confirmed": false leaves a rule unconfirmed');
 	is($t->sql($dry_run) . $t->sql($unconfirmed), 'alter|{confirmed}1', '...a dry run shows what "confirmed" would do');
 	is(left_after(deploy([ \%confirmed ])), 'quiet purged 0', '...the word confirms the rule that exists');
 	is(left_after(deploy([ \%confirmed ])), 'quiet kept 0', '...and purges only once');
 	is(left_after(deploy([ \%plain ])), 'quiet kept 0', '...leaving it out changes nothing');
-	unlike($t->sql('SELECT mlcache.export_rules()'), qr/confirmed/, '...an export lacks it');
-	$app->run($start_over);
-	is(left_after(deploy([ \%confirmed ])), 'quiet purged 0', '...and a new rule begins confirmed');
 }
 my $by_text = { relation => 'a', key => 'shop:{name}', action => 'delete' };
 my $confirming = encode_json([ +{ %$by_text, confirmed => \1 } ]);
@@ -607,7 +603,7 @@ like($app->error_of(deploy([ +{ %$by_text, confirmed => 'yes' } ])), qr/field "c
 $app->run($_) for $start_over, 'CREATE TABLE stock (id int PRIMARY KEY); ALTER TABLE stock OWNER TO seller; REVOKE ALL ON FUNCTION mlcache.confirm FROM PUBLIC';
 my $stock = { relation => 'stock', key => 'shop:{id}', action => 'delete' };
 
-left_after(deploy([$stock]));
+deploy_unconfirmed($stock);
 is(left_after("SET ROLE seller;\n" . deploy([ +{ %$stock, confirmed => \1 } ])), 'ERROR kept 1', 'it needs the right to call confirm()');
 $app->run($_) for $start_over, 'GRANT EXECUTE ON FUNCTION mlcache.confirm TO PUBLIC';
 
@@ -616,7 +612,7 @@ my %on_both = (relation => 'a', key => 'shop:{id}', action => 'delete');
 my $on_second = deploy([ +{ %on_both, servers => ['second'], confirmed => \1 } ]);
 
 $app->run("CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $second->url ]}', $TIMEOUTS)");
-left_after(deploy([ \%on_both ]));
+deploy_unconfirmed(\%on_both);
 is(left_after($on_second), 'quiet kept 0', 'the word does not confirm a rule on a server that it leaves');
 is($t->messages($on_second), '', '...and that file changes nothing the second time');
 $app->run($_) for $start_over, 'DROP SERVER second';
@@ -625,7 +621,7 @@ $second->stop;
 
 # ---------- a test database ----------
 
-my $hook = { relation => 'hook', key => 'hook:{path}', action => 'delete' };
+my $hook = { relation => 'hook', key => 'hook:{path}', action => 'delete', confirmed => \1 };
 my @cached = map { "hook:$_" } qw(a b c d);
 
 $app->run("CREATE TABLE hook (path text PRIMARY KEY); INSERT INTO hook VALUES ('a'), ('b'), ('c'), ('d')");
@@ -637,10 +633,10 @@ my $ci = MlcJob->new($t, 'ci');
 my $url = $t->sql("SELECT option_value FROM pg_foreign_server, pg_options_to_table(srvoptions) WHERE option_name = 'url'");
 
 $ci->run("CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url'); CREATE TABLE hook (path text PRIMARY KEY)");
-like($ci->error_of(deploy([$hook])), qr/have no row/, "an empty database does not get another's keys");
 like($ci->error_of('SET LOCAL ROLE stranger; SELECT mlcache.for_tests()'), qr/permission denied/, 'for_tests() is not for everybody');
 $ci->run('SET LOCAL ROLE tester; SELECT mlcache.for_tests(), mlcache.for_tests()');
-for my $name ('a test database takes the rule, and warns that the keys are not its own', '...also if the file is unchanged')
+like($ci->error_of(deploy([ +{ %$hook, confirmed => \0 } ])), qr/must be confirmed/, 'a test database refuses what production refuses');
+for my $name ('it takes a confirmed rule, and warns that the keys are not its own', '...also if the file is unchanged')
 {
 	my $said = ($t->node->psql('ci', deploy([$hook])))[2];
 
@@ -653,19 +649,10 @@ is($t->present(@cached), join(',', @cached), "...and the other's keys stay");
 # No database has a rule for these keys yet.
 @cached = map { "early:$_" } qw(a b c d);
 $app->run(deploy([], 'prune'));
-$ci->run($_) for deploy([], 'prune'), 'DELETE FROM hook';
+$ci->run(deploy([], 'prune'));
 $t->put(@cached);
-$ci->run(deploy([ +{ %$hook, key => 'early:{path}', confirmed => \1 } ])) for 1, 2;
-$t->wait_for('the test database to delete a key', sub {
-	$t->put('early:own');
-	$ci->run($_) for "INSERT INTO hook VALUES ('own'); DELETE FROM hook", 'SELECT mlcache.wait_applied()';
-	return $t->present('early:own') eq '';
-});
-$ci->run($_) for 'TRUNCATE hook', 'SELECT mlcache.wait_applied(timeout => $$60 s$$)';
-is($t->present(@cached), join(',', @cached), 'a test database ignores "confirmed", and its TRUNCATE spares the keys of a text template');
-$ci->run("SELECT mlcache.confirm('early:{path}')");
-$ci->run('SELECT mlcache.wait_applied(timeout => $$60 s$$)');
-is($t->present(@cached), '', '...until it is confirmed');
+$ci->run(deploy([ +{ %$hook, key => 'early:{path}' } ]));
+$t->is_soon(sub { $t->present(@cached) }, '', 'a test database purges the keys that no other database has claimed');
 
 $t->stop;
 done_testing();

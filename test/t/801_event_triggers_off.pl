@@ -118,9 +118,9 @@ $t->set_relay_conf('');
 my @logins = map { "visit:$_" } 1001 .. 1020;
 
 start_over();
-$t->put(@logins);
 $t->sql("SELECT mlcache.attach_query('visit:{id}', 'SELECT cents FROM shop.price WHERE id = {id}', action => 'delete')");
-$t->quiesce;
+$t->unconfirm('visit:{id}');
+$t->put(@logins);
 is($t->sql("SELECT subject FROM mlcache.health() WHERE finding = 'rule not confirmed'"), 'visit:{id}', 'a query is not confirmed');
 unseen('CREATE TABLE shop.unrelated (n int)');
 $t->quiesce;
@@ -129,7 +129,7 @@ unseen($new_view);
 $t->quiesce;
 $t->put('visit:1');
 $t->apply('UPDATE shop.new_price SET cents = 250');
-is($t->present('visit:1'), '', 'but the monitor has it follow a new table');
+is($t->present('visit:1', @logins), join(',', @logins), 'the monitor has it follow a new table, which spares them too');
 
 $t->stop;
 done_testing();

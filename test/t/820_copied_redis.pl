@@ -127,15 +127,15 @@ sub promoted_replica
 by_address($t->redis);
 $t->{url} = "unix://$address";
 $t->create_server;
-$t->put(@logins);
-$t->messages(<<'SQL');
+$t->sql(<<'SQL');
 CREATE TABLE product (id int PRIMARY KEY, price int);
 CREATE TABLE session (id int PRIMARY KEY);
 INSERT INTO product VALUES (1, 1);
 SELECT mlcache.attach('product', 'product:{id}', action => 'delete');
 SELECT mlcache.attach('session', 'session:{id}', action => 'delete');
 SQL
-$t->quiesce;
+$t->unconfirm('session:{id}');
+$t->put(@logins);
 
 # ---------- behind the old address ----------
 

@@ -12,17 +12,10 @@ mlcache.delete_delays = '1ms'
 mlcache.delete_max_lag = '10min'
 CONF
 my $second = MlcRedis->new('second')->start;
-my @logins = map { "session:$_" } 101 .. 110;
-my @visitors = map { "visit:$_" } 101 .. 110;
 
-$t->put(@logins);
-$second->command('SET', $_, 'login') for @logins, @visitors;
 $t->messages(<<"SQL");
 CREATE TABLE item (id int PRIMARY KEY);
-CREATE TABLE session (id int PRIMARY KEY);
 SELECT mlcache.attach('item', 'item:{id}', action => 'delete', servers => '{redis}');
-SELECT mlcache.attach('session', 'session:{id}', action => 'delete', servers => '{redis}');
-SELECT mlcache.attach('session', 'visit:{id}', action => 'delete', servers => '{redis}');
 CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $second->url ]}', $TIMEOUTS);
 SQL
 $t->quiesce;
@@ -49,9 +42,6 @@ $t->messages('ALTER SERVER second RENAME TO redis');
 $t->{redis} = $second;
 $t->quiesce;
 is($second->command('EXISTS', 'item:1'), 0, 'a server that takes the name of a dropped one is purged');
-is($second->command('EXISTS', @logins), 10, '...but keeps the keys of an unconfirmed rule');
-is($second->command('EXISTS', @visitors), 10, '...also if only its own keys make the rule unconfirmed');
-is($t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'rule not confirmed'"), 2, '...which is reported');
 $t->stop;
 
 done_testing();

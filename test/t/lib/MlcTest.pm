@@ -164,6 +164,20 @@ SQL
 	$self->quiesce;
 }
 
+# Makes the rules of this template unconfirmed, as an older release may have stored them.
+# The relay reads that along with the rules, so it is restarted.
+sub unconfirm
+{
+	my ($self, $key) = @_;
+
+	$self->quiesce;
+	$self->sql("INSERT INTO mlcache.held_rule SELECT id, srvname, 'Most keys have no row.'"
+		  . " FROM mlcache.rules, pg_foreign_server WHERE key = '$key' RETURNING 1") or die "no rule $key";
+	$self->sql('SELECT pg_terminate_backend(' . $self->running_relay . ", $PATIENCE * 1000)");
+	$self->running_relay;
+	return $self->quiesce;
+}
+
 # ---------- SQL ----------
 
 sub sql
