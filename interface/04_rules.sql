@@ -95,7 +95,7 @@ CREATE FUNCTION mlcache.confirm(key text) RETURNS int
 AS 'MODULE_PATHNAME', 'mlc_sql_confirm'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.confirm(text)
-IS 'lets the unconfirmed rules with this template delete all keys that match, and counts those rules';
+IS 'confirms and purges the rules with this template that a release before 2.0 has left unconfirmed, and counts them';
 
 CREATE FUNCTION mlcache.alter_rule(
 	relation regclass,

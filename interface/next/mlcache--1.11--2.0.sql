@@ -19,6 +19,8 @@ AS $$SELECT coalesce(jsonb_agg(entry || CASE WHEN mlcache.is_confirmed_broad(id)
 FROM (SELECT DISTINCT ON (relation, entry -> 'key', entry -> 'tag') id, entry FROM mlcache.rule_entries
 	  ORDER BY relation, entry -> 'key', entry -> 'tag', id) e$$;
 
+COMMENT ON FUNCTION mlcache.confirm(text)
+IS 'confirms and purges the rules with this template that a release before 2.0 has left unconfirmed, and counts them';
 COMMENT ON TABLE mlcache.held_rule
 IS 'internal: the rules from before 2.0 that are never purged until mlcache.confirm()';
 
