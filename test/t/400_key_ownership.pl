@@ -123,7 +123,7 @@ SQL
 like($t->sql("SELECT mlcache.get('user_settings_42')"), qr/dark/, 'types tell two rules apart');
 is($t->sql("SELECT mlcache.get('user_042')"), '{"id":42}', 'a read takes another spelling');
 like($t->messages($_), qr/invalid key template/, "ambiguous: $_")
-  for "SET mlcache.confirm_template = 'look_{theme}_{size}'; ALTER TABLE settings ALTER size TYPE text",
+  for 'ALTER TABLE settings ALTER size TYPE text',
   map { "SELECT mlcache.attach('settings', 's_$_')" } qw({theme}_{font} {id}1{size} {theme}-{id} {id}{size});
 
 # Release 1.4 has left a template without types, and the state does not say what was applied.

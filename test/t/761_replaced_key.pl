@@ -157,7 +157,7 @@ for ([ 'ALTER TABLE t DROP id', \%row, { relation => 't', tag => 't:{id}' }, { %
 	[ 'ALTER TABLE t RENAME id TO "{id}"', \%row ],
 	[ 'ALTER TABLE t DROP id', { %row, merge => { n => 'sum' } } ],
 	[ 'ALTER TABLE t ALTER n TYPE text', { %row, merge => { n => 'sum' } } ],
-	[ "SET LOCAL mlcache.confirm_template = 't:{id}-{n}'; ALTER TABLE t ALTER id TYPE text, ALTER n TYPE text", { %row, key => 't:{id}-{n}' } ],
+	[ 'ALTER TABLE t ALTER id TYPE text, ALTER n TYPE text', { %row, key => 't:{id}-{n}' } ],
 	[ sprintf($function, "EXECUTE 'SELECT 1'"), { %$query, query => 'SELECT f(n) FROM t WHERE id = {id}' } ])
 {
 	my ($migration, @entries) = @$_;

@@ -1,5 +1,6 @@
 # When a server gets a new url, a second purge of the new Redis stands in for the deletions that were
-# pending for the old one.  A rule that was detached before a Redis came takes none of its keys.
+# pending for the old one.  A rule that was detached before a Redis came takes none of its keys,
+# and neither does one that is confirmed after a Redis has gone.
 use strict;
 use warnings;
 use FindBin;
@@ -51,10 +52,10 @@ sub while_relay_is_held
 }
 
 # Commits some statements together with a new url.  The commit waits for a standby, so the relay
-# decodes it before it can see that url.
+# decodes it, and any later one, before it can see that url.
 sub commit_with_move
 {
-	my ($next, $statements) = @_;
+	my ($next, $statements, $later) = @_;
 	my $migration = MlcJob->new($t);
 	my $waiting = 'SELECT count(*) FROM pg_stat_activity WHERE';
 
@@ -62,6 +63,7 @@ sub commit_with_move
 	while_relay_is_held(sub {
 		$migration->submit('BEGIN; ' . new_url($next) . "; $statements; COMMIT");
 		$t->wait_for('the commit waits', sub { $t->sql("$waiting wait_event = 'SyncRep'") });
+		$t->sql($later) if $later;
 	});
 	$t->wait_for('the relay waits for the commit', sub { $t->sql("$waiting backend_type = 'mlcache relay' AND wait_event = 'transactionid'") });
 	return switch_to($next, sub { $t->sql('SELECT pg_cancel_backend(' . $migration->pid . ')'); $migration->finish });
@@ -78,7 +80,19 @@ INSERT INTO item SELECT generate_series(1, 6000), 0;
 SELECT mlcache.attach('item', 'item:{id}');
 $attach
 SQL
-$t->quiesce;
+
+for my $case ([ 'confirmed', '', 'a confirmation beside a new url does not reach the old Redis' ],
+	[ 'backfilled', $backfill, '...even if a large commit follows it' ])
+{
+	my ($next, $later, $name) = @$case;
+	my $old = $t->redis;
+
+	$t->unconfirm('session:{id}');
+	$t->put(@logins);
+	commit_with_move(MlcRedis->new($next)->start, "SELECT mlcache.confirm('session:{id}')", $later);
+	$t->quiesce;
+	is($old->command('EXISTS', @logins), 10, $name);
+}
 
 # The relay is several turns behind, so it purges a new Redis before it has decoded the detach.
 for my $way ('server', 'url')
