@@ -146,16 +146,14 @@ is($t->present(@baskets), join(',', @baskets), 'all that has cost no key');
 $t->apply(attach('cart:{id}'));
 is($t->present(@baskets), '', 'under the action delete Redis has no say, and the first purge takes all');
 
-# The second of these rules is detached and attached anew, while Redis has the keys of both.
-my @sharers = ({ relation => 'member', key => 'cart:{id}' }, { relation => 'team', key => 'cart:{id}' });
-
-$t->sql('CALL mlcache.deploy_rules(' . file(map { +{ %$_, action => 'delete' } } @sharers) . ')');
+# The old rule is gone by the time that the new one is attached, but its keys are not.
 $t->quiesce;
 $t->put('cart:1');
-like($t->messages('CALL mlcache.deploy_rules(' . file(@sharers) . ')'), $no_error, "a deploy takes over the keys of the rules that it replaces");
+like($t->messages('CALL mlcache.deploy_rules(' . file({ relation => 'team', key => 'cart:{id}' }) . ', prune => true)'), $no_error,
+	'a deploy takes over the keys of a rule that it replaces');
 $t->quiesce;
 $t->wait_for('an entry', sub { $t->sql("SELECT mlcache.get('cart:1')"); $t->present('cart:1') });
-like(tried("SELECT mlcache.detach('team', 'cart:{id}'), mlcache.detach('member'); " . attach('cart:{id}', 'invalidate')), $no_error,
+like(tried("SELECT mlcache.detach('team', 'cart:{id}'); " . attach('cart:{id}', 'invalidate')), $no_error,
 	'entries that mlcache has stored are no obstacle');
 clear();
 
