@@ -215,8 +215,6 @@ class File(Case):
 
 
 class Confirmation(Case):
-    LOGIN = "user/session/9f8e"
-
     def assert_only_entry_2_needs_the_word(self):
         """The first entry is CATEGORIES."""
         self.assertRegex(self.complains("must be confirmed"),
@@ -231,9 +229,9 @@ class Confirmation(Case):
         self.sidecar.healthy()
 
     def test_a_broad_entry_needs_the_word_and_costs_only_itself(self):
-        named = rule("book", "user/{title}")
+        named, login = rule("book", "user/{title}"), "user/session/9f8e"
         self.sql(SHOP)
-        fill(self.LOGIN)
+        fill(login)
         self.sidecar = self.launch([CATEGORIES, named])
         self.assertRegex(self.complains("CREATE PUBLICATION"), 'entry 2 .*"confirmed": true')
         self.sidecar.stop()
@@ -241,10 +239,10 @@ class Confirmation(Case):
         for entry in query("user/{rest}", "SELECT {rest}::text FROM book"), named:
             self.sidecar.start(json.dumps([CATEGORIES, entry]))
             self.assert_only_entry_2_needs_the_word()
-            self.assertTrue(cache.exists(self.LOGIN))
+            self.assertTrue(cache.exists(login))
             self.sidecar.stop()
         self.confirm(named)
-        self.assertFalse(cache.exists(self.LOGIN))
+        self.assertFalse(cache.exists(login))
         self.deletes("TRUNCATE book", "user/Emma")
 
     def test_keys_without_a_row_need_no_word(self):
@@ -254,14 +252,16 @@ class Confirmation(Case):
         self.assertEqual(cache.keys("shop:*"), ["shop:book/import_lock"])
 
     def test_a_key_column_that_becomes_a_text_needs_the_word(self):
-        users = rule("book", "user/{id}")
-        self.follow([CATEGORIES, users])
-        fill("user/1", self.LOGIN)
+        """No other test has these keys, since its claim in Redis would spare them in the purge."""
+        members, login = rule("book", "member/{id}"), "member/session/9f8e"
+        self.follow([CATEGORIES, members])
+        fill("member/1", login)
         self.sql("ALTER TABLE book ALTER id TYPE text")
         self.assert_only_entry_2_needs_the_word()
-        self.assertEqual(cache.keys("user/*"), [self.LOGIN])
-        self.confirm(users)
-        self.deletes("INSERT INTO book VALUES ('emma')", "user/emma", "user/1")
+        until(lambda: not cache.exists("member/1"), "the purge with the old type")
+        self.assertTrue(cache.exists(login))
+        self.confirm(members)
+        self.deletes("INSERT INTO book VALUES ('emma')", "member/emma", "member/1")
 
     def test_a_rule_that_an_older_release_left_unconfirmed_keeps_its_logins(self):
         users = rule("book", "user/{id}")
