@@ -189,17 +189,25 @@ like(tried("SELECT mlcache.$_"), $refusal, "refused: $_")
   for "audit('member', repair => true)", "alter_rule('member', 'session:{id}', action => 'invalidate')",
   'apply_rules(' . file(entry('session:{id}')) . ', dry_run => true)', "alter_query('list:{t}:{n}', 'SELECT {t}::int, {n}::int AS n FROM setting')";
 
-# The scan for a part is cut off, and the next relay knows only its template.
+# The scan for a part is cut off, and the next relay knows at most its template.
 sub restart_in_scan
 {
+	my ($before, $meanwhile, @faults) = @_;
+
 	$t->set_relay_fault('void-step=skip');
-	$t->sql('UPDATE member SET uid = NULL WHERE id = 2');
-	$t->wait_for('the floor', sub { @{ $redis->command('FCALL', 'mlc_voids', 0, $t->ns) } });
+	$t->put('session:2');
+	$t->sql("$before; UPDATE member SET uid = NULL WHERE id = 2");
+	$t->wait_for('the commit', sub { !$t->present('session:2') });
 	$t->set_conf('mlcache.relay_enabled = off');
 	$t->wait_for('the relay to end', sub { $t->relay_pid eq '' });
-	$t->set_fault(@_);
+	$t->sql($meanwhile);
+	$t->set_fault(@faults);
 	return $t->running_relay;
 }
+
+# An older release has left the floor of such a scan in Redis.
+my @old_scan = map { s/LIST/FROM mlcache.rules WHERE key = 'list:{t}:{n}'/r }
+  'DELETE FROM mlcache.held_rule WHERE rule IN (SELECT id LIST)', "INSERT INTO mlcache.held_rule SELECT id, 'other', 'Old.' LIST";
 
 my %events = (
 	'TRUNCATE' => sub { $t->sql("TRUNCATE member; INSERT INTO member (id, team) VALUES (1, 1), (2, 2)") },
@@ -208,14 +216,14 @@ my %events = (
 	'alter_rule' => sub { $t->sql("SELECT mlcache.alter_rule('member', 'session:{id}', columns => '{city}')") },
 	'FUNCTION FLUSH and a lost state' => sub { $t->without_relay(sub { $redis->command($_->@*) for [qw(FUNCTION FLUSH)], [ 'DEL', 'mlc:state:' . $t->ns ] }) },
 	'a lost slot' => sub { $t->without_relay('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots') },
-	'a restart during a scan' => \&restart_in_scan);
+	'a restart during a scan' => sub { restart_in_scan(@old_scan) });
 
 for my $event (sort keys %events)
 {
 	$events{$event}->();
 	is(logins(), $all, "the logins outlast $event");
 }
-restart_in_scan('void-held=skip');
+restart_in_scan(@old_scan, 'void-held=skip');
 is(logins(), 'session:101,session:102', 'without its safeguard that scan takes all keys');
 $t->set_relay_fault;
 $t->put(@logins);
@@ -234,8 +242,8 @@ $writer->quit;
 is(logins(), $all, '...which costs no login');
 
 like($t->messages("CREATE ROLE stranger; SET ROLE stranger; SELECT mlcache.confirm('session:{id}')"), qr/must be owner/, 'only its owner confirms a rule');
-$t->sql("SELECT mlcache.detach_query('list:{t}:{n}')");
-is(logins(), $all, 'a detach purges nothing');
+restart_in_scan('', "SELECT mlcache.detach_query('list:{t}:{n}')");
+is(logins(), $all, 'a detach purges nothing, even during a scan');
 $t->sql('SELECT mlcache.apply_rules(' . file(entry('nick:{name}', action => 'delete', confirmed => JSON::PP::true)) . ')');
 is(findings(), 'session:{id} critical', 'the word in a file confirms a rule');
 $t->advice_ends('rule not confirmed', qr/(SELECT mlcache\.confirm\(.*\));/);
