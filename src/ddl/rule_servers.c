@@ -141,6 +141,9 @@ follow_rename(const char *from, const char *to)
 									" array_replace(array_remove(servers, %s::name), %s::name, %s::name)"
 									" WHERE %s::name = ANY (servers)", is, was, is, was));
 	}
+
+	/* The update to 2.0 confirms a rule that is held on no present server. */
+	(void) mlc_spi_run(psprintf("UPDATE mlcache.held_rule SET server = %s WHERE server = %s", is, was));
 	if (mlc_server_is_paused(to))
 		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.paused_server WHERE server = %s", is));
 	if (mlc_server_is_paused(from))
