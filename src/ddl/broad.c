@@ -12,9 +12,11 @@
 #include "postgres.h"
 
 #include "base/delays.h"
+#include "base/list.h"
 #include "ddl/broad.h"
 #include "model/keytype.h"
 #include "port/pg_bitutils.h"
+#include "rule/rule.h"
 #include "rule/unconfirmed.h"
 #include "utils/builtins.h"
 
@@ -83,7 +85,14 @@ mlc_broad_check(const MlcRule *rule, uint32 accepted)
 void
 mlc_broad_check_change(const MlcRule *rule, const MlcRule *former)
 {
-	if (former && !rule->template->verbatim && !mlc_broad_is_confirmed(rule->key))
+	if (rule->tag || mlc_broad_is_confirmed(rule->key))
+		return;
+	foreach_ptr(MlcRule, other, former ? NIL : mlc_rule_near(rule->key))
+	{
+		if (mlc_keytype_same_literals(rule->template, other->template))
+			mlc_unconfirmed_refuse(other, "share its keys with a new rule");
+	}
+	if (former && !rule->template->verbatim)
 		mlc_unconfirmed_refuse(former, "get another action");
 	mlc_broad_check(rule, former ? mlc_keytype_broad_columns(former->template) : 0);
 }

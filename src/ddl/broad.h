@@ -24,7 +24,7 @@ extern char *mlc_broad_confirmation(const char *key);
  */
 extern void mlc_broad_check(const MlcRule *rule, uint32 accepted);
 
-/* The same for a rule that is attached, or altered from former.  An unconfirmed one gets no other action. */
+/* The same for a rule that is attached, or altered from former.  Neither may purge an unconfirmed rule's keys. */
 extern void mlc_broad_check_change(const MlcRule *rule, const MlcRule *former);
 
 #endif							/* MLC_DDL_BROAD_H */

@@ -183,10 +183,14 @@ is($t->present(qw(session:1 list:1:1 search/ann)), '', 'a changed row deletes it
 is(logins(), $all, '...and no login');
 unlike($t->sql('SELECT mlcache.export_rules()'), qr/"nick:\{name\}"[^}]*confirmed/, 'an export does not confirm such a rule');
 
+is($t->sql("BEGIN; UPDATE mlcache.held_rule SET server = 'redis'; ALTER SERVER redis RENAME TO cache; SELECT DISTINCT server FROM mlcache.held_rule; ROLLBACK"),
+	'cache', 'the rows that the update reads follow a renamed server');
+
 my $refusal = qr/ERROR: .*since it is not confirmed.*mlcache\.confirm\(/s;
 
 like(tried("SELECT mlcache.$_"), $refusal, "refused: $_")
   for "audit('member', repair => true)", "alter_rule('member', 'session:{id}', action => 'invalidate')",
+  'apply_rules(' . file({ relation => 'team', key => 'session:{id}', action => 'delete' }) . ', prune => true)',
   'apply_rules(' . file(entry('session:{id}')) . ', dry_run => true)', "alter_query('list:{t}:{n}', 'SELECT {t}::int, {n}::int AS n FROM setting')";
 
 # The scan for a part is cut off, and the next relay knows at most its template.
