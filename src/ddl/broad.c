@@ -87,9 +87,9 @@ mlc_broad_check_change(const MlcRule *rule, const MlcRule *former)
 {
 	if (rule->tag || mlc_broad_is_confirmed(rule->key))
 		return;
-	foreach_ptr(MlcRule, other, former ? NIL : mlc_rule_near(rule->key))
+	foreach_ptr(MlcRule, other, mlc_rule_near(rule->key))
 	{
-		if (mlc_keytype_same_literals(rule->template, other->template))
+		if (former == NULL && mlc_keytype_same_literals(rule->template, other->template))
 			mlc_unconfirmed_refuse(other, "share its keys with a new rule");
 	}
 	if (former && !rule->template->verbatim)

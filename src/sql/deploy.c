@@ -195,9 +195,9 @@ static void
 plan(Deploy *deploy, bool moves_keys)
 {
 	deploy->steps = mlc_deploy_plan(deploy->file, deploy->prune, moves_keys);
-	foreach_ptr(MlcDeployStep, step, deploy->has_looked ? NIL : deploy->steps)
+	foreach_ptr(MlcDeployStep, step, deploy->steps)
 	{
-		if (step->change == MLC_DEPLOY_ATTACH)
+		if (step->change == MLC_DEPLOY_ATTACH && !deploy->has_looked)
 			mlc_rule_file_run(step->entry, look_at_keys, step);
 	}
 	deploy->has_looked = true;

@@ -17,7 +17,7 @@ my $no_error = qr/\A(?!.*ERROR)/s;
 $t->sql(<<'SQL');
 CREATE ROLE app;
 GRANT USAGE ON FOREIGN SERVER redis TO app;
-CREATE TABLE member (id int PRIMARY KEY, name text UNIQUE, team int, uid uuid UNIQUE);
+CREATE TABLE member (id int PRIMARY KEY, name text UNIQUE, team int, uid uuid UNIQUE, city text);
 CREATE TABLE team (id int PRIMARY KEY, title text);
 CREATE TABLE setting (n int);
 INSERT INTO member SELECT n, 'ann' || n, n, gen_random_uuid() FROM generate_series(1, 3) n;
@@ -200,7 +200,7 @@ sub restart_in_scan
 
 	$t->set_relay_fault('void-step=skip');
 	$t->put('session:2');
-	$t->sql("$before; UPDATE member SET uid = NULL WHERE id = 2");
+	$t->sql("$before; UPDATE member SET city = random() WHERE id = 2");
 	$t->wait_for('the commit', sub { !$t->present('session:2') });
 	$t->set_conf('mlcache.relay_enabled = off');
 	$t->wait_for('the relay to end', sub { $t->relay_pid eq '' });
@@ -215,7 +215,7 @@ my @old_scan = map { s/LIST/FROM mlcache.rules WHERE key = 'list:{t}:{n}'/r }
 
 my %events = (
 	'TRUNCATE' => sub { $t->sql("TRUNCATE member; INSERT INTO member (id, team) VALUES (1, 1), (2, 2)") },
-	'a new column' => sub { $t->sql('ALTER TABLE member ADD city text') },
+	'a new column' => sub { $t->sql('ALTER TABLE member ADD zip text') },
 	'a migration that breaks the query' => sub { $t->messages("ALTER TABLE member $_; UPDATE member SET city = 'Bonn'") for 'DROP team', 'ADD team int DEFAULT 2' },
 	'alter_rule' => sub { $t->sql("SELECT mlcache.alter_rule('member', 'session:{id}', columns => '{city}')") },
 	'FUNCTION FLUSH and a lost state' => sub { $t->without_relay(sub { $redis->command($_->@*) for [qw(FUNCTION FLUSH)], [ 'DEL', 'mlc:state:' . $t->ns ] }) },
