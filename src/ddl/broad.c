@@ -85,6 +85,8 @@ mlc_broad_check(const MlcRule *rule, uint32 accepted)
 void
 mlc_broad_check_change(const MlcRule *rule, const MlcRule *former)
 {
+	uint32		accepted = 0;
+
 	if (rule->tag || mlc_broad_is_confirmed(rule->key))
 		return;
 	foreach_ptr(MlcRule, other, mlc_rule_near(rule->key))
@@ -94,5 +96,9 @@ mlc_broad_check_change(const MlcRule *rule, const MlcRule *former)
 	}
 	if (former && !rule->template->verbatim)
 		mlc_unconfirmed_refuse(former, "get another action");
-	mlc_broad_check(rule, former ? mlc_keytype_broad_columns(former->template) : 0);
+
+	/* A rule that stops escaping its values takes more keys than before. */
+	if (former && (former->template->verbatim || !rule->template->verbatim))
+		accepted = mlc_keytype_broad_columns(former->template);
+	mlc_broad_check(rule, accepted);
 }

@@ -65,6 +65,7 @@ like(tried(confirm("\r\n\ta:{name}\r\n  b:{name} \r\n") . "; $two"), $no_error, 
 like(tried(confirm("xa:{name}\na:{name}x") . '; ' . attach('a:{name}')), $broad, 'a part of a line confirms nothing');
 
 for ([ attach('user:{name}', 'invalidate'), "alter_rule('member', 'user:{name}', action => 'delete')" ],
+	[ confirm('user_{name}') . '; ' . attach('user_{name}', 'update') . '; RESET ALL', "alter_rule('member', 'user_{name}', action => 'delete')" ],
 	[ query('of:{n}', 'SELECT * FROM member WHERE id = {n}'), "alter_query('of:{n}', 'SELECT * FROM member WHERE name = {n}')" ])
 {
 	my ($attach, $alter) = @$_;
