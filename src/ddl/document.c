@@ -885,18 +885,9 @@ draft_rule(void *arg)
 MlcRule *
 mlc_document_draft_rule(const MlcDeclaration *declaration)
 {
-	const MlcRule *former = declaration->rule.former;
 	DraftCall	call = {.declaration = declaration};
 
-	if (declaration->query)
-		mlc_dry_run(draft_rule, &call);
-	else
-	{
-		call.rule = mlc_document_rule(former->key, false);
-		call.rule->template->verbatim = mlc_template_is_verbatim(declaration->rule.action);
-		mlc_template_set_types(call.rule->template, former->relid);
-	}
-	call.rule->id = former ? former->id : 0;
+	mlc_dry_run(draft_rule, &call);
 	return call.rule;
 }
 
