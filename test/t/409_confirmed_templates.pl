@@ -125,6 +125,8 @@ my $said = tried(attach('cart:{id}', 'invalidate'));
 like($said, qr/$taken.*such as "cart:47110\.\.\."\..*action => 'delete'/s, 'a rule that stores values is refused beside them');
 unlike($said, qr/471100/, '...and shows only how they begin');
 unlike(tried('SET ROLE app; ' . attach('cart:{id}', 'invalidate')), qr/\A(?!.*$taken)|cart:4/s, '...but not to a role that preview() keeps them from');
+$t->put('s:SECRET12:and_a_long_suffix');
+like(tried(attach('s:{name}:and_a_long_suffix', 'invalidate')), qr/"s:SECR\.\.\."/, '...and half of a short token');
 like(tried(query('cart:{n}', 'SELECT * FROM member WHERE id = {n}', 'refresh')), $taken, 'so is a query');
 like(tried(cure($said) . attach('cart:{id}', 'invalidate')), $no_error, 'a confirmation gives them up');
 like($t->messages("SET mlcache.fault_points = 'preview-scanned=error'; BEGIN; " . attach('cart:{id}', 'invalidate') . '; ROLLBACK'),
