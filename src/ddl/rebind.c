@@ -306,19 +306,22 @@ replace(void *arg)
 }
 
 /*
- * A statement that makes the template broad is refused if its role could detach the document.
- * Otherwise the document drifts, so that it holds up nobody else's DDL.
+ * The statement that makes the template broad is refused, if its role could detach the document.  If that
+ * statement has got through, as by leaving the document to the monitor, the document drifts and holds up no DDL.
  */
 static ErrorData *
 try_replace(Rebinding *rebinding)
 {
+	const char *drift = rebinding->written->drift;
 	ErrorData  *error;
 
 	rebinding->fits = false;
 	error = mlc_subxact_try_lasting(replace, rebinding);
-	if (error && rebinding->fits && mlc_access_may_detach(rebinding->rule, GetUserId()))
-		ReThrowError(error);
-	return error;
+	if (error == NULL || !rebinding->fits || !mlc_access_may_detach(rebinding->rule, GetUserId()))
+		return error;
+	if (mlc_written_is_put_off(rebinding->rule->id) || (drift && strcmp(drift, error->message) == 0))
+		return error;
+	ReThrowError(error);
 }
 
 /* Why the view is not what the text would give, or NULL. */

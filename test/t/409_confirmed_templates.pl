@@ -98,6 +98,21 @@ for ([ attach('user:{team}'), 'ALTER TABLE member ALTER team TYPE text', sprintf
 like(tried(attach('user:{team}', 'delete') . '; ALTER TABLE member ALTER team TYPE bigint'), $no_error, 'a wider number needs nothing');
 like(tried(attach('user:{id}', 'invalidate') . '; ALTER TABLE member ALTER id TYPE text'), $no_error, 'nor does a text that is escaped');
 
+# The monitor has no confirmation.
+my $locker = $t->node->background_psql('postgres');
+my $joined = 'SELECT w.* FROM w JOIN setting ON n = w.id WHERE w.k = {k}';
+
+$t->messages('CREATE VIEW w AS SELECT id, id AS k FROM team; ' . query('w:{k}', $joined) . '; ALTER VIEW w RENAME TO w0');
+$locker->query_safe('BEGIN; LOCK setting');
+like($t->messages('CREATE VIEW w AS SELECT id, title AS k FROM team'), qr/background worker/, 'a migration leaves a query to the monitor');
+$locker->quit;
+$t->is_soon('SELECT drift FROM mlcache.document', "key template 'w:{k}' must be confirmed", '...which does not make it broad');
+like(tried('CREATE TABLE w1 (); CREATE FUNCTION f() RETURNS int RETURN 1; ALTER TABLE setting ADD m int; SELECT mlcache.repair_rules()'),
+	$no_error, '...and the query holds up no other DDL');
+$t->messages(confirm('w:{k}') . "; SELECT mlcache.alter_query('w:{k}', '$joined')");
+is($t->sql('SELECT drift IS NULL FROM mlcache.document'), 't', '...until it is confirmed');
+clear();
+
 $t->sql(confirm("user:{name}\nof:{n}") . '; ' . attach('user:{name}') . '; ' . query('of:{n}', 'SELECT id FROM member WHERE name = {n}'));
 like(tried($_), $no_error, "a rule that is broad already goes on: $_")
   for 'ALTER TABLE member ALTER name TYPE varchar(40)', 'ALTER TABLE member RENAME name TO title', sprintf($replace, 'name'),
