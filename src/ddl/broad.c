@@ -53,7 +53,8 @@ mlc_broad_confirmation(const char *key)
 {
 	const char *lines = mlc_confirm_template[0] == '\0' ? key : psprintf("%s\n%s", mlc_confirm_template, key);
 
-	return psprintf("SET mlcache.confirm_template = %s;", quote_literal_cstr(lines));
+	return psprintf("add \"confirmed\": true to the rule's entry in a file, or run this first: SET mlcache.confirm_template = %s;",
+					quote_literal_cstr(lines));
 }
 
 void
@@ -78,8 +79,7 @@ mlc_broad_check(const MlcRule *rule, uint32 accepted)
 				 errmsg("key template '%s' must be confirmed", rule->key),
 				 errdetail("Any text can stand for {%s}, so the template may also match keys of another form, such as logins. The rule would delete them.",
 						   rule->template->columns[pg_rightmost_one_pos32(columns)]),
-				 errhint("If all matching keys are cached values, add \"confirmed\": true to the rule's entry in a file, or run this first: %s",
-						 mlc_broad_confirmation(rule->key))));
+				 errhint("If all matching keys are cached values, %s", mlc_broad_confirmation(rule->key))));
 }
 
 void

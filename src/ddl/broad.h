@@ -15,7 +15,7 @@
 /* Is the template a line of mlcache.confirm_template? */
 extern bool mlc_broad_is_confirmed(const char *key);
 
-/* The statement that confirms the template, beside those that are confirmed already. */
+/* The end of a hint, which says how to confirm the template beside those that are confirmed already. */
 extern char *mlc_broad_confirmation(const char *key);
 
 /*

@@ -111,16 +111,11 @@ static void
 set_servers(const MlcDeployStep *step)
 {
 	Oid			function = function_oid("mlcache.set_servers(pg_catalog.text, pg_catalog.name[], pg_catalog.regclass)");
-	List	   *names = step->entry->elements[MLC_ENTRY_SERVERS];
-	char	  **servers = palloc(sizeof(char *) * list_length(names));
-	int			nservers = 0;
 
 	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(function), CStringGetTextDatum("EXECUTE"))))
 		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, "set_servers");
 	mlc_segment_require();
-	foreach_ptr(char, name, names)
-		servers[nservers++] = name;
-	(void) mlc_set_servers(mlc_rule_file_name(step->entry), InvalidOid, step->stored->rule, servers, nservers);
+	(void) mlc_set_servers(mlc_rule_file_name(step->entry), InvalidOid, step->stored->rule, step->draft->servers, step->draft->nservers);
 }
 
 /* A change of servers alone needs no purge of those that stay. */
@@ -182,14 +177,6 @@ take_step(void *arg)
 		forget_former_names(step);
 }
 
-static void
-look_at_keys(void *arg)
-{
-	const MlcDeployStep *step = arg;
-
-	mlc_takeover_check_draft(step->draft, step->entry->elements[MLC_ENTRY_SERVERS]);
-}
-
 /* Only the first plan looks at Redis, since a later attempt may begin with a lock. */
 static void
 plan(Deploy *deploy, bool moves_keys)
@@ -198,7 +185,7 @@ plan(Deploy *deploy, bool moves_keys)
 	foreach_ptr(MlcDeployStep, step, deploy->steps)
 	{
 		if (step->change == MLC_DEPLOY_ATTACH && !deploy->has_looked)
-			mlc_rule_file_run(step->entry, look_at_keys, step);
+			mlc_rule_file_run(step->entry, mlc_takeover_check_draft, step->draft);
 	}
 	deploy->has_looked = true;
 }
