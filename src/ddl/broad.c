@@ -89,12 +89,15 @@ mlc_broad_check_change(const MlcRule *rule, const MlcRule *former)
 
 	if (rule->tag || mlc_broad_is_confirmed(rule->key))
 		return;
-	foreach_ptr(MlcRule, other, mlc_rule_near(rule->key))
+	if (former == NULL)
 	{
-		if (former == NULL && mlc_keytype_same_literals(rule->template, other->template))
-			mlc_unconfirmed_refuse(other, "share its keys with a new rule");
+		foreach_ptr(MlcRule, other, mlc_rule_near(rule->key))
+		{
+			if (mlc_keytype_same_literals(rule->template, other->template))
+				mlc_unconfirmed_refuse(other, "share its keys with a new rule");
+		}
 	}
-	if (former && !rule->template->verbatim)
+	else if (!rule->template->verbatim)
 		mlc_unconfirmed_refuse(former, "get another action");
 
 	/* A rule that stops escaping its values takes more keys than before. */
