@@ -17,7 +17,6 @@ from ._io import (PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, 
                   published)
 from ._locks import BaseLock
 from ._options import Options
-from ._placeholders import fetch_row
 from ._redis import UNLIMITED, can_spare_busy, node_of, own_client, pools_of, timeout_of
 
 if TYPE_CHECKING:
@@ -234,8 +233,15 @@ class AsyncIo(Exchanges):
             yield self.own_connection
 
     async def row(self, connection: Any, query: str, params: Params = None) -> Sequence[Any]:
+        if params and hasattr(connection, "fetchrow"):
+            query %= tuple(f"${place}" for place in range(1, len(params) + 1))
+        return await self.loader_row(connection, query, params)
+
+    async def loader_row(self, connection: Any, query: str, params: Params) -> Sequence[Any]:
         if hasattr(connection, "fetchrow"):     # asyncpg
-            return columns(await fetch_row(connection, query, params))
+            if params and isinstance(params, Mapping):
+                raise TypeError("asyncpg takes $1, $2 and so on, with a sequence of parameters")
+            return columns(await connection.fetchrow(query, *params or ()))
         async with connection.cursor() as cursor:
             await cursor.execute(query, params)
             return columns(cursor.description and await cursor.fetchone())

@@ -14,6 +14,7 @@ from ._memoize import Memoizer
 from ._monitor import Monitor, Stats
 from ._options import Options, Vary
 from ._recorder import Recorder
+from ._vary import Own
 
 if TYPE_CHECKING:
     from ._follower import Follower
@@ -78,20 +79,22 @@ class BaseCache:
     def memoize(self, *, ttl: float | None = None, scope: object = None,
                 stale: float | None = None, key: Callable[..., object] | None = None,
                 serializer: Serializer | None = None, vary: Vary | None = None,
-                steady: bool | None = None) -> Memoizer:
+                shared: bool = False, steady: bool | None = None) -> Memoizer:
         """Returns a decorator that caches a function's results until what they read changes.
 
-        The function must query through tracked connections.  vary is a function that gives what
-        else its value depends on, besides the option of that name.  scope names the settings of
-        PostgreSQL under which it reads, as a mapping or a function that gives one.
+        The cache needs the options tenant and user, and the function must query through tracked
+        connections.  With shared, the users of a tenant get the same values.  vary is a function
+        that gives what else a value depends on, besides the option of that name.  scope names the
+        settings of PostgreSQL under which it reads, as a mapping or a function that gives one.
         While one caller loads, others get the previous value for up to stale seconds.  key is
         given the arguments, and returns what stands for them.  steady overrides the option.
         """
-        return Memoizer(self._recorder, ttl, scope, stale, key, serializer, vary, steady)
+        own = Own(vary, shared)
+        return Memoizer(self._recorder, ttl, scope, stale, key, serializer, own, steady)
 
     def track(self, database: T) -> T:
         """Makes a connection, pool or engine known to memoize(), and returns it."""
-        return self._recorder.track(database)
+        return self._recorder.connections.track(database)
 
     def uncached(self) -> dict[str, dict[str, int]]:
         """Returns how often each function or statement was not cached, by reason."""

@@ -157,6 +157,8 @@ class BlockingIo(Exchanges):
             cursor.execute(query, params)
             return columns(cursor.description and cursor.fetchone())
 
+    loader_row = row
+
     async def call(self, loader: Callable[[Any], Any], connection: Any) -> object:
         return loader(connection)
 

@@ -103,7 +103,10 @@ class Io(Protocol):
         """Lends a connection to PostgreSQL.  Use borrow(), which knows about running loaders."""
 
     async def row(self, connection: Any, query: str, params: Params = None) -> Sequence[Any]:
-        """Returns the query's first row, which is empty if there is none."""
+        """Returns the first row of a query of ours, or an empty one.  Its placeholder is %s."""
+
+    async def loader_row(self, connection: Any, query: str, params: Params) -> Sequence[Any]:
+        """The same for the application's query, which has the placeholders of its driver."""
 
     async def call(self, loader: Callable[[Any], Any], connection: Any) -> object:
         """Runs the application's loader."""

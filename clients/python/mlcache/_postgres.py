@@ -133,7 +133,7 @@ async def load(io: Io, loader: Loader, params: Params, min_version: str | None,
             await io.row(connection, CHECK_REPLAYED, (min_version,))
         if isinstance(loader, str):
             query = f"SELECT ({loader.rstrip().rstrip(';')}\n)::text AS value, {facts}"
-            return Loaded(*await io.row(connection, query, params))
+            return Loaded(*await io.loader_row(connection, query, params))
         value = await call_loader(io, loader, connection)
         if not (value is None or isinstance(value, str)):
             raise TypeError(f"a loader must return str or None, not {type(value).__name__}")

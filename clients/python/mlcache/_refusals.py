@@ -10,6 +10,8 @@ from ._stable import items_of
 NO_QUERY = ("It has run no query on a tracked connection, so nothing would remove it."
             " Pass its connection or pool to track().")
 UNTRACKED = "It uses a connection that is not tracked. Pass that or its pool to track()."
+FOREIGN = ("It reads through a connection that was taken before the call, and that neither its"
+           " arguments nor the option transaction name.")
 UNSTORABLE = "Its value cannot be stored: "
 UNREGISTERED = "The hits that it has used could not be registered: "
 STRAYS = "It chooses a role or a search_path, and has no scope that names it."

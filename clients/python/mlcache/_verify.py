@@ -21,7 +21,7 @@ CAUGHT_UP = ("SELECT mlcache.wait_applied(mlcache.fill_version(), '{} ms')::text
              " WHERE NOT pg_catalog.pg_is_in_recovery()")
 BLIND_WAIT = 1.0    # seconds that commits get to reach Redis, at most, where nobody can be asked
 DIFFERS = ("Its hit differs from what it gives now, although nothing that it has read has changed."
-           " It depends on something that its vary lacks, such as a tenant or the clock,"
+           " It depends on something that its key lacks, such as a tenant, a user or the clock,"
            " or reads where that is not recorded.")
 
 _dice = random.SystemRandom()   # the application may have seeded the module's

@@ -71,7 +71,7 @@ def install(engine: Any, redis: object, options: Options = Options(), *,
     kind: type[mlcache.Cache] | type[mlcache.AsyncCache]
     kind = mlcache.Cache if blocking is engine else mlcache.AsyncCache
     cache = kind(redis, EnginePool(engine), options)
-    cache._recorder.track_database()
+    cache._recorder.connections.track_database()
     hook = _Hook(cache._recorder, dialect, default)
     # These run after all listeners, which may choose a tenant.
     dialect.do_execute, dialect.do_execute_no_params = hook.execute, hook.no_params

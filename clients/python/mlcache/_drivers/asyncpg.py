@@ -41,6 +41,12 @@ class AsyncpgSession(Session):
         """After a cancel, the driver returns before PostgreSQL has answered."""
         return bool(self.connection._protocol._is_cancelling())
 
+    def may_look(self) -> bool:
+        return True     # asyncpg has no libpq
+
+    def has_news(self) -> bool:
+        return False    # the event loop reads its notifications
+
     async def send(self, statement: str) -> None:
         await sys.modules["asyncpg"].Connection.execute(self.connection, statement)
 

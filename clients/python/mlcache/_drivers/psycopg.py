@@ -42,8 +42,7 @@ class PsycopgSession(Session):
 
     def has_own_view(self) -> bool:
         connection = self.connection
-        return (connection.isolation_level in SNAPSHOT_LEVELS or bool(connection._pipeline)
-                or super().has_own_view())
+        return connection.isolation_level in SNAPSHOT_LEVELS or bool(connection._pipeline)
 
     def is_given_back(self) -> bool:
         return getattr(self.connection, "_pool", True) is None or super().is_given_back()

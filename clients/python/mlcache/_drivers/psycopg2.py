@@ -45,7 +45,13 @@ class Psycopg2Session(Session):
                 *self.reference().string_types.values()]
 
     def has_own_view(self) -> bool:
-        return self.reference().isolation_level in SNAPSHOT_LEVELS or super().has_own_view()
+        return self.reference().isolation_level in SNAPSHOT_LEVELS
+
+    def may_look(self) -> bool:
+        """A listener may have replaced the list that tells us.  Its poll() keeps the GIL."""
+        connection = self.reference()
+        return super().may_look() or connection is not None and connection.autocommit and (
+            not isinstance(connection.notifies, Messages))
 
     async def text(self, query: str) -> str:
         idle = self.status() == IDLE

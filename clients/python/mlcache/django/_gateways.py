@@ -47,6 +47,7 @@ class Verdict:
     def __init__(self, request: Any, label: str) -> None:
         self.label = label
         self.is_by_user = False     # has the view's scope read the user?
+        self.is_of_user = False     # does its key hold a user?
         self.is_withheld = True
         self.needs_own_keys = False
         self.is_missing = False     # has the view answered 404?
@@ -100,8 +101,13 @@ def conclude(request: Any, response: Any) -> Any:
 
 
 def _keep_visitors_apart(final: Any, verdict: Verdict) -> None:
-    """The site may have assigned its own Vary or Cache-Control.  Only "public" overrides ours."""
+    """The site may have assigned its own Vary or Cache-Control.
+
+    Only "public" overrides ours, and not for the page of one user.
+    """
     vary = verdict.vary
+    if verdict.is_of_user:
+        patch_cache_control(final, private=True)
     if "public" not in directives(final):
         if verdict.is_private:
             patch_cache_control(final, private=True)
@@ -136,7 +142,8 @@ def _add_keys(response: Any, keys: list[str]) -> None:
 def _keep_private(response: Any, label: str) -> None:
     if names := _shared_lifetimes(response):
         say_once(f"{label} is private, so HTTP caches do not keep it despite its {min(names)}.  "
-                 'Send "Cache-Control: public" if they can tell its visitors apart.')
+                 'Add shared=True if it is the same for all users, and send "Cache-Control: public"'
+                 " if those caches can tell its tenants apart.")
     _end_lifetimes(response)
 
 
