@@ -85,12 +85,13 @@ class Connections:
         is_told, transaction = self._callers_transaction()
         passed = [each for each in sources.named if not drivers.lends(each)]
 
-        def may_hold_one() -> bool:
-            return bool(passed or transaction is not None
-                        or (callers_sessions() if is_told else sessions_in_use()))
+        def holds_another(source: Any) -> bool:
+            if any(each is not None and each is not source for each in (*passed, transaction)):
+                return True
+            return bool(callers_sessions() if is_told or passed else sessions_in_use())
 
         async def look(some: Sequence[Any]) -> list[Found]:
-            return await visit(some, in_loop, may_hold_one) if some else []
+            return await visit(some, in_loop, holds_another) if some else []
 
         pools = await look([each for each in sources.named if drivers.lends(each)])
         named = own = await look(passed)
@@ -101,7 +102,8 @@ class Connections:
         else:
             reach = Reach.NONE if named else Reach.ALL
         needs_fresh = not (named or pools or own and reach is Reach.CALLERS)
-        database = getattr(self.io.database, "engine", self.io.database)    # see needs_fresh
+        # Whether the cache's own database counts has just been decided, wherever it is noticed.
+        database = getattr(self.io.database, "engine", self.io.database)
         seen = {*map(id, (database, transaction, *sources.named))}
         noticed = await look([each for each in sources.noticed if id(each) not in seen])
         return Given([*named, *pools, *own], noticed, reach, needs_fresh)
@@ -216,6 +218,13 @@ class Connections:
     def at_hand(self, load: Load) -> list[Session]:
         """The connections on which a load can go on without borrowing another."""
         return usable([*load.named, *held_sessions(), *self._ambient()])
+
+    def may_borrow_for(self, load: Load) -> bool:
+        """Its caller may hold a connection that another thread or task has used last."""
+        if not all(each.is_callers() for each in load.named):
+            return False
+        held = sessions_in_use() if load.counted is None else callers_sessions()
+        return not held or may_borrow(self.io.database)
 
     def _can_wait_for(self, session: Session) -> bool:
         return self.is_async or not session.is_async
