@@ -137,6 +137,8 @@ class Connections:
         load.named, others = given.sessions, self._others(given, ambient)
         named = [await self._report(each) for each in given.named]
         named += [await self._report(each, each.is_callers()) for each in ambient]
+        if any(each.may_lapse and not each.is_callers() for each in ambient):
+            named.append(None)      # no fresh one would contradict what has been noted of it
         beside = [await self._report(each, False) for each in given.noticed]
         for each in others:
             report = await self._report(each, False)

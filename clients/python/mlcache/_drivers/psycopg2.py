@@ -47,6 +47,15 @@ class Psycopg2Session(Session):
     def has_own_view(self) -> bool:
         return self.reference().isolation_level in SNAPSHOT_LEVELS
 
+    def hear(self) -> None:
+        """commit() and rollback() take no hook, and may undo what the transaction has set."""
+        old = self.last
+        super().hear()
+        if self.is_closed() or self.status() == IDLE:
+            self.may_lapse = False
+        elif not (old and self.last and old.state == self.last.state):
+            self.may_lapse = True
+
     def may_look(self) -> bool:
         """A listener may have replaced the list that tells us.  Its poll() keeps the GIL."""
         connection = self.reference()
