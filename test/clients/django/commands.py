@@ -1,15 +1,17 @@
 """manage.py check, migrate and test, and a site that lacks a server or the extension."""
 import os
 import pathlib
+import subprocess
+import sys
 import tempfile
 import textwrap
 import unittest
 
 import redis
-from common import PATIENT, TWO_LINES, URL, Session, manage, new_database
+from common import PATIENT, TOLD, TWO_LINES, URL, Session, manage, new_database
 from mlctest import main, until
 
-SETTINGS = TWO_LINES + PATIENT
+SETTINGS = TWO_LINES + PATIENT + TOLD
 WATCHED = "SELECT string_agg(relation::text, ' ' ORDER BY relation::text) FROM mlcache.watched"
 SHOP = "shop_book shop_maker shop_product shop_product_tags shop_sample shop_tag"
 # Prints what a site answers and how many hits it has had.
@@ -42,7 +44,7 @@ class Commands(unittest.TestCase):
 
     def test_check_needs_no_server(self):
         nowhere = self.directory({})
-        settings = (TWO_LINES.replace(URL, f"unix://{nowhere}/redis")
+        settings = (TWO_LINES.replace(URL, f"unix://{nowhere}/redis") + PATIENT + TOLD
                     + f"DATABASES['default']['HOST'] = '{nowhere}'")
         script = """if True:
             from django.core import checks
@@ -50,13 +52,30 @@ class Commands(unittest.TestCase):
             print([each.id for each in checks.run_checks()])
             for given in ({}, [], {"MODEL": []}, {"MODELS": "shop.*"}, {"LOAD_ON_PRIMARY": "no"},
                           {"URL": "redis://:secret/@host"}, {"OPTIONS": {"timeuot": 1}},
+                          {"OPTIONS": {"user": 7}}, {"WATCH": ["shop"], "OPTIONS": {
+                              "tenant": "shop.callers.tenant", "transaction": "shpo.transaction",
+                              "user": "shop.callers.current_user_id"}},
                           {"MODELS": ["shpo.*", "SHOP", "!blog.Draft"], "DATABASES": ["none"]}):
                 with override_settings(MLCACHE=given):
                     found = checks.run_checks()
                     assert "secret" not in str(found)
                     print(*sorted(each.id[8:] for each in found), end=", ")"""
         self.assertEqual(self.succeeds("none", settings, "shell", "-v0", "-c", script).stdout,
-                         "[]\nW001, E001, E001, E001, E001, E001, E001, E002 W002 W003, ")
+                         "[]\nW001, " + "E001, " * 7 + "E001 E001, E002 W002 W003, ")
+
+    def test_a_module_that_is_imported_before_the_settings_raises_at_the_first_call(self):
+        program = """if True:
+            import asyncio, django, unittest
+            from mlcache.django import cache_view, memoize
+            async def later(_): pass
+            calls = [cached(each) for cached in (memoize(), cache_view())
+                     for each in (lambda _: None, later)]
+            django.setup()
+            for call in calls:
+                with unittest.TestCase().assertRaisesRegex(TypeError, "tenant and user"):
+                    asyncio.run(call(django.http.HttpRequest()))"""
+        subprocess.run([sys.executable, "-c", program], check=True, env={
+            **os.environ, "PGDATABASE": "none", "MLC_SETTINGS": TWO_LINES + PATIENT})
 
     def test_migrate_by_a_role_that_may_not_set_up(self):
         sql = new_database("limited", "CREATE ROLE owner LOGIN",
@@ -89,8 +108,7 @@ class Commands(unittest.TestCase):
         self.assertEqual(sql(WATCHED), "blog_draft " + SHOP.replace(" shop_tag", ""))
         sql.applied()
         site = self.succeeds("limited", settings, "shell", "-v0", "-c", SITE)
-        self.assertEqual(site.stdout, ANSWERS + "True\n")
-        self.assertEqual(["has no vary" in line for line in site.stderr.splitlines()], [True])
+        self.assertEqual((site.stdout, site.stderr), (ANSWERS + "True\n", ""))
 
     def test_without_redis(self):
         sql = new_database("laptop")

@@ -4,7 +4,7 @@ import contextlib
 import itertools
 import logging
 
-from common import Case, start
+from common import Case, start, with_options
 from mlctest import main
 
 Case.session = sql = start("gateways", 'ROOT_URLCONF = "__main__"')
@@ -34,7 +34,7 @@ def url_of(view):
     return "/" + name
 
 
-def answering(status, headers=(), read=lambda: Product.objects.count(), vary=()):
+def answering(status, headers=(), read=lambda: Product.objects.count(), vary=None):
     return cache_view(vary=vary)(lambda _: HttpResponse(read(), status=status, headers=headers))
 
 
@@ -83,7 +83,7 @@ class Gateways(Case):
         self.assertRegex(response["Surrogate-Key"], keys)
 
     def test_each_status_gets_keys(self):
-        inner = memoize(vary=())(lambda: Product.objects.count())
+        inner = memoize()(lambda: Product.objects.count())
         self.cached(inner)
         for status, read in itertools.product((200, 203, 301, 302, 410, 503),
                                               (lambda: Product.objects.count(), inner)):
@@ -106,7 +106,7 @@ class Gateways(Case):
             request.site = object()
             return view(request)
 
-        @cache_view(vary=())
+        @cache_view(shared=True)
         def view(request):
             made.append(Product.objects.count())
             if "gone" not in request.GET:
@@ -134,7 +134,7 @@ class Gateways(Case):
 
     def test_a_304_is_left_alone_and_the_page_after_it_has_keys(self):
         statuses = [200, 304]
-        url = url_of(cache_view(vary=())(lambda _: HttpResponse(
+        url = url_of(cache_view()(lambda _: HttpResponse(
             Product.objects.count(), status=statuses.pop(), headers=SHARED)))
         response = Client().get(url)
         self.assertEqual({name: response.get(name) for name in SHARED}, SHARED)
@@ -146,7 +146,7 @@ class Gateways(Case):
             await sync_to_async(missing)()
 
         for get in Client().get, lambda url: asyncio.run(AsyncClient().get(url)):
-            for view in answering(200, read=missing), cache_view(vary=())(later):
+            for view in answering(200, read=missing), cache_view()(later):
                 response = get(url_of(view))
                 self.assertRegex(response["Surrogate-Key"], "^#p:[0-9a-f]{32} #p$")
                 self.assert_withheld(response)
@@ -208,7 +208,7 @@ class Gateways(Case):
             falling_back(view, lambda _: HttpResponse(headers=SHARED)))))
 
     def test_a_page_of_many_cached_views_needs_keys_of_its_own(self):
-        card = cache_view(vary=())(lambda _, number: HttpResponse(Product.objects.count()))
+        card = cache_view()(lambda _, number: HttpResponse(Product.objects.count()))
 
         def get(count, headers):
             return Client().get(url_of(lambda request: HttpResponse(
@@ -234,7 +234,7 @@ class Gateways(Case):
             self.assertRegex(response["Cache-Tag"], "^all,#p:[0-9a-f]{32},#p$")
 
     def test_a_scope_of_the_user_varies_by_the_token(self):
-        view = cache_view(vary=(), scope=lambda request: {"app.tenant": request.user.username})(
+        view = cache_view(shared=True, scope=lambda request: {"app.tenant": request.user.username})(
             lambda _: HttpResponse(Product.objects.count(), headers=LIFETIMES))
 
         def by_token(request):
@@ -264,7 +264,7 @@ class Gateways(Case):
         for read, vary in ((lambda request: request.headers.get("X-Tenant"), "Origin, X-Tenant"),
                            (lambda request: request.COOKIES.get("tenant"), "Origin, Cookie"),
                            (lambda request: request.session.session_key, "Origin")):
-            view = cache_view(vary=())(lambda request, read=read: HttpResponse(
+            view = cache_view()(lambda request, read=read: HttpResponse(
                 [read(request), Product.objects.count()]))
             for outer in view, falling_back(view, lambda _: HttpResponse(status=304)):
                 url = url_of(outer)
@@ -280,7 +280,7 @@ class Gateways(Case):
                 url = url_of(view)
                 for _ in range(2):
                     self.assert_private(Client().get(url))
-        url = url_of(cache_view(vary=())(lambda request: HttpResponse(
+        url = url_of(cache_view()(lambda request: HttpResponse(
             [request.headers["X-Tenant"], Draft.objects.count()], headers=own)))
         for _ in range(2):
             response = Client().get(url, HTTP_X_TENANT="a")
@@ -298,7 +298,8 @@ class Gateways(Case):
         async def awaiting(request):
             return await sync_to_async(blocking)(request)
 
-        views = [cache_view(vary=())(blocking), async_to_sync(cache_view(vary=())(awaiting))]
+        views = [view for cached in (cache_view(), cache_view(shared=True))
+                 for view in (cached(blocking), async_to_sync(cached(awaiting)))]
         member = Client()
         member.force_login(User.objects.create(username="member"))
         for view, status in itertools.product(views, (302, 404, 200)):
@@ -354,8 +355,7 @@ class Gateways(Case):
         url = url_of(answering(302, {"Surrogate-Key": "own"}))
         self.assertRegex(Client().get(url)["Surrogate-Key"], "^own #p:")
         self.assert_withheld(Client().get(url))
-        options = {**settings.MLCACHE["OPTIONS"], "enabled": False}
-        with override_settings(MLCACHE={**settings.MLCACHE, "OPTIONS": options}):
+        with with_options(enabled=False):
             self.assert_withheld(Client().get(url_of(answering(200, own))))
 
 

@@ -476,7 +476,7 @@ class Memoize(Shop):
         self.assertEqual(products_of(self.maker)[0].name, "boot")
 
     def test_querysets_and_managers_as_arguments(self):
-        @memoize(vary=())
+        @memoize()
         def count(products):
             return products.uncached().count()
 

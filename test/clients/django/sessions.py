@@ -90,7 +90,7 @@ class Tenants(Case):
                 CREATE SCHEMA lent_{tenant};
                 CREATE TABLE lent_{tenant}.shop_maker AS SELECT 1 AS id, '{tenant}' AS name;
                 SELECT mlcache.watch_schema('lent_{tenant}')""")
-        read = get_cache("pooling").memoize(vary=())(makers)
+        read = get_cache("pooling").memoize()(makers)
         connection_created.connect(greet, type(connections["pooling"]))
         self.assertEqual([visit(tenant)[0] for tenant in "abab"], list("abab"))
         self.assertEqual(get_cache("pooling").stats()["reasons"].get("redis"), 2)
@@ -114,7 +114,7 @@ class Tenants(Case):
         own = (db := connections["apart"]).get_new_connection(db.get_connection_params())
         own.autocommit = True
         own.cursor().execute(f"SET timezone = '{db.timezone_name}'")
-        options = Options(vary=(), steady=True, timeout=PATIENCE)
+        options = Options(tenant=None, user=None, timeout=PATIENCE)
         cache = self.enterContext(Cache(os.environ["MLC_REDIS_URL"], own, options))
         cache.track(db)
         tags = async_to_sync(cache.memoize()(read_async))
