@@ -94,7 +94,7 @@ def start(cache: dict[str, object] | None, decorated: bool, clients: str) -> Non
 
     def calling(function: Callable[[str, int], str],
                 numbers: Iterator[int]) -> Callable[[str], str]:
-        function = memoize(vary=tenant)(function) if decorated else function
+        function = memoize()(function) if decorated else function
         return lambda url: function(url, next(numbers))
 
     if cache:
@@ -102,7 +102,7 @@ def start(cache: dict[str, object] | None, decorated: bool, clients: str) -> Non
     if decorated:
         from mlcache.django import cache_view, memoize
         serving = urls.urlpatterns[-1]
-        serving.callback = cache_view(vary=tenant)(serving.callback)
+        serving.callback = cache_view()(serving.callback)
     for model in () if BAKERY else get_page_models():
         model.template = "page.html"
     urlpatterns.extend([path("documents/", include("wagtail.documents.urls")),

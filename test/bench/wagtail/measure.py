@@ -66,13 +66,13 @@ def spread(ratios: list[float]) -> str:
     return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
 
 
-def each_client(name: str, cache: dict[str, object],
-                decorated: bool = False) -> dict[str, Contender]:
+def each_client(name: str, cache: dict[str, Any], decorated: bool = False) -> dict[str, Contender]:
     """This client, and that of BENCH_BESIDE with entries of its own."""
     both = {name: Contender(cache, decorated)}
     if other := os.environ.get("BENCH_BESIDE"):
         both[name + ", the other client"] = Contender(
-            {**cache, "OPTIONS": {"release": "other"}}, decorated, other)
+            {**cache, "OPTIONS": {**cache.get("OPTIONS", {}), "release": "other"}}, decorated,
+            other)
     return both
 
 
@@ -80,7 +80,9 @@ def main() -> None:
     asking = each_client("querysets", {"MODELS": ["*"], "SNAPSHOT": False})
     asking["querysets"](demo.install)
     plain = Contender()
-    told = each_client("decorated, with vary", {"WATCH": ["*"], "SNAPSHOT": False}, decorated=True)
+    options = {"tenant": demo.tenant, "user": None, "release": "this"}
+    told = each_client("decorated", {"WATCH": ["*"], "SNAPSHOT": False, "OPTIONS": options},
+                       decorated=True)
     limit = Contender({"MODELS": ["*"], "SNAPSHOT": False})
     limit(demo.answer_from_dictionary)
     compare("Pages", "page", {
@@ -91,8 +93,8 @@ def main() -> None:
                         ("A miss of a function that reads one row", "title"),
                         ("A hit of that function", "hit")):
         compare(title, work, {"no cache": plain, **told})
-    lines = told["decorated, with vary"](demo.imported_lines)
-    print(f"\nThe process with vary has imported {lines} lines of mlcache.")
+    lines = told["decorated"](demo.imported_lines)
+    print(f"\nThe process with decorators has imported {lines} lines of mlcache.")
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Wagtail with cache_view on every view and memoize on a service layer, against no cache.
 
 Several users of two tenants ask in a random order between writes, beside Sentry and OpenTelemetry,
-which send nothing.  They do so without vary, and with it while each hit is verified.
+which send nothing.  Each user has separate pages, and then each tenant while hits are verified.
 MLC_SEED chooses the order, and MLC_STEPS its length.
 """
 import collections
@@ -16,7 +16,7 @@ from unittest import mock
 
 import pydantic
 import sentry_sdk
-from common import Case, start
+from common import Case, start, with_options
 from mlctest import main
 from opentelemetry.instrumentation.threading import ThreadingInstrumentor
 from opentelemetry.sdk.trace import TracerProvider
@@ -37,7 +37,9 @@ INSTALLED_APPS += ["django.contrib.staticfiles", "taggit", "rest_framework", "wa
                                    "api.v2", "contrib.forms", "test.demosite")),
     "django.contrib.sitemaps"]
 MIGRATION_MODULES = dict.fromkeys(["shop", "blog"])
+MIDDLEWARE.insert(0, "shop.callers.middleware")
 MLCACHE["MODELS"] = ["*"]
+MLCACHE["OPTIONS"]["user"] = "shop.callers.current_user_id"
 ROOT_URLCONF, STATIC_URL = "__main__", "/static/"
 WAGTAIL_SITE_NAME, WAGTAILADMIN_BASE_URL = "crawl", "http://localhost"
 TEMPLATES[0]["OPTIONS"]["loaders"] = [("django.template.loaders.cached.Loader", [
@@ -46,12 +48,11 @@ TEMPLATES[0]["OPTIONS"]["loaders"] = [("django.template.loaders.cached.Loader", 
 """)
 
 if True:    # models can be imported only now
-    from django.conf import settings
     from django.contrib.auth.models import AnonymousUser, Group, User
     from django.core.cache import cache
     from django.core.management import call_command
     from django.db import connection
-    from django.test import Client, override_settings
+    from django.test import Client
     from django.urls import include, path
     from mlcache import Mismatch, joined
     from mlcache.django import cache_view, get_cache, memoize, uncached
@@ -68,9 +69,9 @@ urlpatterns = [path("admin/", include("wagtail.admin.urls")), path("api/", api.u
 
 def cache_all(patterns):
     def either(view):
-        cached = cache_view()(view)
+        ways = {"plain": view, "own": cache_view()(view), "shared": cache_view(shared=True)(view)}
         return traced("view")(lambda request, *args, **kwargs: (
-            view if "plain" in request.META else cached)(request, *args, **kwargs))
+            ways[request.META["way"]](request, *args, **kwargs)))
 
     for pattern in patterns:
         if hasattr(pattern, "url_patterns"):
@@ -117,7 +118,7 @@ def overview(user, page):
 
 class Crawl(Case):
     maxDiff = None
-    is_private = False
+    way, has_tenant = "own", False
 
     @classmethod
     def setUpClass(cls):
@@ -175,15 +176,18 @@ class Crawl(Case):
                 *[("page", own)] * 6, ("api", f"/api/pages/{page.pk}/"), ("api", "/api/pages/"),
                 ("sitemap", "/sitemap.xml"), ("admin", f"/admin/api/main/pages/{page.pk}/"),
                 ("admin", f"/admin/choose-page/{page.pk}/")])
-            began, cached, middle = time.process_time(), client.get(url), time.process_time()
+            began = time.process_time()
+            cached, middle = client.get(url, way=self.way), time.process_time()
             with uncached():
-                plain = client.get(url, plain=True)
+                plain = client.get(url, way="plain")
             if type(cached) is not type(plain):     # a hit is an HttpResponse
                 hits[kind] += 1
                 spent.update(hits=middle - began, plain=time.process_time() - middle)
             self.assertEqual(shown(cached), shown(plain), url)
             if kind == "page" and "Surrogate-Key" in cached:
-                self.assertEqual("private" in cached.get("Cache-Control", ""), self.is_private)
+                is_of_user = self.way == "own" and cached.wsgi_request.user.is_authenticated
+                self.assertEqual("private" in cached.get("Cache-Control", ""),
+                                 self.has_tenant or is_of_user)
         return hits, spent
 
     def test_pages(self):
@@ -218,15 +222,16 @@ class Crawl(Case):
 class Tenants(Crawl):
     """Wagtail's templates show the tenant, which only the environment knows."""
 
+    way = "shared"      # Wagtail finds the user on the request, which is watched
+
     @classmethod
     def setUpClass(cls):
         if not hasattr(Crawl, "pages"):
             Crawl.setUpClass()
 
-    def told(self, vary):
-        self.is_private = bool(vary)
-        options = {**settings.MLCACHE["OPTIONS"], "vary": vary, "verify": "raise"}
-        self.enterContext(override_settings(MLCACHE={**settings.MLCACHE, "OPTIONS": options}))
+    def told(self, tenant):
+        self.has_tenant = bool(tenant)
+        self.enterContext(with_options(tenant=tenant, verify="raise"))
         self.enterContext(mock.patch.object(
             Page, "__str__", lambda page: f"{page.title} of {os.environ['TENANT']}"))
 
@@ -246,8 +251,8 @@ class Tenants(Crawl):
         self.compare_services()
         self.assertGreater(get_cache().stats()["reasons"]["verified"], 20)
 
-    def test_without_the_tenant_in_vary(self):
-        self.told(())
+    def test_a_false_promise_that_there_is_no_tenant(self):
+        self.told(None)
         self.assertRaisesRegex(Mismatch, "wagtail.views.serve", self.compare_pages)
 
 

@@ -24,12 +24,14 @@ if IS_SECOND_PROCESS:
 else:
     Case.session = start("frameworks", """
 ROOT_URLCONF = "__main__"
-MLCACHE["OPTIONS"] |= {"vary": lambda: "north", "steady": True}
+MIDDLEWARE.insert(0, "shop.callers.middleware")
+MLCACHE["OPTIONS"].update(tenant=lambda: "north", user="shop.callers.current_user_id", steady=True)
 """)
 
 if True:    # models can be imported only now
     import ninja
     from asgiref.sync import async_to_sync, sync_to_async
+    from django.contrib.auth.models import User
     from django.core.cache import cache
     from django.http import HttpResponse
     from django.test import AsyncClient, Client
@@ -40,7 +42,8 @@ if True:    # models can be imported only now
     from ninja.decorators import decorate_view
     from ninja.pagination import paginate
     from ninja.throttling import AnonRateThrottle
-    from rest_framework import response, throttling, views
+    from rest_framework import authentication, response, throttling, views
+    from shop.callers import current_user_id
     from shop.views import names, runs
 
 
@@ -74,6 +77,24 @@ class Throttled(views.APIView):
 
     def get(self, request):
         return response.Response(names())
+
+
+class ByHeader(authentication.BaseAuthentication):
+    def authenticate(self, request):
+        name = request.headers.get("Authorization") or request.headers.get("X-API-Key")
+        return name and (User.objects.get(username=name), None)
+
+
+def account():
+    return f"{names()}{current_user_id()}"
+
+
+class Account(views.APIView):
+    authentication_classes = [authentication.SessionAuthentication, ByHeader]
+    read = None
+
+    def get(self, request):
+        return response.Response(self.read(), headers={"Cache-Control": "public, max-age=99"})
 
 
 class Item(ninja.Schema):
@@ -111,6 +132,9 @@ def throttled(request):
 urlpatterns = [
     path("dispatch", LaterDispatch.as_view()), path("get", LaterGet.as_view()),
     path("whole", cache_view()(Later.as_view())), path("greeting", greeting),
+    path("account", cache_view()(Account.as_view(read=account))),
+    path("shared-account", cache_view(shared=True)(Account.as_view(read=account))),
+    path("memoized-account", Account.as_view(read=memoize()(account))),
     path("throttled", Throttled.as_view()), path("api/", api.urls)]
 
 
@@ -134,6 +158,28 @@ class Frameworks(Case):
                 self.assertEqual(self.runs_of(lambda: async_to_sync(AsyncClient().get)(url).text,
                                               text), 0, get_cache().uncached())
         self.assertEqual(async_to_sync(AsyncClient().post)("/dispatch").status_code, 405)
+
+    def test_a_user_whom_only_the_rest_framework_signs_in(self):
+        def visit(url, user, login):
+            client, headers = Client(), {}
+            if user and login == "session":
+                client.force_login(user)
+            elif user:
+                headers[login] = user.username
+            answer = client.get(url, headers=headers)
+            if user and "memoized" not in url:
+                self.assertIn("private", answer["Cache-Control"])
+            return answer.json()
+
+        users = [User.objects.create(username=name) for name in ("ann", "bob")]
+        for url, count in ("/account", 2), ("/shared-account", 2), ("/memoized-account", 0):
+            self.assertEqual(self.runs_of(lambda: visit(url, None, ""), "None"), 0)
+            for login in "Authorization", "X-API-Key", "session":
+                with self.subTest(url, login=login):
+                    self.assertEqual(self.runs_of(
+                        lambda: [visit(url, user, login) for user in users],
+                        [str(user.pk) for user in users]), count)
+                    self.assertEqual(visit(url, None, ""), "None")
 
     def test_throttles_hold(self):
         for url in "/throttled", "/api/throttled":
@@ -171,7 +217,8 @@ class Frameworks(Case):
         connection = self.enterContext(psycopg.connect(autocommit=True))
         tenant, app, mails = contextvars.ContextVar("tenant"), fastapi.FastAPI(), []
         own = self.enterContext(mlcache.Cache(URL, connection, mlcache.Options(
-            timeout=PATIENCE, lease=PATIENCE, vary=lambda: tenant.get().id, steady=True)))
+            timeout=PATIENCE, lease=PATIENCE, tenant=lambda: tenant.get().id, user=None,
+            steady=True)))
         changes = {"none": lambda *_: None,
                    "status": lambda given, _: setattr(given, "status_code", 201),
                    "cookie": lambda given, _: given.set_cookie("seen", "yes"),
