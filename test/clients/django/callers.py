@@ -70,13 +70,18 @@ Product.objects.bulk_create(Product(name=f"{tenant} {user.pk}", maker=TENANTS[te
                             for tenant in TENANTS for user in USERS.values())
 
 
+class Visit:
+    def __init__(self, request):
+        self.tenant, self.user = request.tenant, request.user
+
+
 def sign_in(get_response):
     """Finds the tenant and the holder of a token, as middleware of the site would."""
     def handle(request):
         request.tenant = Maker.objects.get(name=request.headers.get("X-Shop", "north"))
         if name := request.headers.get("Authorization") or request.headers.get("X-API-Key"):
             request.user = User.objects.get(username=name)
-        visit.set(types.SimpleNamespace(tenant=request.tenant, user=request.user))
+        visit.set(Visit(request))
         return get_response(request)
 
     return handle
@@ -110,13 +115,18 @@ def name_of_shop():
 
 
 def showing(read, headers=()):
-    return lambda request: HttpResponse(read(), headers=headers)
+    def view(_):
+        return HttpResponse(read(), headers=headers)
+
+    view.__qualname__ += str(len(urlpatterns))      # what is learned of a view goes by its name
+    return view
 
 
 def awaiting(function):
     async def later(*args):
         return await sync_to_async(function)(*args)
 
+    later.__qualname__ += function.__qualname__
     return later
 
 
@@ -444,9 +454,9 @@ class Functions(Site):
                 self.assertEqual(list(others), [3, 2])
 
     def test_a_patch_of_the_cursor_that_chooses_the_schema(self):
-        def execute(cursor, *args):
+        def execute(cursor, *args, **kwargs):
             cursor.cursor.execute(f"SET search_path = {chosen.schema}")
-            return plain(cursor, *args)
+            return plain(cursor, *args, **kwargs)
 
         def read():
             runs.append(1)
