@@ -123,6 +123,15 @@ class Tenants(Case):
         self.cached(lambda: makers("apart"))    # Django's own cache adopts the next connection
         check()
 
+    def test_another_alias_counts_only_by_its_writes(self):
+        read = memoize()(lambda: Tag.objects.uncached().count())
+        self.assertEqual(self.tags(), [])       # under another role
+        self.assertEqual(self.cached(read), 2)
+        with transaction.atomic("apart"):
+            Maker.objects.using("apart").create(name="uncommitted")
+            self.assertEqual(self.not_cached(read), 2)
+            transaction.set_rollback(True, "apart")
+
     def test_row_security_set_for_a_transaction(self):
         def visit(tenant):
             with transaction.atomic("clerk"), connections["clerk"].cursor() as cursor:
