@@ -1,7 +1,8 @@
-"""Each tenant gets what it gets with the cache off, and hits where the manual promises them.
+"""Each caller gets what it gets with the cache off, and hits where the manual promises them.
 
 A case runs in processes of its own: once with the cache off, and once with it on.
 """
+import logging
 import os
 import pathlib
 import pickle
@@ -20,8 +21,6 @@ from mlctest import LONG, PATIENCE, TIMEOUTS, main, quiesce
 URL = os.environ["MLC_REDIS_URL"]
 SITES = {"django": django_site.Site, "psycopg": driver_sites.Psycopg,
          "sqlalchemy": driver_sites.Alchemy}
-# A statement is stored when it repeats, and PostgreSQL may first ask for a longer key.
-ROUNDS = 4
 
 sites = []      # A site is never cleaned up, but ends with its process.
 
@@ -46,21 +45,34 @@ def in_fork(function, *args):
     return value
 
 
-def play(site, serve, rounds):
-    """Returns each request with its answers, and those that had no hit in the end."""
+def play(site, serve, is_on):
+    """Returns each request with its answer, and those that had no hit in the end."""
     (requests, dice), answers, missed = plan.requests_of(site.case), [], []
-    for _ in range(rounds):
-        left = dice.sample(requests, len(requests))
+    regulars = [each for each in requests if each.user != plan.NEWCOMER]
+
+    def ask(*together):
+        found = [(*part, *answer) for request, served in zip(together, serve(together))
+                 for part, answer in zip(request.parts(), served, strict=True)]
+        answers.extend((request, text) for request, _, text, _ in found)
+        return found
+
+    if is_on:
+        left = dice.sample(regulars, len(regulars))
         while left:
-            together, left = left[:(count := dice.randint(1, WIDTH))], left[count:]
-            answers += zip(together, serve(together))
-    for request in requests if site.is_on else ():
-        runs, stats = len(site.runs), site.cache.stats()
-        answers += zip([request], serve([request]))
-        hits = site.cache.stats()["hits"] - stats["hits"]
-        is_hit = len(site.runs) == runs and hits >= len(request.expected())
-        if site.case.promises_hit(request) and not is_hit:
-            missed.append((request, site.cache.uncached(), site.cache.stats()))
+            ask(*left[:(count := dice.randint(1, WIDTH))])
+            del left[:count]
+        # A request may have run beside a writer, and stored nothing.  And a statement is stored
+        # only when it repeats, and PostgreSQL may first ask for a longer key.
+        for each in regulars:
+            ask(each)
+    site.is_metered = is_on
+    for each in requests:
+        if is_on and each.is_fleeting and not each.job:
+            ask(each)
+        for request, host, _, is_hit in ask(each):
+            if is_on and site.case.promises_hit(request, host) and not is_hit:
+                missed.append(f"{request}\nduring {host and host._replace(job=None)}\n"
+                              f"{site.cache.uncached()}\n{site.cache.stats()}")
     return answers, missed
 
 
@@ -68,14 +80,13 @@ def run(case, is_on):
     options = {"enabled": is_on, "release": str(case), "steady": True, "timeout": PATIENCE,
                "lease": PATIENCE}
     sites.append(site := SITES[case.library](case, URL, options))
-    site.is_on, rounds = is_on, ROUNDS if is_on else 1
 
     def worker(serve):
         site.after_fork()
-        return play(site, serve, rounds)
+        return play(site, serve, is_on)
 
     with CALLERS[case.caller](site, lambda: site.start(case.start == "warm")) as serve:
-        return in_fork(worker, serve) if case.caller == "fork" else play(site, serve, rounds)
+        return in_fork(worker, serve) if case.caller == "fork" else play(site, serve, is_on)
 
 
 class Tenants(unittest.TestCase):
@@ -95,7 +106,8 @@ class Tenants(unittest.TestCase):
         for request, found in answers:
             self.assertEqual(found, off[request],
                              f"it differs from the answer with the cache off: {request}")
-        self.assertFalse(missed[:1], f"{len(missed)} requests have no hit")
+        if missed:
+            self.fail(f"{len(missed)} requests have no hit, such as {missed[0]}")
 
 
 def load_tests(*_):
@@ -105,11 +117,13 @@ def load_tests(*_):
         session.execute(pathlib.Path(__file__).with_name("schema.sql").read_text())
         quiesce(session.execute)
     words = set(sys.argv[1:])
-    cases = plan.all_cases() if LONG or words else plan.sample()
+    cases = plan.long_form() if LONG or words else plan.sample()
     chosen = [case for case in cases if words <= set(case)]
     if half := os.environ.get("MLC_HALF"):
         chosen = chosen[("odd", "even").index(half)::2]
     return unittest.TestSuite(map(Tenants, chosen))
 
 
+# Many requests are meant to go uncached.  A missing hit is reported with the reasons.
+logging.getLogger("mlcache").setLevel(logging.ERROR)
 main(argv=sys.argv[:1])

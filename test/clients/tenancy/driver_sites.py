@@ -3,6 +3,7 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
+import itertools
 import threading
 import types
 
@@ -14,11 +15,12 @@ from sqlalchemy.orm import Session
 
 import mlcache
 import mlcache.sqlalchemy
+from answers import Meter, runs
 from callers import in_thread
-from plan import SETTINGS, Request, tenant
+from plan import SETTINGS, SHARINGS, Request, tenant
 
 source = contextvars.ContextVar("source")   # the request's connection, or else the pool
-runs = []
+functions = {}
 
 
 async def result(value):
@@ -40,16 +42,35 @@ def at_once(coroutine):
     raise AssertionError("a blocking site has waited")
 
 
+def lends(on):
+    return hasattr(on, "getconn") or hasattr(on, "dispose")
+
+
+def transaction():
+    return None if lends(on := source.get(None)) else on
+
+
 async def execute(on, statement):
-    """Returns the first value.  A pool or an engine lends a connection for it."""
+    """Returns the first value."""
+    if isinstance(on, psycopg.BaseConnection):
+        return (await result((await result(on.execute(statement))).fetchone()))[0]
+    return await result(on.scalar(sa.text(statement)))
+
+
+async def for_tenant(case, on, statement):
+    """A pool or an engine lends a connection for it."""
     async with contextlib.AsyncExitStack() as stack:
-        if hasattr(on, "getconn"):
-            on = await enter(stack, on.connection())
-        elif hasattr(on, "dispose"):
-            on = await enter(stack, on.connect())
-        if isinstance(on, psycopg.BaseConnection):
-            return (await result((await result(on.execute(statement))).fetchone()))[0]
-        return await result(on.scalar(sa.text(statement)))
+        if lends(on):
+            on = await enter(stack, on.connection() if hasattr(on, "getconn") else on.connect())
+        if case.moment == "helper":
+            if case.is_local and isinstance(on, psycopg.BaseConnection):
+                await enter(stack, on.transaction())
+            await execute(on, case.choice(tenant.get()))
+        return await execute(on, statement)
+
+
+async def payer(case, on):
+    return await for_tenant(case, on, f"SELECT payer FROM {case.table}")
 
 
 class Service:
@@ -59,93 +80,100 @@ class Service:
         self.repository = types.SimpleNamespace(parts={"source": lambda: on})
 
 
-def readers(query):
-    """By the way in which they get their connection: a coroutine function and its options."""
-    async def of_context():
-        return await of_argument(source.get())
-
-    async def of_argument(on):
-        runs.append(1)
-        return await execute(on, query)
-
-    async def of_object(service):
-        return await of_argument(service.repository.parts["source"]())
-
-    return {"context": (of_context, {}), "argument": (of_argument, {}),
-            "object": (of_object, {"key": lambda _: 0})}
-
-
-def blocking(function):
-    return lambda *args: at_once(function(*args))
-
-
 class Site:
     """A subclass has open(), which sets pool and cache, and connect() and begin()."""
 
+    is_metered = False
+
     def __init__(self, case, url, options):
-        self.case, self.url, self.options, self.runs = case, url, mlcache.Options(**options), runs
+        self.case, self.url = case, url
+        self.options = mlcache.Options(**options, **case.askers(transaction))
         self.is_async = case.caller == "asyncio"
-        self.query = f"SELECT payer FROM {case.table}"
         self.kept = [contextlib.AsyncExitStack()]
 
     async def prepare(self):
         await self.open()
-        self.functions = {
-            (passing, varies): self.cache.memoize(**self.case.options(varies), **more)(
-                read if self.is_async else blocking(read))
-            for passing, (read, more) in readers(self.query).items() for varies in (False, True)}
+        for kind in itertools.product(("context", "argument", "object"), SHARINGS, (False, True)):
+            functions[kind] = self.memoized(*kind)
+
+    def memoized(self, passing, sharing, has_scope):
+        case = self.case
+
+        async def read(on):
+            if sharing == "nested":
+                return await result(functions[passing, "own", has_scope](on))
+            runs.append(1)
+            if passing != "argument":
+                on = on.repository.parts["source"]() if on else source.get()
+            found = await payer(case, on)
+            return found if sharing == "shared" else f"{found} for {case.visitor.get()}"
+
+        function = read if self.is_async else lambda on: at_once(read(on))
+        function.__qualname__ = f"{passing}_{sharing}_{has_scope}"
+        key = (lambda _: 0) if passing == "object" else None
+        return self.cache.memoize(**case.options(sharing, has_scope), key=key)(function)
 
     def start(self, is_warm):
         """Unless its own thread is going to serve, the call at start-up keeps its connection."""
         async def start():
             await self.prepare()
             if is_warm:
-                first = Request("north", "function", holds=True)
-                await self.enter(self.kept[0], first)
-                await self.read(first, source.get()), await self.read(first, source.get())
+                first = Request("north", "ann", "function", "own", self.case.by == "setting")
+                source.set(on := await self.enter(self.kept[0], first))
+                await self.read(first, on), await self.read(first, on)
                 if self.case.caller == "thread":
                     await self.kept[0].aclose()
 
         return start() if self.is_async else at_once(start())
 
     async def enter(self, stack, request):
+        """Returns the request's connection, or else the pool."""
         case = self.case
         tenant.set(request.tenant)
-        on = self.pool if case.is_lazy and not request.holds else await self.connect(stack)
-        if case.moment == "transaction":
-            await self.begin(stack, on)
-        if case.moment in ("middleware", "transaction"):
-            await execute(on, case.choice(request.tenant))
+        on = await self.connect(stack) if request.holds else self.pool
         if case.moment == "middleware":
+            await execute(on, case.choice(request.tenant))
             stack.push_async_callback(execute, on, case.choice("public"))
+        if case.moment == "transaction" or request.writes:
+            await self.begin(stack, on)
+        if case.moment == "transaction":
+            await execute(on, case.choice(request.tenant))
         if request.writes:
-            await execute(on, case.write() + " RETURNING id")
-        source.set(on)
+            await for_tenant(case, on, case.write() + " RETURNING id")
+        return on
+
+    async def depend(self, stack, request):
+        """FastAPI enters and leaves a dependency elsewhere, each time with a copied context."""
+        own = contextlib.AsyncExitStack()
+        stack.push_async_callback(lambda: self.elsewhere(True, own.aclose()))
+        return await self.elsewhere(True, self.enter(own, request))
 
     async def read(self, request, on):
         tenant.set(request.tenant)
+        self.case.visitor.set(request.user)
+        meter = Meter(self)
         if request.cached == "query":
-            return await execute(on, self.query)
-        args = {"context": [], "argument": [on], "object": [Service(on)]}[request.passing]
-        return await result(self.functions[request.passing, request.varies](*args))
+            return meter.answer(await payer(self.case, on))
+        function = functions[request.passing, request.sharing, request.has_scope]
+        argument = {"context": None, "argument": on, "object": Service(on)}[request.passing]
+        return meter.answer(await result(function(argument)))
 
-    async def elsewhere(self, context, coroutine):
+    async def elsewhere(self, inherits, coroutine):
+        context = contextvars.copy_context() if inherits else contextvars.Context()
         if self.is_async:
             return await asyncio.create_task(coroutine, context=context)
         return in_thread(context, at_once, coroutine)
 
     async def serve_async(self, request):
         async with contextlib.AsyncExitStack() as stack:
-            await self.enter(stack, request)
+            take = self.depend if request.taker == "dependency" else self.enter
+            source.set(on := await take(stack, request))
             answers = []
-            if request.job:
-                answers += await self.elsewhere(
-                    contextvars.copy_context(), self.serve_async(request.job))
-            reading = self.read(request, source.get())
-            if request.reader == "child":
-                reading = self.elsewhere(contextvars.copy_context(), reading)
-            elif request.reader == "stranger":
-                reading = self.elsewhere(contextvars.Context(), reading)
+            if job := request.job:
+                answers += await self.elsewhere(job.inherits, self.serve_async(job))
+            reading = self.read(request, on)
+            if request.reader != "itself":
+                reading = self.elsewhere(request.reader == "child", reading)
             return [*answers, await reading]
 
     def serve(self, request):
@@ -213,9 +241,9 @@ class Alchemy(Site):
         self.pool.dispose(close=False)
 
     async def connect(self, stack):
-        if self.case.moment == "transaction":
+        if self.case.moment in ("transaction", "helper"):
             return await enter(stack, (AsyncSession if self.is_async else Session)(self.pool))
         return await enter(stack, self.pool.connect())
 
     async def begin(self, stack, session):
-        """A Session begins by itself, and rolls back when it is closed."""
+        """A Session or Connection begins by itself, and rolls back when it is closed."""
