@@ -60,7 +60,8 @@ class Agent(logging.Filter):
                 url, socket_timeout=600, retry=driver.retry.Retry(redis.backoff.NoBackoff(), 3),
                 retry_on_error=[redis.ConnectionError])
         self.cache = (mlcache.AsyncCache if ASYNC else mlcache.Cache)(
-            address and (self.client or url), self.database, mlcache.Options(**options))
+            address and (self.client or url), self.database,
+            mlcache.Options(tenant=None, user=None, release="tests", **options))
 
     async def end(self):
         for thing in filter(None, (self.cache, self.database, self.client)):

@@ -9,11 +9,10 @@ import psycopg
 
 import mlcache
 from mlctest import PATIENCE, main
-from recorded import OPTIONS, URL, Case
+from recorded import OPTIONS, SPELLED, URL, Case
 from rig import HERE
 
 NAME = "SELECT name FROM item WHERE id = 1"
-TOLD = f"vary=lambda: 'north', timeout={PATIENCE}, lease={PATIENCE}"
 
 
 class Imports(Case):
@@ -25,7 +24,7 @@ class Imports(Case):
                 sys.exit(os.wait()[1] != 0)
             before = set(sys.modules)
             connection = psycopg.connect(autocommit=True)
-            with Cache({URL!r}, connection, mlcache.Options({TOLD})) as cache:
+            with Cache({URL!r}, connection, mlcache.Options({SPELLED}, vary=lambda: 1)) as cache:
                 assert cache.get_or_load("late", {NAME!r}) == "shoe"
                 cache.memoize()(lambda: connection.execute({NAME!r}).fetchone())()
             late = [name for name in set(sys.modules) - before if name.startswith("mlcache")]

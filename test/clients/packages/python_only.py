@@ -8,7 +8,7 @@ import subprocess
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime
+from decimal import Decimal
 
 import asyncpg
 import mlcache
@@ -124,25 +124,64 @@ class Python(unittest.TestCase):
         self.assertEqual(self.alike_on_asyncpg(read), ([None] * 3, {
             **dict.fromkeys(wrong), self.key: f'{{"id":{self.number},"name":"old"}}'}))
 
-    def test_asyncpg_takes_the_parameters_of_psycopg(self):
+    def test_asyncpg_treats_the_parameters_of_a_loader_as_it_does_without_the_cache(self):
         name = "SELECT name FROM product WHERE id = "
-        cases = [(name + "%s", [self.number], "old"), (name + "%s", [str(self.number)], "old"),
-                 (name + "%s", [2 ** 70], None),
-                 (name + "%(id)s AND name LIKE 'o%%' AND id = %(id)s",
-                  {"unused": 0, "id": self.number}, "old"),
-                 ("SELECT concat(%s::text, %s::text, '$1', 1 -%s)", [42, "'\\%s", -1],
-                  "42'\\%s$12"),
-                 ("SELECT %(text)s || %(id)s::text -- %(text)s", {"text": "\n|| 'ü", "id": 1},
-                  "\n|| 'ü1"),
-                 ("SELECT %s::text || cardinality(%s::int[])", [1.5, [1, 2]], "1.52"),
-                 ("SELECT (timestamptz '2024-01-02 09:00+02:17'::timestamp = %s)::text",
-                  [datetime.fromisoformat("2024-01-02 09:00+02:17")], "true")]
+        cases = [(name + "$1", [self.number]), (name + "$1", [str(self.number)]),
+                 (name + "$1", [2 ** 70]), (name + "%s", [self.number]),
+                 (name + "$1 AND name LIKE 'o%' AND id % 1 = 0", [self.number]),
+                 ("SELECT (10 * $1)::text", [1.5]), ("SELECT (10 * $1::float8)::text", [1.5]),
+                 ("SELECT (10 * $1)::text", [Decimal("1.5")]),
+                 ("SELECT (10.0 * $1)::text", [Decimal("1.5")]),
+                 ("SELECT $1::text || cardinality($2::int[])", ["'\\%s", [1, 2]])]
+
+        async def outcome(reading):
+            try:
+                return await reading
+            except asyncpg.PostgresError as error:
+                return type(error)
+
+        async def compare():
+            async with (asyncpg.create_pool(min_size=1) as pool,
+                        mlcache.AsyncCache(URL, pool, OPTIONS) as cache):
+                for query, params in cases:
+                    loading = cache.get_or_load(os.urandom(8).hex(), query, params)
+                    self.assertEqual(await outcome(loading),
+                                     await outcome(pool.fetchval(query, *params)), (query, params))
+                with self.assertRaisesRegex(TypeError, r"asyncpg takes \$1"):
+                    await cache.get_or_load("named", name + "%(id)s", {"id": self.number})
+
+        asyncio.run(compare())
+
+    def test_our_own_queries_run_on_asyncpg(self):
+        sql("CREATE TABLE firm (id int PRIMARY KEY); INSERT INTO firm VALUES (1)")
+        applied("SELECT mlcache.attach('firm', key => 'firm:{id}', consistency => 'strong')")
 
         async def read(cache):
-            return [await cache.get_or_load(os.urandom(8).hex(), query, params)
-                    for query, params, _ in cases]
+            await cache.invalidate(self.key)
+            await cache.invalidate_tag("search")
+            least = await cache.version()
+            found = [await cache.get(self.key, min_version=least),
+                     await cache.get_many([self.key, "product:0"], min_version=least),
+                     await cache.get_or_load(os.urandom(8).hex(), "SELECT 1", min_version=least),
+                     await cache.get("firm:1", near=True)]
+            try:
+                return *found, await cache.get(self.key, min_version="0/1")
+            except (asyncpg.PostgresError, psycopg.Error) as error:     # this is no subscriber
+                return *found, error.sqlstate
 
-        self.assertEqual(self.alike_on_asyncpg(read), [value for _, _, value in cases])
+        async def under_lock():
+            async with (asyncpg.create_pool(min_size=2) as pool,
+                        mlcache.AsyncCache(URL, pool, OPTIONS) as cache,
+                        cache.lock(self.key, ttl=600) as lock):
+                async with pool.acquire() as connection, connection.transaction():
+                    await lock.fence(connection)
+                    await connection.execute(
+                        "UPDATE product SET name = 'new' WHERE id = $1", self.number)
+                return await cache.get(self.key), (await cache.get_many([self.key]))[self.key]
+
+        self.assertIn("old", self.alike_on_asyncpg(read)[0])
+        self.assertEqual([json.loads(each)["name"] for each in asyncio.run(under_lock())],
+                         ["new"] * 2)
 
     def test_asyncpg_takes_its_own_placeholders(self):
         async def read():
@@ -170,16 +209,6 @@ class Python(unittest.TestCase):
         asyncio.run(merge())
         sql("SELECT mlcache.flush('page')")
         self.assertEqual(sql("SELECT views FROM page"), 3)
-
-    def test_asyncpg_fits_a_float_to_its_place(self):
-        async def read():
-            async with (asyncpg.create_pool(min_size=1) as pool,
-                        mlcache.AsyncCache(URL, pool, OPTIONS) as cache):
-                return await cache.get_or_load(
-                    "floats", "SELECT round(10.5 * %s, 1) || repeat('x', %s) || (real '4.1' = %s)",
-                    [1.19, 2.0, 4.1])
-
-        self.assertEqual(asyncio.run(read()), "12.5xxtrue")
 
     def test_16_readers_load_once_and_after_a_write_once_more(self):
         def load(connection):

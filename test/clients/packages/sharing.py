@@ -1,4 +1,4 @@
-"""Under vary, calls share an entry only where that can be shown to be right."""
+"""Calls share an entry only where that can be shown to be right."""
 import argparse
 import array
 import asyncio
@@ -22,14 +22,14 @@ from psycopg.rows import dict_row, tuple_row
 
 import mlcache
 from mlctest import PATIENCE, main
-from recorded import OPTIONS, URL, Case, entries
+from recorded import OPTIONS, SPELLED, URL, Case, entries
 from rig import applied
 
 NAME = "SELECT name FROM item WHERE id = 1"
 PROGRAM = f"""import contextvars, dataclasses, mlcache, psycopg, sys
 connection, user = psycopg.connect(autocommit=True), contextvars.ContextVar("user")
 cache = mlcache.Cache({URL!r}, connection, mlcache.Options(
-    timeout={PATIENCE}, lease={PATIENCE}, vary=lambda: "1"))
+    {SPELLED}, vary=lambda: "1"))
 @cache.memoize(vary=user.get)
 def inner():
     return connection.execute({NAME!r}) and user.get()
@@ -88,7 +88,7 @@ def keyed_of(number):
 class Sharing(Case):
     def setUp(self):
         super().setUp()
-        self.cache = self.cache_with(vary=tenant.get)
+        self.cache = self.cache_with(tenant=tenant.get)
 
     def cache_with(self, **options):
         return self.enterContext(
@@ -168,7 +168,7 @@ class Identity(Sharing):
     def test_what_a_decorator_has_captured_counts_wherever_its_class_is_installed(self):
         """Each cache stands for a process."""
         def read(captured):
-            cache = self.cache_with(vary=())
+            cache = self.cache_with()
             helpers = threading.Lock(), logging.getLogger("shop"), re.compile("a")
             bound = functools.wraps(main)(lambda: helpers and loaded(find(captured)))
             return cache.memoize()(bound)(), *cache.stats()["reasons"]
@@ -234,8 +234,10 @@ class Nested(Sharing):
         self.assert_reason("arguments that cannot be stored")
 
     def test_that_of_another_cache(self):
-        inner = self.cache_with(vary=user.get).memoize()(lambda: loaded(user.get()))
-        self.check(self.cache.memoize()(lambda: inner()))
+        for option in "vary", "tenant", "user":
+            inner = self.cache_with(**{option: user.get}).memoize()(lambda: loaded(user.get()))
+            self.cache = self.cache_with(release=option)
+            self.check(self.cache.memoize()(lambda: inner()))
 
     def test_a_scope(self):
         inner = self.cache.memoize(scope=user.get)(lambda: loaded(user.get()))
@@ -276,7 +278,7 @@ class Coroutines(Sharing):
         return (self.cache_with(**options), blocking), (awaiting, lambda: own.execute(NAME))
 
     async def test_an_inner_vary_is_compared(self):
-        for cache, query in await self.caches(vary=tenant.get):
+        for cache, query in await self.caches(tenant=tenant.get):
             @cache.memoize(vary=user.get)
             async def inner():
                 await query()
@@ -308,7 +310,7 @@ class Coroutines(Sharing):
                 await read([3])
 
     async def test_verify_reports_one_that_raises(self):
-        for cache, query in await self.caches(vary=(), verify="raise"):
+        for cache, query in await self.caches(verify="raise"):
             @cache.memoize()
             async def read():
                 await query()
@@ -325,7 +327,7 @@ class Coroutines(Sharing):
 
 class Verify(Sharing):
     def test_a_call_that_raises_is_logged_and_keeps_its_error(self):
-        self.cache = self.cache_with(vary=(), verify=1)
+        self.cache = self.cache_with(verify=1)
         read = self.cache.memoize()(lambda: loaded(1) / user.get())
         as_user(1, read)
         with self.outcomes(differs=1), self.assertLogs("mlcache", "ERROR"):
@@ -333,7 +335,7 @@ class Verify(Sharing):
         self.assertEqual(entries(), [])
 
     def test_an_error_that_aborts_the_transaction_of_the_only_connection(self):
-        self.cache = self.cache_with(vary=(), verify="raise")
+        self.cache = self.cache_with(verify="raise")
         query = "SELECT min(id) / %s FROM item"
         read = self.cache.memoize()(lambda: connection.execute(query, [user.get()]).fetchall())
         as_user(1, read)
@@ -341,7 +343,7 @@ class Verify(Sharing):
             as_user(0, read)
 
     def test_one_that_raises_because_of_a_commit_is_not_reported(self):
-        self.cache = self.cache_with(vary=(), verify="raise")
+        self.cache = self.cache_with(verify="raise")
 
         @self.cache.memoize()
         def read():

@@ -1,6 +1,5 @@
 """A template string of psycopg 3.3 is recorded like any query.  It needs Python 3.14."""
 import contextlib
-import dataclasses
 import sys
 import unittest
 
@@ -10,8 +9,6 @@ import mlcache
 from mlctest import main
 from recorded import OPTIONS, URL, Case
 from rig import applied
-
-TOLD = dataclasses.replace(OPTIONS, vary=())
 
 
 def name_of(number):
@@ -27,7 +24,7 @@ class Templates(Case):
             with contextlib.ExitStack() as stack:
                 connection = stack.enter_context(
                     psycopg.connect(autocommit=True, cursor_factory=cursors))
-                cache = stack.enter_context(mlcache.Cache(URL, connection, TOLD))
+                cache = stack.enter_context(mlcache.Cache(URL, connection, OPTIONS))
                 name = cache.memoize()(lambda n: connection.execute(name_of(n)).fetchone()[0])
                 for new in "pump", "clog":
                     applied("UPDATE item SET name = %s WHERE id = 1", new)
@@ -39,7 +36,7 @@ class Templates(Case):
 
     async def test_a_coroutine(self):
         connection = await self.enterAsyncContext(await psycopg.AsyncConnection.connect())
-        cache = await self.enterAsyncContext(mlcache.AsyncCache(URL, connection, TOLD))
+        cache = await self.enterAsyncContext(mlcache.AsyncCache(URL, connection, OPTIONS))
 
         @cache.memoize()
         async def name(number):

@@ -7,10 +7,11 @@ import mlcache
 
 connection = psycopg2.connect("")
 connection.autocommit = True
-cache = mlcache.Cache(sys.argv[1], connection, mlcache.Options(timeout=60, lease=60))
+cache = mlcache.Cache(sys.argv[1], connection, mlcache.Options(
+    timeout=60, lease=60, tenant=None, user=None, release="tests"))
 
 
-@cache.memoize(vary=())
+@cache.memoize()
 def number() -> int:
     cursor = connection.cursor()
     cursor.execute("SELECT n FROM item")
