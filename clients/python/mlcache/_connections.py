@@ -147,7 +147,7 @@ class Connections:
                 beside.append(report)
         borrows = given.needs_fresh and not self._is_database_among(ambient)
         if borrows and others and not may_borrow(self.io.database):
-            beside.append(None)
+            beside.insert(0, None)      # the outcome names the last reason
         if not allow_hit(load, named):
             return []
         if not allow_hit(load, beside):
