@@ -179,7 +179,8 @@ class Connections:
 
     def _owns(self, session: Session) -> bool:
         """Django's connections go to the last cache that has tracked their alias."""
-        return self.tracker in session.owners or bool(self.aliases and session.is_with_django)
+        return self.tracker in session.owners or bool(
+            session.is_with_django and session.alias in self.aliases)
 
     def _ambient(self) -> list[Session]:
         """The cache's single connection, and Django's of this thread."""
