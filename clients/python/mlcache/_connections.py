@@ -224,10 +224,8 @@ class Connections:
 
     def may_borrow_for(self, load: Load) -> bool:
         """Its caller may hold a connection that another thread or task has used last."""
-        if not all(each.is_callers() for each in load.named):
-            return False
         held = sessions_in_use() if load.counted is None else callers_sessions()
-        return not held or may_borrow(self.io.database)
+        return not (held or load.named) or may_borrow(self.io.database)
 
     def _can_wait_for(self, session: Session) -> bool:
         return self.is_async or not session.is_async
