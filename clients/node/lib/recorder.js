@@ -206,7 +206,7 @@ class Recorder {
       if (reply[0] === 'hit' || reply[0] === 'absent') {
         const entry = unseal(load, reply[1], serializer);
         if (entry && fits(entry)) return { reply, entry };
-        if (entry) this.monitor.warn(`${load.label} is loaded again`, 'the vary of a function that it calls has changed; give both the same vary');
+        if (entry) this.monitor.warn(`${load.label} is loaded again`, 'the user or vary of a function that it calls has changed; give both the same shared and vary');
         else this.monitor.warn('an entry could not be read', `it is loaded again for ${load.label}`);
         if (hasRemoved) return { reply: ['refused'] };
         await this.#command(['unlink', load.key]);
@@ -268,7 +268,7 @@ class Recorder {
       return this.monitor.warn(`${load.label} is not cached`, load.reason);
     }
     if (load.used.size > 0) {
-      await this.sessions.withSpare((session) => session?.turn(this.sessions,
+      await this.sessions.withSpare(load.counted, (session) => session?.turn(this.sessions,
         () => session.record([load], (marked) => session.wire.query(marked('SELECT')))))
         .catch((error) => load.skip(`The hits that it used could not be registered: ${messageOf(error)}.`));
       if (load.used.size > 0) load.skip('PostgreSQL has not registered the hits that it used.');

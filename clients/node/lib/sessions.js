@@ -1,10 +1,11 @@
 'use strict';
 // The connections of one Pool: readies them for the cache, and knows how new a hit must be.
-const { heldSessions } = require('./lendings');
+const { notePool } = require('./lendings');
 const { observeDriverOf, others } = require('./others');
 const { hasRoom, isPool, useAndRelease } = require('./pool');
 const { Session, sessionOf } = require('./session');
 const { allowInterval } = require('./values');
+const { checkedOut } = require('./wire');
 
 /** @import { Gateway, Server } from './gateway' */
 
@@ -22,8 +23,6 @@ const floors = new Map();
 class Sessions {
   /** The last one that was looked up, or null if the extension is missing. @type {Server | null} */
   server = null;
-  /** Those that the application has from connect(). @type {Set<Session>} */
-  lent = new Set();
   /** The version of the last commit that gave up waiting for the cache. */
   lateCommit = '';
   /** How many notifications of other connections the floor covers. */
@@ -48,6 +47,8 @@ class Sessions {
     if (this.#isWatching || !this.monitor.settings.enabled) return;
     this.#isWatching = true;
     observeDriverOf(pool);
+    notePool(pool);
+    for (const client of checkedOut(pool)) this.of(client);
     // Before the application's listeners, which may begin a transaction.
     for (const event of ['connect', 'acquire']) pool.prependListener(event, (/** @type {any} */ client) => this.of(client));
   }
@@ -68,10 +69,11 @@ class Sessions {
   /**
    * Takes a connection as the caller would, with the application's hooks, unless none is free within
    * the option timeout. The callers of a memoized function may hold them all.
-   * @template T @param {(session: Session | null) => T | Promise<T>} work @returns {Promise<T>}
+   * @template T @param {Session[]} held Those that the caller may hold.
+   * @param {(session: Session | null) => T | Promise<T>} work @returns {Promise<T>}
    */
-  async withSpare(work) {
-    if (!this.mayHaveSpare) throw new Error(NONE_FREE);
+  async withSpare(held, work) {
+    if (!this.mayHaveSpare(held)) throw new Error(NONE_FREE);
     /** @type {Promise<any>} */
     const borrowed = this.pool.connect();
     const client = await new Promise((resolve, reject) => {
@@ -84,9 +86,9 @@ class Sessions {
     return useAndRelease(client, async () => work(this.of(client)));
   }
 
-  /** A caller that holds a connection of a full pool might wait for itself. */
-  get mayHaveSpare() {
-    return heldSessions(this).length === 0 || hasRoom(this.pool);
+  /** A caller that holds a connection of a full pool might wait for itself. @param {Session[]} held Those that it may hold. */
+  mayHaveSpare(held) {
+    return held.length === 0 || hasRoom(this.pool);
   }
 
   get #mustLookUp() {

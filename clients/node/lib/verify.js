@@ -15,7 +15,7 @@ const { Mismatch } = require('./monitor');
 const CAUGHT_UP = 'SELECT mlcache.wait_applied(mlcache.fill_version(), $1) AS ok WHERE NOT pg_catalog.pg_is_in_recovery()';
 const BLIND_WAIT = 1000; // ms that commits get to reach Redis, at most, where no connection can wait for them
 const DIFFERS = 'Its hit differs from what it gives now, although nothing that it has read has changed.'
-  + ' It depends on something that its vary lacks, such as a tenant or the clock, or reads where that is not recorded.';
+  + ' It depends on something that tenant, user and vary do not give, is wrongly shared, or reads where that is not recorded.';
 
 /** Compares the value as it would come back. @template T @param {T} hit @param {T} value @param {Serializer<T>} serializer */
 function isSame(hit, value, serializer) {
@@ -29,13 +29,13 @@ function isSame(hit, value, serializer) {
 
 /**
  * Waits until Redis has all commits that a run may have seen. False if that is not known.
- * @param {Sessions} sessions @param {Settings} settings @param {boolean} hasFailed
+ * @param {Sessions} sessions @param {Settings} settings @param {Load} load @param {boolean} hasFailed
  */
-async function catchUp(sessions, { timeout }, hasFailed) {
+async function catchUp(sessions, { timeout }, { counted }, hasFailed) {
   // The error may have aborted the transaction of the only connection.
-  if (hasFailed && !sessions.mayHaveSpare) return sleep(Math.min(timeout, BLIND_WAIT), true);
+  if (hasFailed && !sessions.mayHaveSpare(counted)) return sleep(Math.min(timeout, BLIND_WAIT), true);
   let hasCaughtUp = false;
-  await sessions.withSpare((session) => session?.turn(sessions, async () => {
+  await sessions.withSpare(counted, (session) => session?.turn(sessions, async () => {
     hasCaughtUp = (await session.wire.query(CAUGHT_UP, [`${timeout} ms`])).rows[0]?.ok;
   })).catch((error) => sessions.monitor.warn('a hit could not be verified', error));
   return hasCaughtUp;
@@ -43,15 +43,15 @@ async function catchUp(sessions, { timeout }, hasFailed) {
 
 /**
  * Does the entry in this reply outlast all commits that a run may have seen? False if that is not known.
- * @param {Gateway} gateway @param {Sessions} sessions @param {Server} server @param {string} key @param {any[]} reply
+ * @param {Gateway} gateway @param {Sessions} sessions @param {Server} server @param {Load} load @param {any[]} reply
  * @param {boolean} hasFailed Whether the run has thrown.
  */
-async function isStillGood(gateway, sessions, server, key, reply, hasFailed) {
+async function isStillGood(gateway, sessions, server, load, reply, hasFailed) {
   const isStillThere = async () => {
-    const now = await gateway.fcall(server, 'mlc_peek', [key], server.namespace);
+    const now = await gateway.fcall(server, 'mlc_peek', [load.key], server.namespace);
     return [0, 1, 2, 3].every((at) => now[at] === reply[at]);
   };
-  return await isStillThere() && await catchUp(sessions, gateway.settings, hasFailed) && isStillThere();
+  return await isStillThere() && await catchUp(sessions, gateway.settings, load, hasFailed) && isStillThere();
 }
 
 /**
@@ -67,7 +67,7 @@ async function verify(recorder, gateway, load, job, { server, reply, value, remo
   if (cause instanceof Mismatch) throw cause; // An inner function has been reported.
   if (result.status === 'fulfilled' && isSame(value, result.value, job.serializer)) {
     recorder.pass(load.label, 'verified');
-  } else if (await outside(() => isStillGood(gateway, recorder.sessions, server, load.key, reply, result.status === 'rejected'))) {
+  } else if (await outside(() => isStillGood(gateway, recorder.sessions, server, load, reply, result.status === 'rejected'))) {
     await remove();
     recorder.pass(load.label, 'differs', DIFFERS);
     if (recorder.settings.verify === 'raise') throw new Mismatch(`${load.label}: ${DIFFERS}`, { cause });

@@ -20,6 +20,14 @@ const OF_A_RESULT = new Set(['parseComplete', 'rowDescription', 'dataRow', 'comm
 /** @param {any} client @returns {any[]} */
 const queueOf = (client) => client._queryQueue ?? client.queryQueue;
 
+/** The clients that a pool has given out. Older pools have no event for a release. @param {any} pool @returns {any[]} */
+function checkedOut({ _clients: clients, _idle: idle }) {
+  if (clients.length === idle.length) return [];
+  const resting = new Set(idle.map((/** @type {any} */ { client }) => client));
+  // One that is still connecting has no release().
+  return clients.filter((/** @type {any} */ client) => client.release && !resting.has(client));
+}
+
 /** The function with which the driver converts a parameter. @param {any} Query @returns {(value: unknown) => unknown} */
 function converterOf(Query) {
   /** @type {any} */
@@ -219,4 +227,4 @@ class Wire {
   }
 }
 
-module.exports = { Wire };
+module.exports = { Wire, checkedOut };

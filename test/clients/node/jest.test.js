@@ -17,12 +17,14 @@ beforeAll(async () => {
 
 afterAll(() => Promise.all([redis.quit(), raw.end()]));
 
-test.each([{ vary: [] }, {}, { enabled: false }])('a function is memoized with %j', async (options) => {
+test.each([{}, { enabled: false }])('a function is memoized with %j', async (options) => {
   const warnings = [];
-  const cache = new Cache(redis, raw, { timeout: PATIENCE, lease: PATIENCE, onWarning: (text) => warnings.push(text), ...options });
+  const cache = new Cache(redis, raw, {
+    tenant: () => ({ id: 1 }), user: null, release: 'first', steady: true, timeout: PATIENCE, lease: PATIENCE, onWarning: (text) => warnings.push(text), ...options,
+  });
   const pool = cache.pool();
-  const read = cache.memoize(async ({ id }) => (await pool.query('SELECT added FROM item WHERE id = $1', [id])).rows);
-  do expect(await read({ id: 1 })).toStrictEqual([{ added: new Date('2020-01-02') }]);
+  const read = cache.memoize(async (db, { id }) => (await db.query('SELECT added FROM item WHERE id = $1', [id])).rows, { name: 'added' });
+  do expect(await read(pool, { id: 1 })).toStrictEqual([{ added: new Date('2020-01-02') }]);
   while (options.enabled !== false && cache.stats().hits === 0);
   expect(warnings).toEqual([]);
   await cache.close();

@@ -18,8 +18,8 @@ test('Drizzle', async () => {
   await app.caches(() => db.query.product.findFirst({ where: eq(product.id, 1) }), SHOE);
   await app.caches(() => first().prepare('first').execute(), [SHOE]);
   await app.caches(() => db.$count(product), 3);
-  const memoized = app.cache.memoize(() => first());
-  await app.caches(memoized, [SHOE]);
+  const memoized = app.memoize(() => first());
+  await app.hits(memoized, [SHOE]);
   await db.transaction(async (tx) => {
     assert.equal(await app.tripsOf(() => first(tx)), 0);
     await tx.update(product).set({ name: 'boot' });
@@ -54,12 +54,13 @@ test('Knex', async () => {
 test('a Knex transaction without a callback is seen by the function that gets it', async () => {
   const app = application();
   const db = knex({ client: 'pg', connectionPool: app.pool });
-  const read = app.cache.memoize((on) => on('product').where({ id: 1 }).first(), { key: () => 0 });
-  await app.caches(() => read(db), SHOE);
+  const read = app.memoize((on) => on('product').where({ id: 1 }).first(), { key: () => 0 });
+  await app.hits(() => read(db), SHOE);
   const tx = await db.transaction();
   afterTest(() => tx.rollback());
-  await app.caches(() => read(tx), SHOE);
+  await app.hits(() => read(tx), SHOE);
   await tx('product').update({ name: 'boot' });
   assert.equal((await read(tx)).name, 'boot');
-  await app.caches(() => read(db), SHOE);
+  await app.misses(() => read(db), SHOE, /has written/);
+  assert.equal(await app.tripsOf(() => read(db)), 0); // Its statement is a hit.
 });

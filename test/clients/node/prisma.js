@@ -39,8 +39,8 @@ test('Prisma', async () => {
   const shoe = { id: 1, name: 'shoe', added: new Date('2020-01-02T03:04:05Z') };
   await app.caches(() => find(1), shoe);
   await app.caches(() => prisma.product.count(), 3);
-  const memoized = app.cache.memoize((on) => find(1, on), { key: () => 0 });
-  await app.caches(() => memoized(prisma), shoe);
+  const memoized = app.memoize((on) => find(1, on), { key: () => 0 });
+  await app.hits(() => memoized(prisma), shoe);
   await prisma.$transaction(async (tx) => {
     await app.caches(() => find(1, tx), shoe);
     await tx.product.update({ where: { id: 1 }, data: { name: 'boot' } });
@@ -71,16 +71,17 @@ test('Prisma 8', async () => {
   const app = application();
   const db = postgres({ contract, pg: app.pool });
   const name = async (on) => (await on.orm.public.product.where({ id: 1 }).first()).name;
-  const memoized = app.cache.memoize(name, { key: () => 0 });
-  for (const read of [name, memoized]) await app.caches(() => read(db), 'shoe');
+  const memoized = app.memoize(name, { key: () => 0 });
+  await app.caches(() => name(db), 'shoe');
+  await app.hits(() => memoized(db), 'shoe');
   await db.transaction(async (tx) => {
-    await app.caches(() => memoized(tx), 'shoe');
+    await app.hits(() => memoized(tx), 'shoe');
     await tx.orm.public.product.where({ id: 1 }).updateAll({ name: 'boot' });
     assert.deepEqual([await name(tx), await memoized(tx)], ['boot', 'boot']);
-    await app.caches(() => memoized(db), 'shoe');
+    await app.misses(() => memoized(db), 'shoe', /has written/);
     assert.equal(await memoized(tx), 'boot');
   });
-  await app.caches(() => memoized(db), 'boot');
+  await app.hits(() => memoized(db), 'boot');
 });
 
 main();

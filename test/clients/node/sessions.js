@@ -72,7 +72,7 @@ for (const [route, host] of ROUTES) {
       await applied("UPDATE product SET name = 'shoe'");
       const client = await app.pool.connect();
       const ask = (text) => client.query(text).then(({ rows }) => rows, (error) => error.code ?? Promise.reject(error));
-      const memoized = app.cache.memoize((_, text) => ask(text), { key: (_, text) => text });
+      const memoized = app.cache.memoize((_, text) => ask(text));
       const log = [];
       try {
         // Both walks share the pooler's session, in which a setting that was once set stays empty.

@@ -36,6 +36,7 @@ async function connect(address, username) {
 }
 
 let redis, database, cache, locks, warnings, heard, endings, events, waiting, shared;
+const rowsOf = async (text) => JSON.stringify((await cache.pool().query(text)).rows);
 const agent = {
   async open(address, postgres, pool, user, options) {
     delete options.retries; // ioredis needs no asking
@@ -48,7 +49,7 @@ const agent = {
     if (pool) database.on('connect', (client) => endings.push(new Promise((ended) => client.once('end', ended))));
     else await database.on('error', () => {}).connect(); // Its queries fail after a failover.
     redis = address && await connect(address, user);
-    cache = new Cache(redis, database, { ...options, onWarning: (text) => warnings.push(text) });
+    cache = new Cache(redis, database, { tenant: null, user: null, ...options, onWarning: (text) => warnings.push(text) });
   },
   async end() {
     await events?.return();
@@ -138,9 +139,7 @@ const agent = {
     return cache.get(name);
   }),
   memoized(query, locked) {
-    const pool = cache.pool();
-    const read = async (text) => JSON.stringify((await pool.query(text)).rows);
-    const both = async () => [await cache.memoize(read)(query), await read(query)];
+    const both = async () => [await cache.memoize(rowsOf)(query), await rowsOf(query)];
     return locked ? cache.lock(locked, { ttl: 600000 }).hold(both) : both();
   },
   statement: async (query) => (await cache.pool().query(query)).rows,

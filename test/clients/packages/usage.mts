@@ -1,4 +1,5 @@
 // The declarations must accept the real drivers and refuse mistakes. test/lint compiles this.
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import { integer, pgTable } from 'drizzle-orm/pg-core';
 import { Cluster, Redis } from 'ioredis';
@@ -7,7 +8,16 @@ import pg from 'pg';
 import { createClient, createCluster } from 'redis';
 import { Cache, key } from '../../../clients/node/lib/index.js';
 
-const cache = new Cache(new Redis(), new pg.Pool(), { timeout: 100, hold: true });
+const requests = new AsyncLocalStorage<{ tenant: string; client?: pg.PoolClient }>();
+const cache = new Cache(new Redis(), new pg.Pool(), {
+  timeout: 100, hold: true, tenant: () => requests.getStore()?.tenant, user: null, release: process.env.GIT_COMMIT,
+  transaction: () => requests.getStore()?.client,
+});
+new Cache(new Redis(), new pg.Pool(), { tenant: () => ({ id: 1 }), user: () => [1, 'admin'] });
+// @ts-expect-error: a tenant is a function
+new Cache(new Redis(), new pg.Pool(), { tenant: 'north' });
+// @ts-expect-error: which answers at once
+new Cache(new Redis(), new pg.Pool(), { user: async () => 1 });
 new Cache(new Cluster([]), new pg.Client());
 new Cache(createClient(), await new pg.Pool().connect());
 new Cache(createCluster({ rootNodes: [] }), new pg.Pool());
@@ -39,7 +49,8 @@ knex({ client: 'pg', connectionPool: cache.pool({ cache: false }) });
 const born = cache.memoize(async (tenant: number, name: string) => new Date(tenant + name.length),
   { ttl: 1000, stale: 100, scope: (tenant) => ({ 'app.tenant': tenant.toFixed() }) });
 (await born(7, 'Ada')).getTime();
-cache.memoize(() => 1, { name: 'one', serializer: JSON, scope: 'shop' });
+cache.memoize(() => 1, { name: 'one', serializer: JSON, scope: 'shop', shared: true });
+cache.memoize((request: { db: pg.PoolClient }) => request.db.query('SELECT 1'), { key: () => 0, vary: ({ db }) => db });
 // @ts-expect-error: the arguments keep their types
 await born('Ada', 7);
 // @ts-expect-error: so do those of the key
