@@ -320,8 +320,12 @@ class Pages(Site):
         def greeting():
             return own_product() if visit.get().user.pk else name_of_shop()
 
-        function, part = memoize()(greeting), cache_view()(showing(greeting))
-        for read in function, lambda: part(current_request.get()).content:
+        def part_of(view):
+            return lambda: view(current_request.get()).content
+
+        for read in (memoize()(greeting), async_to_sync(memoize()(awaiting(greeting))),
+                     part_of(cache_view()(showing(greeting))),
+                     part_of(async_to_sync(cache_view()(awaiting(showing(greeting)))))):
             view = showing(read, PUBLIC)
             for each, login in (view, "session"), (awaiting(view), "x-api-key"):
                 url = url_of(cache_view(shared=True)(each))
