@@ -85,7 +85,7 @@ mlc_tier_second()
 	echo sidecar:{scenes,start,compare,measure} tap:histories history shop plain:installcheck
 	echo tap:{slow_loads,directory,timeline}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool,callers,deciding,templates,spans,events,mirrors,idle}
-	echo django:{commands,sharing,tasks,many_to_many,gateways}
+	echo django:{commands,callers,sharing,tasks,many_to_many,gateways}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
 	mlc_tap_jobs | grep -vxFf <(echo "$(mlc_tier_first && mlc_tier_features)" \
 		"${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" "${MLC_ONLY_PG18_TAP[@]}" \

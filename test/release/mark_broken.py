@@ -1,7 +1,8 @@
 """mark_broken.py DIRECTORY marks the examples of broken-examples.toml in a copy of a release.
 
-test/docs/page.py requires that a marked example fails.  An entry is refused unless it names
-exactly one example that runs, and quotes the newest section of the changelog.
+test/docs/page.py requires that a marked example fails.  An example of the clients instead takes
+the changelog's step, and must then pass.  An entry is refused unless it names exactly one example
+that runs, and quotes the newest section of the changelog.
 """
 import re
 import sys
@@ -26,13 +27,18 @@ def runs(block: re.Match[str], page: str) -> bool:
     return not block["skip"] and block["kind"] in kinds
 
 
-def mark(release: Path, page: str, code: str, changelog: str) -> None:
+def mark(release: Path, page: str, code: str, changelog: str, upgraded: str = "") -> None:
     words = " ".join(changelog.split())
     if not words or words not in newest_changes():
         sys.exit(f'not ok - the newest section of CHANGELOG.md does not say "{words}"')
 
     path = release / page
     text = path.read_text(encoding="utf-8") if path.is_file() else ""
+    if upgraded:
+        if text.count(code) != 1:
+            sys.exit(f'not ok - {page} has "{code}" {text.count(code)} times, instead of once')
+        path.write_text(text.replace(code, upgraded), encoding="utf-8")
+        return
     blocks = [block for block in BLOCK.finditer(text)
               if runs(block, page) and code in block["code"]]
     if len(blocks) != 1:

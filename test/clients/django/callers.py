@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from asgiref.sync import async_to_sync, sync_to_async
-from common import Case, start, with_options
+from common import HERE, MANUAL, Case, start, with_options
 from mlctest import PATIENCE, main
 
 Case.session = sql = start("callers", """
@@ -509,4 +509,15 @@ class Untold(Site):
 
 
 logging.getLogger("django.request").disabled = True
+class Guide(Case):
+    def test_this_site_has_the_code_and_the_settings_of_the_guide(self):
+        self.assertIn((HERE / "project/shop/callers.py").read_text("utf-8"), MANUAL)
+        written = {"MIDDLEWARE": [], "MLCACHE": {}}
+        exec(next(each for each in MANUAL if "MIDDLEWARE" in each), written)
+        self.assertEqual(written["MIDDLEWARE"], settings.MIDDLEWARE[:1])
+        for option in "tenant", "user", "steady":
+            self.assertEqual(written["MLCACHE"]["OPTIONS"][option],
+                             settings.MLCACHE["OPTIONS"][option])
+
+
 main()

@@ -567,7 +567,8 @@ class Memoize(Shop):
 
 class Manual(Shop):
     def test_its_examples(self):
-        made = {"Product": Product, "Post": Post, "__name__": __name__}
+        made = {"Product": Product, "Post": Post, "__name__": __name__,
+                "MIDDLEWARE": [], "MLCACHE": {}}
         for example in MANUAL[1:]:
             exec(example, made)
         self.assertEqual(self.cached(lambda: made["price_list"](self.maker.pk)), {"shoe": 17.5})

@@ -16,7 +16,8 @@ async function follow(page, last) {
   await applied(blocks(page, 'sql'));
   const program = `${blocks(page, 'js')} console.log(JSON.stringify([${last}, cache.stats().reasons])); process.exit();`
     .replace('redis://127.0.0.1:6379', process.env.MLC_REDIS_SOCKET)
-    .replace('new pg.Pool()', `$&, { timeout: ${PATIENCE}, lease: ${PATIENCE} }`);
+    .replace('new pg.Pool())', 'new pg.Pool(), {})')
+    .replace('new pg.Pool(), {', `$& timeout: ${PATIENCE}, lease: ${PATIENCE},`);
   const output = execFileSync('node', ['--input-type=module', '-e', program],
     { encoding: 'utf8', env: { ...process.env, PGDATABASE: database } });
   return [output, JSON.parse(output.trim().split('\n').at(-1))];
@@ -30,7 +31,8 @@ test('node-postgres.md', async () => {
 });
 
 test('memoize.md', async () => {
-  assert.deepEqual((await follow('memoize.md', 'await total(7)'))[1], ['20.50', { miss: 1, redis: 1 }]);
+  const [, [totals, { miss, redis, ...others }]] = await follow('memoize.md', '[await total(7), await total(7)]');
+  assert.deepEqual([totals, miss, redis > 0, others], [['20.50', '20.50'], 1, true, {}]);
 });
 
 main();
