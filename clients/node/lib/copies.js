@@ -5,7 +5,7 @@ const { isReply } = require('./redis');
 const { currentSpan } = require('./requests');
 
 /** @import { Gateway, Server } from './gateway' */
-/** A value is kept as text, so that callers cannot change each other's. @typedef {{text: string, expires: number, borrowed: [string, string][]}} Kept */
+/** A value is kept as text, so that callers cannot change each other's. @typedef {{text: string, expires: number}} Kept */
 /** @typedef {import('./lines').Line<Kept>} Line */
 
 const LINE_BYTES = 300; // beside the text
@@ -41,9 +41,9 @@ class Copies {
   }
 
   /** @param {string} key @param {Line | null} ticket @param {Kept} kept */
-  keep(key, ticket, { text, expires, borrowed }) {
+  keep(key, ticket, { text, expires }) {
     const life = Math.min(expires - Date.now(), this.#gateway.settings.nearTtl);
-    if (ticket) this.#lines.keep(key, ticket, { text, expires, borrowed }, life, [], LINE_BYTES + 2 * (text.length + String(borrowed).length));
+    if (ticket) this.#lines.keep(key, ticket, { text, expires }, life, [], LINE_BYTES + 2 * text.length);
   }
 
   /** @param {Server} server */

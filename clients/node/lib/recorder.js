@@ -7,7 +7,6 @@ const { openLoads, outside } = require('./context');
 const { Copies } = require('./copies');
 const { Load, digest } = require('./load');
 const { evict } = require('./lines');
-const { InnerVaries } = require('./nested');
 const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 const { Sessions } = require('./sessions');
@@ -27,7 +26,6 @@ const { GIVEN_BACK, Waiting, isLasting, keepAlive, newToken, usualPatience } = r
  * @property {() => boolean} mayWait Whether it may wait for the load of another caller.
  * @property {() => Promise<boolean>} [confirm] Has the last word on a hit.
  */
-/** @template T @typedef {Pick<Job<T>, 'serializer' | 'confirm' | 'mayWait'> & {fits: (entry: Kept) => boolean}} Search */
 
 const MAX_LABELS = 1000;
 const MAX_REASONS = 20; // of one label
@@ -50,8 +48,8 @@ const epochKey = ({ namespace }) => `#r:${namespace}:${'0'.repeat(32)}`;
 const previousKey = ({ key }, epoch) => `${key}:${epoch}:previous`;
 
 /** The digest shows an entry that is damaged or was made for another key. @param {Load} load @param {string} text */
-function seal({ key, expires, borrowed }, text) {
-  const body = `${expires} ${JSON.stringify([...borrowed])}\n${text}`;
+function seal({ key, expires }, text) {
+  const body = `${expires}\n${text}`;
   return `${digest(key + body)} ${body}`;
 }
 
@@ -60,14 +58,14 @@ function seal({ key, expires, borrowed }, text) {
  * @template T @param {Load} load @param {unknown} payload @param {Serializer<T>} serializer
  */
 function unseal({ key }, payload, serializer) {
-  const [, check, body, expires, borrowed, text] = /^(\w+) ((\w+) ([^\n]*)\n(.*))$/s.exec(String(payload)) ?? [];
-  return check === digest(key + body) ? entryOf({ text, expires: Number(expires), borrowed: JSON.parse(borrowed) }, serializer) : null;
+  const [, check, body, expires, text] = /^(\w+) ((\w+)\n(.*))$/s.exec(String(payload)) ?? [];
+  return check === digest(key + body) ? entryOf({ text, expires: Number(expires) }, serializer) : null;
 }
 
 /** @template T @param {Kept} kept @param {Serializer<T>} serializer */
-function entryOf({ text, expires, borrowed }, serializer) {
+function entryOf({ text, expires }, serializer) {
   try {
-    return { value: serializer.parse(text), text, expires, borrowed };
+    return { value: serializer.parse(text), text, expires };
   } catch {
     return null;
   }
@@ -81,7 +79,6 @@ class Recorder {
   /** The keys of the statements that this process has run. @type {Map<string, null>} */
   #seen = new Map();
   claims = new Claims();
-  innerVaries = new InnerVaries();
   #copies;
   #gateway;
 
@@ -118,10 +115,8 @@ class Recorder {
     const [load, token, outer] = [new Load(this, server, request), newToken(this.settings.lease), openLoads()];
     const mayFill = !job.standby && (job.storesAtOnce || this.#hasRepeated(load));
     const mayWait = () => !outer.some(({ key }) => key === load.key) && job.mayWait();
-    const fits = (/** @type {Kept} */ { borrowed }) => borrowed.length === 0 || this.innerVaries.areUnchanged(borrowed, outer);
-    const search = { serializer: job.serializer, confirm: job.confirm, mayWait, fits };
     const isDoubted = request.kind === 'function' && isDrawn(this.settings);
-    const { reply, entry } = await outside(() => this.#find(server, load, mayFill ? token : '', search, isDoubted));
+    const { reply, entry } = await outside(() => this.#find(server, load, mayFill ? token : '', { ...job, mayWait }, isDoubted));
     const verifies = isDoubted && reply[0] === 'hit';
     // Read before the load, so that a change of rights during it ends its copy.
     const epoch = load.stale && reply[0] === 'lease'
@@ -179,12 +174,12 @@ class Recorder {
 
   /**
    * Looks in this process, and then in Redis.
-   * @template T @param {Server} server @param {Load} load @param {string} token @param {Search<T>} job @param {boolean} skipsCopies
+   * @template T @param {Server} server @param {Load} load @param {string} token @param {Job<T>} job @param {boolean} skipsCopies
    */
   async #find(server, load, token, job, skipsCopies) {
     load.ticket = skipsCopies ? null : await this.#copies.line(server, load.key, this.sessions.floor);
     const entry = load.ticket?.copy && entryOf(load.ticket.copy, job.serializer);
-    if (entry && job.fits(entry)) return await job.confirm?.() === false ? { reply: ['too_old'] } : { reply: ['near'], entry };
+    if (entry) return await job.confirm?.() === false ? { reply: ['too_old'] } : { reply: ['near'], entry };
     const found = await this.#ask(server, load, token, job);
     if (found.entry && found.reply[0] === 'hit') this.#copies.keep(load.key, load.ticket, found.entry);
     lookAgain();
@@ -193,9 +188,9 @@ class Recorder {
 
   /**
    * Asks for the value or, with a token, a lease, and again for a while if somebody else is loading.
-   * @template T @param {Server} server @param {Load} load @param {string} token @param {Search<T>} job
+   * @template T @param {Server} server @param {Load} load @param {string} token @param {Job<T>} job
    */
-  async #ask(server, load, token, { serializer, mayWait, confirm, fits }) {
+  async #ask(server, load, token, { serializer, mayWait, confirm }) {
     const [{ lease, patience }, { floor }] = [this.settings, this.sessions];
     const waiting = new Waiting(patience ?? usualPatience(lease));
     let hasRemoved = false;
@@ -205,9 +200,8 @@ class Recorder {
       if (reply[0] === 'hit' && (floor === null || reply[4] < floor || await confirm?.() === false)) return { reply: ['too_old'] };
       if (reply[0] === 'hit' || reply[0] === 'absent') {
         const entry = unseal(load, reply[1], serializer);
-        if (entry && fits(entry)) return { reply, entry };
-        if (entry) this.monitor.warn(`${load.label} is loaded again`, 'the user or vary of a function that it calls has changed; give both the same shared and vary');
-        else this.monitor.warn('an entry could not be read', `it is loaded again for ${load.label}`);
+        if (entry) return { reply, entry };
+        this.monitor.warn('an entry could not be read', `it is loaded again for ${load.label}`);
         if (hasRemoved) return { reply: ['refused'] };
         await this.#command(['unlink', load.key]);
         hasRemoved = true;
@@ -217,7 +211,7 @@ class Recorder {
       const age = lease - reply[1]; // of the load, up to one lease
       if (load.stale && age <= load.stale) {
         const entry = unseal(load, await this.#previous(server, load), serializer);
-        if (entry && fits(entry)) return { reply, entry };
+        if (entry) return { reply, entry };
       }
       if (!waiting.goesOn(reply[1])) return { reply };
       if (reply[1] > GIVEN_BACK && (this.refusalOf(load.source) || !mayWait())) return { reply };
@@ -279,7 +273,7 @@ class Recorder {
     const reply = await this.#gateway.fcall(server, 'mlc_fill', [load.key], token, payload,
       life, load.applied, load.hi, 0, server.namespace);
     if (reply !== 'ok') return load.skip('Redis did not take it: what it read has changed, or it took longer than the option lease.');
-    this.#copies.keep(load.key, load.ticket, { text, expires: load.expires, borrowed: [...load.borrowed] });
+    this.#copies.keep(load.key, load.ticket, { text, expires: load.expires });
     if (load.stale) await this.#command(['set', previousKey(load, epoch), payload, 'px', life + load.stale]);
   }
 }

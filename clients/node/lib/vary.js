@@ -1,61 +1,40 @@
 'use strict';
 // Names a call by what the programmer has told besides its arguments: its tenant, user and vary.
-const { spell } = require('./nested');
 const { isOfDriver } = require('./pool');
 const { messageOf } = require('./redis');
 const values = require('./values');
 
 /** @import { MemoizeOptions } from './index' */
 /** @import { Load } from './load' */
-/** @import { Recorder } from './recorder' */
+/** @import { Settings } from './options' */
+/** @typedef {(...args: any[]) => unknown} Asker */
 /**
  * @typedef {object} Told
  * @property {string[][]} spelled Its part of the key.
- * @property {string[]} own The part of the function's own vary.
  * @property {unknown[]} sources The pools and clients that vary has given.
  */
 
-const NOT_SHARED = 'It is shared, but calls a function that is not. Give that one shared: true as well, if its result is the same for all users.';
-const OTHER_VARY = 'It calls a function whose vary gives something that its own does not. Give both the same vary.';
+const THE_SAME = 'Give both the same shared, and the same functions without parameters as vary and scope.';
 
-/** @param {unknown} value */
-const itemsOf = (value) => (Array.isArray(value) ? value : [value]);
+/** Its length would not show optional parameters. @param {Asker} asker */
+const takesNothing = (asker) => asker.length === 0 && /^[^(]*\(\s*\)/.test(String(asker));
 
-/** The tenant and the user of one cache. */
-class Callers {
-  /** @param {Recorder} recorder */
-  constructor({ settings: { tenant, user }, innerVaries }) {
-    this.tenant = tenant && (() => tenant() ?? null);
-    this.user = user && (() => user() ?? null);
-    this.noteUser = this.user && innerVaries.add('the option user', this.user);
-  }
-}
+/** @param {unknown} vary */
+const functionOf = (vary) => (typeof vary === 'function' ? /** @type {Asker} */ (vary) : null);
 
 /** What one function asks at each call. */
 class Askers {
-  #recorder;
-  #callers;
-  #vary;
-  #noteVary;
-
-  /**
-   * @param {Recorder} recorder @param {Callers} callers @param {MemoizeOptions<any[], any>} options
-   * @param {string} owner Names the function alike in each process.
-   */
-  constructor(recorder, callers, { vary, shared }, owner) {
-    const { vary: ofCache } = recorder.settings;
-    this.#recorder = recorder;
-    this.#callers = callers;
-    this.#vary = typeof vary === 'function' ? vary : null;
-    this.#noteVary = this.#vary && recorder.innerVaries.add(`vary ${owner}`, this.#vary);
-    this.tenant = callers.tenant;
-    this.user = shared ? null : callers.user;
-    this.ofCache = typeof ofCache === 'function' ? ofCache : null;
+  /** @param {Settings} settings @param {MemoizeOptions<any[], any>} options */
+  constructor(settings, { vary, shared }) {
+    this.tenant = settings.tenant;
+    this.user = shared ? null : settings.user;
+    this.ofCache = functionOf(settings.vary);
+    this.vary = functionOf(vary);
   }
 
   /** The functions whose answers its keys hold. */
   get all() {
-    return [this.tenant, this.user, this.ofCache, this.#vary];
+    return [this.tenant, this.user, this.ofCache, this.vary];
   }
 
   /** The first option that it asks, or empty. */
@@ -65,42 +44,38 @@ class Askers {
 
   /** Returns a reason if the call has no key. @param {unknown[]} args @returns {Told | string} */
   ask(args) {
+    const { tenant, user, ofCache, vary } = this;
     /** @type {unknown[]} */
     const sources = [];
-    const spellItem = (/** @type {unknown} */ item) => {
+    const spellItems = (/** @type {unknown} */ given) => (Array.isArray(given) ? given : [given]).map((item) => {
       if (!isOfDriver(item)) return values.stringify(item);
       sources.push(item);
       return 'a connection';
-    };
+    });
     let option = 'tenant';
     try {
-      const tenant = this.tenant ? [values.stringify(this.tenant())] : [];
+      const spelled = [tenant ? [values.stringify(tenant() ?? null)] : []];
       option = 'user';
-      const user = this.user ? [values.stringify(this.user())] : [];
+      spelled.push(user ? [values.stringify(user() ?? null)] : []);
       option = 'vary';
-      const common = this.ofCache ? itemsOf(this.ofCache.call(undefined)).map(spellItem) : [];
-      const own = this.#vary ? itemsOf(this.#vary.call(undefined, ...args)).map(spellItem) : [];
-      return { spelled: [tenant, user, common, own], own, sources };
+      spelled.push(ofCache ? spellItems(ofCache()) : [], vary ? spellItems(vary(...args)) : []);
+      return { spelled, sources };
     } catch (error) {
       return `Its ${option} has failed: ${messageOf(error)}. It must return a plain value, such as an id or null.`;
     }
   }
 
   /**
-   * Makes the loads around a call depend on what their keys lack, or keeps them out of the cache.
-   * @param {Load[]} outers @param {unknown[]} args @param {Told | null} told
+   * Keeps the load around a call out of the cache, unless its key asks all that this one does.
+   * Equal answers would not do, since they may differ for the next caller.
+   * @param {Load} outer @param {string} label @param {Asker | null} scope
    */
-  note(outers, args, told) {
-    const { user } = this;
-    for (const outer of outers) {
-      if (outer.recorder !== this.#recorder) outer.refuse('It uses another cache.');
-      if (this.#vary?.length === 0 && told?.own.some((item) => !outer.vary.includes(item))) outer.refuse(OTHER_VARY);
-      if (user && !outer.keyedBy.includes(user) && spell(user) !== 'null') outer.refuse(NOT_SHARED);
+  note(outer, label, scope) {
+    for (const [name, asker] of Object.entries({ user: this.user, vary: this.vary, scope })) {
+      const isAsked = !asker || (outer.keyedBy.includes(asker) && (name === 'user' || takesNothing(asker)));
+      if (!isAsked) outer.refuse(`It calls ${label}, whose ${name} is not in its own key. ${THE_SAME}`);
     }
-    // What a shared function stores for nobody must not serve a user later.
-    if (user) this.#callers.noteUser?.(outers, []);
-    this.#noteVary?.(outers, args);
   }
 }
 
-module.exports = { Askers, Callers };
+module.exports = { Askers };

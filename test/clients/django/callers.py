@@ -34,6 +34,7 @@ if True:    # models can be imported only now
     from django.test import AsyncClient, Client, override_settings
     from django.urls import path
     from django.utils.functional import SimpleLazyObject
+    from mlcache._stable import name_of
     from mlcache.django import cache_view, get_cache, memoize, stats
     from shop.callers import current_request, current_tenant, current_user_id
     from shop.models import Maker, Product
@@ -329,19 +330,12 @@ class Pages(Site):
             view = showing(read, PUBLIC)
             for each, login in (view, "session"), (awaiting(view), "x-api-key"):
                 url = url_of(cache_view(shared=True)(each))
-                self.assertEqual(self.rounds(lambda: text(url), "north")[1:], [0, 0])
+                self.rounds(lambda: text(url), "north")
                 self.rounds(lambda: in_turn(url, login), OWN)
                 self.assert_private(get(url, "north", "ann", login))
                 self.assertEqual(text(url), "north")
-
-    def test_a_shared_view_does_not_give_strangers_page_to_a_user_in_a_thread_local(self):
-        function = memoize()(lambda: product_of(local.user) if local.user else names())
-        url = url_of(cache_view(shared=True)(showing(function)))
-        with with_options(user=lambda: local.user):
-            local.user = None
-            self.assertEqual(self.rounds(lambda: text(url), names()), [1, 0, 0])
-            self.assertEqual([text(url) for local.user in [each.pk for each in USERS.values()] * 2],
-                             OWN[:2] * 2)
+                self.assertIn("whose user is not in its own key",
+                              repr(get_cache().uncached()[name_of(each)]))
 
     def test_a_tenants_page_is_private_unless_it_is_public_and_a_users_page_always(self):
         def made_public(request):
@@ -508,7 +502,6 @@ class Untold(Site):
             self.assert_private(get(url, "north", "ann"))
 
 
-logging.getLogger("django.request").disabled = True
 class Guide(Case):
     def test_this_site_has_the_code_and_the_settings_of_the_guide(self):
         self.assertIn((HERE / "project/shop/callers.py").read_text("utf-8"), MANUAL)
@@ -520,4 +513,5 @@ class Guide(Case):
                              settings.MLCACHE["OPTIONS"][option])
 
 
+logging.getLogger("django.request").disabled = True
 main()

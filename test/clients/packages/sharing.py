@@ -7,14 +7,10 @@ import contextvars
 import dataclasses
 import enum
 import functools
-import importlib
-import logging
 import os
 import pathlib
-import re
 import subprocess
 import sys
-import threading
 import types
 
 import psycopg
@@ -26,25 +22,14 @@ from recorded import OPTIONS, SPELLED, URL, Case, entries
 from rig import applied
 
 NAME = "SELECT name FROM item WHERE id = 1"
-PROGRAM = f"""import contextvars, dataclasses, mlcache, psycopg, sys
-connection, user = psycopg.connect(autocommit=True), contextvars.ContextVar("user")
-cache = mlcache.Cache({URL!r}, connection, mlcache.Options(
-    {SPELLED}, vary=lambda: "1"))
-@cache.memoize(vary=user.get)
-def inner():
-    return connection.execute({NAME!r}) and user.get()
+PROGRAM = f"""import dataclasses, mlcache, psycopg, sys
+connection = psycopg.connect(autocommit=True)
+cache = mlcache.Cache({URL!r}, connection, mlcache.Options({SPELLED}))
 @cache.memoize()
-def outer(query):
-    return inner() + query.shop
-user.set(sys.argv[1])
-made = dataclasses.make_dataclass("Query", ["most"], namespace=dict(shop=sys.argv[2]))
-print(outer(made(5)), cache.stats()["misses"] == 0)
-"""
-INSTALLED = """class Tenant:
-    def __init__(self, number):
-        self.number, self.parent = number, self
-def finder(number):
-    return lambda: number
+def read(query):
+    return connection.execute({NAME!r}) and query.shop
+made = dataclasses.make_dataclass("Query", ["most"], namespace=dict(shop=sys.argv[1]))
+print(read(made(5)), cache.stats()["misses"] == 0)
 """
 
 connection = psycopg.connect(autocommit=True)
@@ -165,26 +150,29 @@ class Identity(Sharing):
         reads = {n: make(argparse.Namespace(number=n)) for n in (1, 2)}
         self.apart(lambda n: reads[n]())
 
-    def test_what_a_decorator_has_captured_counts_wherever_its_class_is_installed(self):
+    def test_processes_share_a_decorated_function_if_all_that_it_has_captured_is_plain(self):
         """Each cache stands for a process."""
         def read(captured):
             cache = self.cache_with()
-            helpers = threading.Lock(), logging.getLogger("shop"), re.compile("a")
-            bound = functools.wraps(main)(lambda: helpers and loaded(find(captured)))
+            bound = functools.wraps(main)(lambda: loaded(find(captured)))
             return cache.memoize()(bound)(), *cache.stats()["reasons"]
 
-        (folder := pathlib.Path(os.environ["MLC_WORK"], "site-packages")).mkdir()
-        (folder / "billing.py").write_text(INSTALLED)
-        sys.path.append(str(folder))
-        billing = importlib.import_module("billing")
         for make, find, last in (
-                (billing.Tenant, lambda each: each.number, "redis"),
-                (billing.finder, lambda each: each(), "redis"),
-                (lambda n: argparse.Namespace(number=n), lambda each: each.number, "redis"),
+                (lambda n: [n], lambda each: each[0], "redis"),
+                (lambda n: lambda: n, lambda each: each(), "redis"),
+                (lambda n: argparse.Namespace(number=n), lambda each: each.number, "miss"),
                 (lambda n: array.array("b", [n]), lambda each: each[0], "miss")):
             with self.subTest(make):
                 self.assertEqual([read(make(n)) for n in (1, 2, 1)],
                                  [(1, "miss"), (2, "miss"), (1, last)])
+
+    def test_processes_share_a_class_of_a_factory_if_it_is_equal(self):
+        file = pathlib.Path(os.environ["MLC_WORK"], "factory.py")
+        file.write_text(PROGRAM)
+        for shop, is_hit in ("a", False), ("a", True), ("b", False):
+            said = subprocess.check_output([sys.executable, file, shop], text=True,
+                                           stderr=subprocess.DEVNULL, timeout=PATIENCE)
+            self.assertEqual(said, f"{shop} {is_hit}\n")
 
     def test_closures_that_differ_in_their_connection(self):
         def read(factory):
@@ -210,60 +198,45 @@ class Identity(Sharing):
 
 
 class Nested(Sharing):
-    """User 1 of tenant 1 calls first."""
+    """User 1 of tenant 1 calls first, so that both give the same."""
 
-    def check(self, outer):
-        as_user(1, outer)
-        with self.outcomes(redis=1):
-            self.assertEqual(as_user(1, outer), 1)
-        self.assertEqual(as_user(2, outer), 2)
+    def is_refused(self, outer, name):
+        self.assertEqual([as_user(n, outer) for n in (1, 1, 2)], [1, 1, 2])
+        self.assert_reason(f"whose {name} is not in its own key")
 
-    def test_an_inner_vary_is_compared_also_behind_a_hit(self):
-        inner = self.cache.memoize(vary=user.get)(lambda: loaded(user.get()))
-        middle = self.cache.memoize()(lambda: inner())
-        self.check(middle)
-        as_user(1, middle)
-        self.check(self.cache.memoize()(lambda: middle()))
+    def is_cached(self, outer):
+        as_user(1, outer), as_user(2, outer)
+        with self.outcomes(redis=2):
+            self.assertEqual([as_user(n, outer) for n in (1, 2)], [1, 2])
 
-    def test_one_that_takes_arguments(self):
-        inner = self.cache.memoize(key=lambda _: 0, vary=lambda _: user.get())(
-            lambda _: loaded(user.get()))
-        self.check(self.cache.memoize()(lambda: inner(7)))
-        outer = self.cache.memoize()(lambda: inner(object()))
-        self.assertEqual([as_user(n, outer) for n in (1, 2)], [1, 2])
-        self.assert_reason("arguments that cannot be stored")
+    def test_an_outer_function_needs_the_same_vary_or_scope(self):
+        for name in "vary", "scope":
+            inner = self.cache.memoize(**{name: user.get})(lambda: loaded(user.get()))
+            self.is_refused(self.cache.memoize(**{name: tenant.get})(lambda: inner()), name)
+            middle = self.cache.memoize(**{name: user.get})(lambda: inner())
+            self.is_cached(middle)
+            self.is_refused(self.cache.memoize(**{name: tenant.get})(lambda: middle()), name)
 
-    def test_that_of_another_cache(self):
+    def test_a_vary_that_takes_arguments_may_get_others(self):
+        def vary(is_personal):
+            return is_personal and user.get()
+
+        inner = self.cache.memoize(vary=vary)(lambda _: loaded(user.get()))
+        outer = self.cache.memoize(vary=vary)(lambda _: inner(True))
+        self.is_refused(lambda: outer(False), "vary")
+
+    def test_the_options_of_another_cache(self):
         for option in "vary", "tenant", "user":
             inner = self.cache_with(**{option: user.get}).memoize()(lambda: loaded(user.get()))
             self.cache = self.cache_with(release=option)
-            self.check(self.cache.memoize()(lambda: inner()))
+            self.is_refused(self.cache.memoize()(lambda: inner()), option)
+            self.cache = self.cache_with(**{option: user.get})
+            self.is_cached(self.cache.memoize()(lambda: inner()))
 
-    def test_a_scope(self):
-        inner = self.cache.memoize(scope=user.get)(lambda: loaded(user.get()))
-        self.check(self.cache.memoize(scope=tenant.get)(lambda: inner()))
-
-    def test_one_that_fails(self):
+    def test_a_vary_that_fails(self):
         inner = self.cache.memoize(vary=user.get)(lambda: loaded(user.get(0)))
         outer = self.cache.memoize()(lambda: inner())
         self.assertEqual([outer(), as_user(2, outer)], [0, 2])
-
-    def test_several_of_one_name(self):
-        def make(variable):
-            return self.cache.memoize(vary=lambda: variable.get())(lambda: loaded(variable.get()))
-
-        _, inner = make(tenant), make(user)
-        outer = self.cache.memoize()(lambda: inner())
-        self.assertEqual([as_user(n, outer) for n in (1, 2)], [1, 2])
-        self.assert_reason("several of that name")
-
-    def test_another_process_compares_before_it_has_loaded(self):
-        file = pathlib.Path(os.environ["MLC_WORK"], "nested.py")
-        file.write_text(PROGRAM)
-        for given, is_hit in ("1a", False), ("1a", True), ("1b", False), ("2a", False):
-            said = subprocess.check_output([sys.executable, file, *given], text=True,
-                                           stderr=subprocess.DEVNULL, timeout=PATIENCE)
-            self.assertEqual(said, f"{given} {is_hit}\n")
 
 
 class Coroutines(Sharing):
@@ -277,7 +250,7 @@ class Coroutines(Sharing):
             mlcache.AsyncCache(URL, own, dataclasses.replace(OPTIONS, **options)))
         return (self.cache_with(**options), blocking), (awaiting, lambda: own.execute(NAME))
 
-    async def test_an_inner_vary_is_compared(self):
+    async def test_an_outer_function_needs_the_vary_of_the_inner(self):
         for cache, query in await self.caches(tenant=tenant.get):
             @cache.memoize(vary=user.get)
             async def inner():
@@ -289,7 +262,7 @@ class Coroutines(Sharing):
                 return await inner()
 
             self.assertEqual([user.set(n) and await outer() for n in (1, 1, 2)], [1, 1, 2])
-            self.assertEqual(cache.stats()["hits"], 1)
+            self.assertIn("whose vary is not in its own key", repr(cache.uncached()))
 
     async def test_another_task_changes_the_tenant_or_an_argument(self):
         job, soon = types.SimpleNamespace(), asyncio.get_running_loop().call_soon

@@ -67,8 +67,6 @@ def play(site, serve, is_on):
             ask(each)
     site.is_metered = is_on
     for each in requests:
-        if is_on and each.is_fleeting and not each.job:
-            ask(each)
         for request, host, _, is_hit in ask(each):
             if is_on and site.case.promises_hit(request, host) and not is_hit:
                 missed.append(f"{request}\nduring {host and host._replace(job=None)}\n"
