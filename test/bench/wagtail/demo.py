@@ -70,6 +70,9 @@ def start(cache: dict[str, object] | None, decorated: bool, clients: str) -> Non
     """cache is the setting MLCACHE.  decorated puts cache_view and memoize on the work."""
     if clients:
         sys.path.insert(0, clients + "/python")
+        from mlcache import Options
+        if cache and decorated and not hasattr(Options, "tenant"):      # up to 1.11
+            cache = {**cache, "OPTIONS": {"vary": tenant, "release": "other"}}
     configure(cache)
     from wagtail import urls, views
     from wagtail.models import Page, get_page_models
