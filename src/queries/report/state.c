@@ -13,6 +13,7 @@
 #include "access/xlog.h"
 #include "base/compat.h"
 #include "base/list.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "model/glob.h"
 #include "queries/read/digest.h"
@@ -139,6 +140,9 @@ digest_item(const char *name, StringInfo parts)
 static bool
 is_item(const struct config_generic *setting)
 {
+	/* PgBouncer sets it before each transaction of asyncpg, whose pool then resets it. */
+	if (strcmp(setting->name, "client_encoding") == 0)
+		return pg_get_client_encoding() != GetDatabaseEncoding();
 	if (!is_set(setting))
 		return is_base(setting->name);
 	if (strncmp(setting->name, "mlcache.", strlen("mlcache.")) != 0 && strchr(setting->name, '.'))

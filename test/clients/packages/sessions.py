@@ -359,6 +359,20 @@ class Statements(Engines):
             other.execute("DISCARD ALL")
             self.assertEqual(self.ask(NAME), "shoe")
 
+    @unittest.skipUnless(POOLER, "needs PgBouncer")
+    async def test_a_pool_of_asyncpg_resets_the_encoding_that_a_pooler_sets(self) -> None:
+        async with asyncpg.create_pool(host=POOLER, database="one", min_size=1, max_size=1,
+                                       statement_cache_size=0) as pool:
+            async with mlcache.AsyncCache(URL, pool, OPTIONS) as cache:
+                @cache.memoize()
+                async def name() -> Any:
+                    return await pool.fetchval(NAME)
+
+                for _ in range(4):      # a new session, and settings that the key has yet to get
+                    await name()
+                with self.outcomes(cache, redis=2):
+                    self.assertEqual([await name(), await name()], ["shoe"] * 2)
+
     def test_a_transaction_waits_for_no_lease(self) -> None:
         with self.connected():
             self.cached()
