@@ -168,8 +168,9 @@ class Connections:
     def note_foreign(self, load: Load) -> None:
         """Lets a load that has narrowed its connections notice a read through another."""
         if load.counted is not None:
-            load.foreign = {each: each.turn for each in sessions_in_use()
-                            if each not in load.counted}
+            turns = {each: each.turn for each in sessions_in_use() if each not in load.counted}
+            # If one has just gone back to its pool, that turn is its next, which may be the load's.
+            load.foreign = {each: turn for each, turn in turns.items() if each.user}
 
     def judge(self, load: Load) -> None:
         """Stops trusting the option transaction, if this load has shown it to be incomplete."""
