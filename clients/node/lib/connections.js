@@ -80,7 +80,7 @@ class Connections {
     const named = [...given, ...lentOf([answer])];
     const isTold = answer === null || named.length > given.length;
     const trustsTransaction = isTold && (!hidden || given.length > 0);
-    const isNarrowed = trustsTransaction || given.length > 0;
+    const isNarrowed = trustsTransaction || (given.length > 0 && !this.#transaction);
     const taken = trustsTransaction ? heldSessions() : [];
     const counted = isNarrowed ? lentOf([...named, ...taken].map(({ client }) => client).concat(noticed.sources)) : inUse;
     return {
@@ -90,7 +90,7 @@ class Connections {
       excluded: new Set(inUse.filter((session) => !counted.includes(session)).map(({ lending }) => lending)),
       needsFresh: !isNarrowed || named.length === 0 || sources.some(isOwnPool),
       trustsTransaction,
-      addresses: [...sources, ...noticed.sources].filter((each) => !isOwnPool(each) && lentOf([each]).length === 0).map(addressOf),
+      addresses: [...sources, ...noticed.sources, ...[answer].filter(isOfDriver)].filter((each) => !isOwnPool(each) && lentOf([each]).length === 0).map(addressOf),
       isPending: noticed.isPending,
     };
   }

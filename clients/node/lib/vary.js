@@ -37,11 +37,6 @@ class Askers {
     return [this.tenant, this.user, this.ofCache, this.vary];
   }
 
-  /** The first option that it asks, or empty. */
-  get first() {
-    return ['tenant', 'user', 'vary', 'vary'].find((_, at) => this.all[at]) ?? '';
-  }
-
   /** Returns a reason if the call has no key. @param {unknown[]} args @returns {Told | string} */
   ask(args) {
     const { tenant, user, ofCache, vary } = this;
@@ -78,4 +73,4 @@ class Askers {
   }
 }
 
-module.exports = { Askers };
+exports.Askers = Askers;

@@ -7,9 +7,8 @@ from django.conf import settings
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
-from django.utils.module_loading import import_string
 
-from ._settings import current, fits, parse, paths_in
+from ._settings import current, fits, parse
 
 SHOWN = 5       # steps of the set-up, which has one for each table
 
@@ -20,16 +19,10 @@ def check_settings(**_: object) -> list[Any]:
 
 def _faults_of_settings() -> Iterator[Any]:
     try:
-        given = parse(written := getattr(settings, "MLCACHE", {}))
+        given = parse(getattr(settings, "MLCACHE", {}))
     except ImproperlyConfigured as error:
         yield checks.Error(str(error), id="mlcache.E001")
         return
-    for option, path in paths_in(written.get("OPTIONS", {})).items():
-        try:
-            import_string(path)
-        except ImportError as error:
-            yield checks.Error(f'MLCACHE["OPTIONS"]["{option}"] is wrong: {error}.',
-                               id="mlcache.E001")
     for alias in given.databases or ():
         if alias not in connections or connections[alias].vendor != "postgresql":
             yield checks.Error(f'MLCACHE["DATABASES"] names {alias!r}, '
