@@ -22,7 +22,7 @@ ROOT_URLCONF = "__main__"
 MIDDLEWARE = ["shop.callers.middleware", *MIDDLEWARE, "__main__.sign_in"]
 MLCACHE["WATCH"] = ["auth", "contenttypes"]
 MLCACHE["OPTIONS"].update(tenant="shop.callers.current_tenant",
-                          user="shop.callers.current_user_id", steady=True)
+                          user="shop.callers.current_user", steady=True)
 """)
 
 if True:    # models can be imported only now
@@ -33,10 +33,11 @@ if True:    # models can be imported only now
     from django.http import HttpResponse
     from django.test import AsyncClient, Client, override_settings
     from django.urls import path
+    from django.utils.autoreload import file_changed
     from django.utils.functional import SimpleLazyObject
     from mlcache._stable import name_of
     from mlcache.django import cache_view, get_cache, memoize, stats
-    from shop.callers import current_request, current_tenant, current_user_id
+    from shop.callers import current_request, current_tenant, current_user
     from shop.models import Maker, Product
     from shop.views import names, runs, template
 
@@ -196,11 +197,12 @@ class Site(Case):
 
 class Pages(Site):
     def test_each_tenant_and_user_has_a_page_whatever_the_login(self):
+        """The lazy user of a session is another value than the plain one of the other logins."""
         view = showing(own_product)
         for each, ask in itertools.product((view, awaiting(view)), (in_turn, at_once)):
             url = url_of(cache_view()(each))
             self.assertEqual([self.runs_of(lambda: ask(url, login), OWN) for login in LOGINS * 2],
-                             [4, 0, 0, 0, 0, 0], get_cache().uncached())
+                             [4, 4, 0, 0, 0, 0], get_cache().uncached())
 
     def test_the_users_of_a_tenant_get_one_shared_page_and_are_not_asked_for(self):
         view = showing(name_of_shop)
@@ -390,6 +392,27 @@ class Pages(Site):
             self.assertEqual(self.rounds(lambda: list(map(text, urls)), [names() + shown] * 3),
                              [3, 0, 0])
 
+    def test_a_template_that_runserver_has_seen_edited(self):
+        url = url_of(cache_view()(showing(lambda: names() + chosen.template)))
+        for chosen.template in "old", "new":
+            self.assertEqual(self.rounds(lambda: text(url), names() + chosen.template), [1, 0, 0])
+            self.assertFalse(any(answer for _, answer in file_changed.send(
+                None, file_path=pathlib.Path("/page.html"))))
+
+    def test_a_user_who_has_lost_a_right_that_is_read_past_the_request(self):
+        def rights():
+            return f"{names()} {visit.get().user.is_staff}"
+
+        ann = User.objects.filter(username="ann")
+        for view, user in ((showing(memoize()(rights)), current_user),
+                           (cache_view()(showing(rights)), lambda: visit.get().user.pk)):
+            url = url_of(view)
+            with with_options(user=user):
+                for is_staff in True, False:
+                    ann.update(is_staff=is_staff)
+                    self.assertEqual(self.rounds(lambda: text(url, "north", "ann"),
+                                                 f"{names()} {is_staff}"), [1, 0, 0])
+
 
 class Functions(Site):
     def test_each_tenant_and_user_has_a_value_unless_it_is_shared(self):
@@ -399,12 +422,12 @@ class Functions(Site):
                 url = url_of(showing(function))
                 self.assertEqual([self.runs_of(lambda: ask(url, login), expected)
                                   for ask in (in_turn, at_once) for login in LOGINS],
-                                 [len(set(expected)), 0, 0, 0, 0, 0])
+                                 [2, 0, 0, 0, 0, 0] if shared else [4, 4, 0, 0, 0, 0])
 
     def test_a_request_leaves_nothing_to_a_command_or_task_in_its_thread(self):
         self.assertEqual(text(url_of(showing(own_product)), "north", "ann"), OWN[0])
         self.assertRaises(ZeroDivisionError, get, url_of(lambda _: 1 / 0), "north", "ann")
-        self.assertIsNone(current_user_id())
+        self.assertIsNone(current_user())
         function = memoize()(names)
         with self.assertLogs("mlcache") as logs:
             self.assertEqual(self.rounds(function, names()), [1, 1, 1])

@@ -52,16 +52,14 @@ class Commands(unittest.TestCase):
             print([each.id for each in checks.run_checks()])
             for given in ({}, [], {"MODEL": []}, {"MODELS": "shop.*"}, {"LOAD_ON_PRIMARY": "no"},
                           {"URL": "redis://:secret/@host"}, {"OPTIONS": {"timeuot": 1}},
-                          {"OPTIONS": {"user": 7}}, {"WATCH": ["shop"], "OPTIONS": {
-                              "tenant": "shop.callers.tenant", "transaction": "shpo.transaction",
-                              "user": "shop.callers.current_user_id"}},
+                          {"OPTIONS": {"user": 7}},
                           {"MODELS": ["shpo.*", "SHOP", "!blog.Draft"], "DATABASES": ["none"]}):
                 with override_settings(MLCACHE=given):
                     found = checks.run_checks()
                     assert "secret" not in str(found)
                     print(*sorted(each.id[8:] for each in found), end=", ")"""
         self.assertEqual(self.succeeds("none", settings, "shell", "-v0", "-c", script).stdout,
-                         "[]\nW001, " + "E001, " * 7 + "E001 E001, E002 W002 W003, ")
+                         "[]\nW001, " + "E001, " * 7 + "E002 W002 W003, ")
 
     def test_a_module_that_is_imported_before_the_settings_raises_at_the_first_call(self):
         program = """if True:

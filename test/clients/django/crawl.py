@@ -39,7 +39,7 @@ INSTALLED_APPS += ["django.contrib.staticfiles", "taggit", "rest_framework", "wa
 MIGRATION_MODULES = dict.fromkeys(["shop", "blog"])
 MIDDLEWARE.insert(0, "shop.callers.middleware")
 MLCACHE["MODELS"] = ["*"]
-MLCACHE["OPTIONS"]["user"] = "shop.callers.current_user_id"
+MLCACHE["OPTIONS"]["user"] = "shop.callers.current_user"
 ROOT_URLCONF, STATIC_URL = "__main__", "/static/"
 WAGTAIL_SITE_NAME, WAGTAILADMIN_BASE_URL = "crawl", "http://localhost"
 TEMPLATES[0]["OPTIONS"]["loaders"] = [("django.template.loaders.cached.Loader", [

@@ -25,7 +25,7 @@ else:
     Case.session = start("frameworks", """
 ROOT_URLCONF = "__main__"
 MIDDLEWARE.insert(0, "shop.callers.middleware")
-MLCACHE["OPTIONS"].update(tenant=lambda: "north", user="shop.callers.current_user_id", steady=True)
+MLCACHE["OPTIONS"].update(tenant=lambda: "north", user="shop.callers.current_user", steady=True)
 """)
 
 if True:    # models can be imported only now
@@ -43,7 +43,8 @@ if True:    # models can be imported only now
     from ninja.pagination import paginate
     from ninja.throttling import AnonRateThrottle
     from rest_framework import authentication, response, throttling, views
-    from shop.callers import current_user_id
+    from ninja.security import HttpBearer
+    from shop.callers import current_user
     from shop.views import names, runs
 
 
@@ -86,7 +87,7 @@ class ByHeader(authentication.BaseAuthentication):
 
 
 def account():
-    return f"{names()}{current_user_id()}"
+    return f"{names()}{getattr(current_user(), 'pk', None)}"
 
 
 class Account(views.APIView):
@@ -129,6 +130,16 @@ def throttled(request):
     return names()
 
 
+class Bearer(HttpBearer):
+    def authenticate(self, request, token):
+        return User.objects.get(username=token)
+
+
+@api.get("/account", auth=Bearer())
+def own_account(request):
+    return memoize()(account)()
+
+
 urlpatterns = [
     path("dispatch", LaterDispatch.as_view()), path("get", LaterGet.as_view()),
     path("whole", cache_view()(Later.as_view())), path("greeting", greeting),
@@ -163,7 +174,7 @@ class Frameworks(Case):
         def visit(url, user, login):
             client, headers = Client(), {}
             if user and login == "session":
-                client.force_login(user)
+                client = browsers[user]
             elif user:
                 headers[login] = user.username
             answer = client.get(url, headers=headers)
@@ -172,6 +183,9 @@ class Frameworks(Case):
             return answer.json()
 
         users = [User.objects.create(username=name) for name in ("ann", "bob")]
+        browsers = {user: Client() for user in users}
+        for user, browser in browsers.items():
+            browser.force_login(user)
         for url, count in ("/account", 2), ("/shared-account", 2), ("/memoized-account", 0):
             self.assertEqual(self.runs_of(lambda: visit(url, None, ""), "None"), 0)
             for login in "Authorization", "X-API-Key", "session":
@@ -180,6 +194,14 @@ class Frameworks(Case):
                         lambda: [visit(url, user, login) for user in users],
                         [str(user.pk) for user in users]), count)
                     self.assertEqual(visit(url, None, ""), "None")
+
+    def test_a_user_whom_only_ninja_signs_in(self):
+        def visit(user):
+            return Client().get("/api/account", HTTP_AUTHORIZATION=f"Bearer {user}").json()
+
+        users = [User.objects.create(username=name) for name in ("cal", "dee")]
+        self.assertEqual(self.runs_of(lambda: list(map(visit, users)),
+                                      [str(user.pk) for user in users]), 0)
 
     def test_throttles_hold(self):
         for url in "/throttled", "/api/throttled":

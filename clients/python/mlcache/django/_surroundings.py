@@ -9,12 +9,12 @@ from typing import Any
 from django.conf import settings
 from django.utils import timezone, translation
 
-_test = ""      # stands for the test that is running
+_epoch = ""     # changes with each test, and with each file that runserver has seen edited
 
 
 def surroundings() -> str:
     return str(settings.CACHE_MIDDLEWARE_KEY_PREFIX) + repr(
-        [translation.get_language(), timezone.get_current_timezone_name(), _test])
+        [translation.get_language(), timezone.get_current_timezone_name(), _epoch])
 
 
 def keep_tests_apart() -> None:
@@ -30,13 +30,13 @@ def _hook_test_cases() -> None:
     of_class = isinstance(original, classmethod)    # from Django 5.2 on
 
     def pre_setup(test: Any) -> None:
-        _begin_test()
+        begin_anew()
         (original.__func__ if of_class else original)(test)
 
     case._pre_setup = classmethod(pre_setup) if of_class else pre_setup
-    _begin_test()
+    begin_anew()
 
 
-def _begin_test() -> None:
-    global _test
-    _test = uuid.uuid4().hex
+def begin_anew(**_: object) -> None:
+    global _epoch
+    _epoch = uuid.uuid4().hex

@@ -13,10 +13,12 @@ def middleware(get_response):
     return handle
 
 
-def current_user_id():
+def current_user():
     request = current_request.get(None)
-    return request and request.user.pk
+    if request and request.user.is_authenticated:
+        return request.user
+    return getattr(request, "auth", None)       # of django-ninja
 
 
 def current_tenant():
-    return current_request.get().tenant.pk      # outside a request, the call runs uncached
+    return current_request.get().tenant         # outside a request, the call runs uncached
