@@ -22,7 +22,6 @@ from ._sources import Found, Tried, may_borrow, visit
 
 T = TypeVar("T")
 
-OWN = "the cache's database"    # a key of Connections.ambient
 NAME_IT = "Pass its connection as an argument, or set the option transaction."
 IN_DOUBT = "A connection that it might use has written, or cannot be compared. " + NAME_IT
 IGNORED = ("%s has read through a connection that the option transaction did not return."
@@ -63,20 +62,17 @@ class Connections:
         self.io, self.refusals, self.is_async = gateway.io, refusals, is_async
         self.tracker = Tracker(gateway, refusals)
         self.transaction = gateway.options.transaction      # None once it has proved false
-        self.ambient: dict[object, Callable[[], Any]] = {}  # give a connection of the caller
-        self.aliases: set[str] = set()      # of Django's connections
+        self.aliases: dict[str, Callable[[], Any]] = {}     # give Django's of this thread
         self.tracks_database = False
 
     def track(self, target: T) -> T:
-        drivers.track(target, self.tracker, self.ambient, self.aliases)
+        drivers.track(target, self.tracker, self.aliases)
         return target
 
     def track_database(self) -> None:
         if not self.tracks_database:
             self.track(self.io.database)
             self.tracks_database = True
-            if drivers.kind_of(own := drivers.unwrap(self.io.own_connection)) in drivers.DRIVERS:
-                self.ambient[OWN] = lambda: own
 
     async def given(self, sources: Sources, in_loop: bool) -> Given:
         """Must run in the caller's own thread or task."""
@@ -97,10 +93,12 @@ class Connections:
         named = own = await look(passed)
         if not any(each is transaction for each in passed):
             own = await look([] if transaction is None else [transaction])
-        if is_told and (own or transaction is None) and (named or not sources.may_hide):
+        if transaction is not None and not own:
+            own = [Tried()]     # nothing is known of a connection that is not tracked
+        if is_told and (named or not sources.may_hide):
             reach = Reach.CALLERS
         else:
-            reach = Reach.NONE if named else Reach.ALL
+            reach = Reach.NONE if named and not self.transaction else Reach.ALL
         needs_fresh = not (named or pools or own and reach is Reach.CALLERS)
         # Whether the cache's own database counts has just been decided, wherever it is noticed.
         database = getattr(self.io.database, "engine", self.io.database)
@@ -143,7 +141,7 @@ class Connections:
         for each in others:
             report = await self._report(each, False)
             # Another cache's connection has that cache's role, so only its writes count.
-            if self._owns(each) or report and OWN_VIEW in report.flags:
+            if self.tracker in each.owners or report and OWN_VIEW in report.flags:
                 beside.append(report)
         borrows = given.needs_fresh and not self._is_database_among(ambient)
         if borrows and others and not may_borrow(self.io.database):
@@ -157,7 +155,8 @@ class Connections:
         if borrows:
             async with self.session(()) as fresh:
                 named.append(fresh and await self._report(fresh))
-        load.takes_hits = borrows or not counted or any(map(self._owns, usable(counted)))
+        load.takes_hits = borrows or not counted or any(
+            self.tracker in each.owners for each in usable(counted))
         if given.reach is not Reach.ALL:
             found = [each if isinstance(each, Session) else each.session
                      for each in (*given.named, *given.noticed)]
@@ -178,15 +177,10 @@ class Connections:
             self.transaction = None
             log.error(IGNORED, load.request.label)
 
-    def _owns(self, session: Session) -> bool:
-        """Django's connections go to the last cache that has tracked their alias."""
-        return self.tracker in session.owners or bool(
-            session.is_with_django and session.alias in self.aliases)
-
     def _ambient(self) -> list[Session]:
         """The cache's single connection, and Django's of this thread."""
-        found = [sessions.get(connection) for get in list(self.ambient.values())
-                 if (connection := get()) is not None]
+        own = [drivers.unwrap(self.io.own_connection), *(get() for get in [*self.aliases.values()])]
+        found = [sessions.get(each) for each in own if drivers.kind_of(each) in drivers.DRIVERS]
         return [each for each in found
                 if each and not each.is_closed() and (each.is_callers() or each.noted())]
 
