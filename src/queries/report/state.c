@@ -140,7 +140,10 @@ digest_item(const char *name, StringInfo parts)
 static bool
 is_item(const struct config_generic *setting)
 {
-	/* PgBouncer sets it before each transaction of asyncpg, whose pool then resets it. */
+	/*
+	 * PgBouncer sets it before each transaction of asyncpg, whose pool then
+	 * resets it.
+	 */
 	if (strcmp(setting->name, "client_encoding") == 0)
 		return pg_get_client_encoding() != GetDatabaseEncoding();
 	if (!is_set(setting))
