@@ -19,6 +19,11 @@ class Late(Cdn, unittest.TestCase):
     kind = "fastly"
 
     def setUp(self) -> None:
+        # A CDN that is defined while Redis is owed a deletion would be emptied a second time.
+        namespace = sql("SELECT 'db' || oid FROM pg_database WHERE datname = current_database()")
+        with redis.Redis.from_url(os.environ["MLC_REDIS_URL"]) as server:
+            until("the deletions of the last test",
+                  lambda: not server.fcall("mlc_repeat_from", 0, namespace))
         sql("""CREATE TABLE maker (id int PRIMARY KEY, n int);
             CREATE TABLE model (id int PRIMARY KEY, maker int);
             INSERT INTO maker VALUES (1, 0), (2, 0), (3, 0);
