@@ -39,7 +39,7 @@ INSTALLED_APPS += ["django.contrib.staticfiles", "taggit", "rest_framework", "wa
 MIGRATION_MODULES = dict.fromkeys(["shop", "blog"])
 MIDDLEWARE.insert(0, "shop.callers.middleware")
 MLCACHE["MODELS"] = ["*"]
-MLCACHE["OPTIONS"]["user"] = "shop.callers.current_user"
+MLCACHE["OPTIONS"]["user"] = "__main__.signed_in"
 ROOT_URLCONF, STATIC_URL = "__main__", "/static/"
 WAGTAIL_SITE_NAME, WAGTAILADMIN_BASE_URL = "crawl", "http://localhost"
 TEMPLATES[0]["OPTIONS"]["loaders"] = [("django.template.loaders.cached.Loader", [
@@ -56,6 +56,7 @@ if True:    # models can be imported only now
     from django.urls import include, path
     from mlcache import Mismatch, joined
     from mlcache.django import cache_view, get_cache, memoize, uncached
+    from shop.callers import current_request
     from wagtail.api.v2.router import WagtailAPIRouter
     from wagtail.api.v2.views import PagesAPIViewSet
     from wagtail.contrib.sitemaps.views import sitemap
@@ -65,6 +66,12 @@ api = WagtailAPIRouter("api")
 api.register_endpoint("pages", PagesAPIViewSet)
 urlpatterns = [path("admin/", include("wagtail.admin.urls")), path("api/", api.urls),
                path("sitemap.xml", sitemap), path("", include("wagtail.urls"))]
+
+
+def signed_in():
+    """The guide's function also looks at request.auth, which makes strangers' pages private."""
+    request = current_request.get(None)
+    return request.user if request and request.user.is_authenticated else None
 
 
 def cache_all(patterns):
