@@ -12,7 +12,7 @@
 
 typedef enum MlcFindingKind
 {
-#define MLC_FINDING(code, name, feature, severity, alert, lifetime, meaning) MLC_FINDING_##code,
+#define MLC_FINDING(code, name, feature, severity, staleness, alert, lifetime, meaning) MLC_FINDING_##code,
 #include "base/findinglist.h"
 	MLC_FINDING_KINDS
 } MlcFindingKind;
@@ -23,6 +23,13 @@ typedef enum MlcSeverity
 	MLC_SEVERITY_WARNING,
 	MLC_SEVERITY_INFO
 } MlcSeverity;
+
+/* Can a key, result or page be stale while the finding lasts?  Such a finding must raise an alert. */
+typedef enum MlcStaleness
+{
+	MLC_STALENESS_NOT_STALE,
+	MLC_STALENESS_STALE
+} MlcStaleness;
 
 typedef enum MlcAlerting
 {

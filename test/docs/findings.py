@@ -21,18 +21,23 @@ FEATURES = {
     "SITES": "Sites",
 }
 SEVERITIES = ["CRITICAL", "WARNING", "INFO"]
-ROW = re.compile(r'^MLC_FINDING\(\w+, "(.+)", (\w+), (\w+), (\w+), \d+,((?:\s+".*")+)\)$', re.M)
+ROW = re.compile(r'^MLC_FINDING\(\w+, "(.+)", (\w+), (\w+), (STALE|NOT_STALE), (\w+), \d+,'
+                 r'((?:\s+".*")+)\)$', re.M)
 
 
 def tables() -> str:
     source = (TOP / "src/base/findinglist.h").read_text()
     rows = sorted(ROW.findall(source), key=lambda row: (SEVERITIES.index(row[2]), row[0].lower()))
     if len({(row[0], row[2]) for row in rows}) != source.count("\nMLC_FINDING("):
-        sys.exit("a row of findinglist.h is malformed, or repeats a name and severity")
+        sys.exit("a row of findinglist.h is malformed, says neither STALE nor NOT_STALE, "
+                 "or repeats a name and severity")
     lines: dict[str, dict[str, list[str]]] = {feature: {} for feature in FEATURES}
-    for name, feature, severity, alert, strings in rows:
+    for name, feature, severity, staleness, alert, strings in rows:
+        if staleness == "STALE" and (alert == "NO_ALERT" or severity == "INFO"):
+            sys.exit(f"{name} means stale keys, so it must raise an alert, and be no mere INFO")
         meaning = "".join(re.findall(r'"(.*)"', strings))
-        cells = f"{severity.lower()} | {'No' if alert == 'NO_ALERT' else 'Yes'} | {meaning}"
+        alerts = "Stale" if staleness == "STALE" else "No" if alert == "NO_ALERT" else "Yes"
+        cells = f"{severity.lower()} | {alerts} | {meaning}"
         lines[feature].setdefault(cells, []).append(f"`{name}`")
     text = ""
     for feature, heading in FEATURES.items():
