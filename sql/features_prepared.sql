@@ -63,6 +63,7 @@ BEGIN;
 ALTER TABLE hr.staff DROP bonus;
 PREPARE TRANSACTION 'bonus';
 COMMIT PREPARED 'bonus';
+\i :another_session
 SET ROLE regress_reader;
 SELECT read_all();
 RESET ROLE;

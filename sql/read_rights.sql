@@ -99,6 +99,7 @@ END
 $$;
 CALL hold_back();
 ALTER TABLE hr.staff DROP salary, ADD salary int \; GRANT SELECT ON hr.staff TO regress_reader;
+\i :another_session
 SET ROLE regress_reader;
 SELECT read_all();
 RESET ROLE;
@@ -107,6 +108,7 @@ SELECT mlcache.detach_query('card:{id}');
 GRANT SELECT (id, name, salary, debt) ON hr.staff TO regress_reader;
 CALL hold_back();
 ALTER TABLE hr.staff DROP bonus;
+\i :another_session
 SET ROLE regress_reader;
 SELECT read_all();
 RESET ROLE;

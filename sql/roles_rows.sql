@@ -172,6 +172,7 @@ GRANT regress_lib TO regress_clerk;
 SELECT armed();
 TABLE fetches;
 CREATE OR REPLACE FUNCTION inner_call() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 10; END';
+SELECT quiesce();
 SELECT * FROM fetches WHERE value = 'outer_call()';
 REVOKE SELECT ON inner_view FROM regress_clerk;
 SELECT * FROM fetches WHERE value = 'outer_call()';

@@ -43,6 +43,7 @@ RESET ROLE;
 SELECT FROM mlcache.pause('redis');
 SELECT paused();
 SELECT mlcache.detach('member');
+\i :another_session
 SET ROLE mlctest_payroll;
 SELECT mlcache.get('user:1');
 RESET ROLE;
@@ -54,6 +55,8 @@ SELECT paused();
 SELECT mlcache.detach('employee');
 SET ROLE mlctest_forum;
 SELECT FROM mlcache.attach('member', 'user:{id}');
+\i :another_session
+SET ROLE mlctest_forum;
 SELECT mlcache.get('user:1');
 RESET ROLE;
 SELECT redis('GET user:1');
@@ -72,6 +75,7 @@ SELECT mlcache.get('desk:1');
 SELECT FROM mlcache.pause('redis');
 SELECT paused();
 CREATE OR REPLACE FUNCTION note(int) RETURNS text LANGUAGE sql STABLE RETURN 'nothing';
+\i :another_session
 SET ROLE mlctest_forum;
 SELECT mlcache.get('desk:1');
 RESET ROLE;

@@ -20,6 +20,8 @@ SELECT FROM mlcache.attach('member', 'user:{id}');
 SET ROLE mlctest_payroll;
 SELECT FROM mlcache.attach('employee', 'user:{id}', action => 'refresh');
 RESET ROLE;
+ALTER SYSTEM SET mlcache.read_set_timeout = 0;
+SELECT FROM pg_reload_conf();
 SELECT armed();
 SELECT mlcache.get('user:1');
 SELECT redis('GET user:1');
@@ -28,6 +30,7 @@ SELECT redis('GET user:1');
 SELECT FROM mlcache.pause('redis');
 SELECT paused();
 SELECT mlcache.detach('member');
+\i :another_session
 SET ROLE mlctest_payroll;
 SELECT mlcache.get('user:1');
 RESET ROLE;
@@ -44,10 +47,12 @@ SELECT paused();
 SELECT mlcache.detach('employee');
 SET ROLE mlctest_forum;
 SELECT FROM mlcache.attach('member', 'user:{id}');
+\i :another_session
+SET ROLE mlctest_forum;
 SELECT mlcache.get('user:1');
 RESET ROLE;
 SELECT redis('GET user:1');
-SET mlcache.fault_points = 'rule-stat-room=skip';
+SET mlcache.fault_points = 'rule-stat-room=skip,read-own-commit=skip';
 SELECT mlcache.detach('member');
 SET ROLE mlctest_forum;
 SELECT FROM mlcache.attach('member', 'user:{id}');
@@ -57,6 +62,8 @@ RESET mlcache.fault_points;
 SELECT FROM mlcache.resume('redis');
 SELECT armed();
 
+ALTER SYSTEM RESET mlcache.read_set_timeout;
+SELECT FROM pg_reload_conf();
 DROP OWNED BY mlctest_forum, mlctest_payroll;
 DROP ROLE mlctest_forum, mlctest_payroll;
 \i :end

@@ -124,6 +124,7 @@ CREATE TABLE public.staging (id int);
 ALTER TABLE staging ADD v int;
 ANALYZE staging;
 DROP TABLE staging;
+SELECT quiesce();
 BEGIN;
 SELECT mlcache.query('TABLE tariff');
 SELECT source ~ '^L', (SELECT count(*) FROM pg_locks WHERE relation = 'tariff'::regclass AND pid = pg_backend_pid()) FROM mlcache.last_read();

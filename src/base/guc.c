@@ -198,8 +198,8 @@ mlc_guc_define(void)
 							PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.read_set_timeout",
-							"How long entries of read sets are served while the relay is away or behind.",
-							"0 means no limit.",
+							"How long cached values are served while the relay is away or behind.",
+							"Keys of strong rules and values of mlcache.set() are exempt. 0 means no limit.",
 							&mlc_read_set_timeout, 5000, 0, 86400000,
 							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 

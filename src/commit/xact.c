@@ -29,6 +29,7 @@
 #include "lock/held.h"
 #include "miscadmin.h"
 #include "read/free.h"
+#include "read/read.h"
 #include "rule/disabled.h"
 #include "rule/objects.h"
 #include "rule/succession.h"
@@ -378,7 +379,14 @@ notice_commit(bool hurry)
 	last_commit = XactLastCommitEnd;
 	relay = mlc_segment_my_relay();
 	if (relay == NULL)
+	{
+		/*
+		 * Just after a start the relay has no entry yet, while Redis still
+		 * serves.
+		 */
+		mlc_read_note_commit(last_commit);
 		return;
+	}
 	previous = pg_atomic_read_u64(&relay->want_lsn);
 	mlc_atomic_raise(&relay->want_lsn, last_commit);
 
@@ -393,6 +401,7 @@ notice_commit(bool hurry)
 	mlc_atomic_raise(&relay->due_lsn, last_commit);
 	if (hurry)
 	{
+		mlc_read_note_commit(last_commit);
 		mlc_atomic_raise(&relay->hurry_lsn, last_commit);
 		mlc_segment_wake(relay);
 	}

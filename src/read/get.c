@@ -17,6 +17,9 @@
  * A session that holds a lock reads the row too, since a cache may lack what the
  * lock's earlier holders have committed.  Behind a barrier (lock/barrier.c) nobody uses L1.
  *
+ * A key that is not strong is no hit while the relay is later than mlcache.read_set_timeout,
+ * or while the copy may lack the session's own last commit.
+ *
  * Several keys take the same steps together: one pipeline of requests, one
  * snapshot, one flush, one pipeline of fills.  A slow loader makes several such batches.
  *
@@ -180,6 +183,38 @@ may_show(const MlcL1Hit *hit, XLogRecPtr applied)
 		!mlc_former_line(rule, hit->lo, applied) && !mlc_former_columns(rule, hit->value, hit->lo, applied);
 }
 
+static bool
+is_strong(int32 id)
+{
+	MlcRule    *rule = id > MLC_RULE_FREE ? mlc_rule_by_id(id) : NULL;
+
+	return rule && rule->consistency == MLC_STRONG;
+}
+
+/* The server that the key is read from, or MLC_ALL_SERVERS if there is none. */
+static Oid
+server_of(const MlcRead *read)
+{
+	MlcRule    *rule = read->key ? mlc_match_key(read->key, read->keylen) : NULL;
+
+	return rule ? mlc_link_rule_server(rule) : mlc_link_default_server();
+}
+
+/* May a copy with this version lack the session's own last commit?  A free key has no row to read instead. */
+static inline bool
+lacks_own_commit(const MlcRead *read, int32 rule, MlcVersion lo)
+{
+	return unlikely(lo.lsn < read->own_commit) && rule != MLC_RULE_FREE && !is_strong(rule);
+}
+
+/* Is the relay too late for this line?  It may be late only at another server than the key's. */
+static inline bool
+has_lapsed(const MlcRead *read, int32 rule)
+{
+	return unlikely(mlc_read_l1_has_lapsed(MLC_ALL_SERVERS)) && !is_strong(rule) &&
+		mlc_read_l1_has_lapsed(server_of(read));
+}
+
 static inline bool
 look_in_l1(MlcRead *read, const MlcBound *bound)
 {
@@ -187,7 +222,8 @@ look_in_l1(MlcRead *read, const MlcBound *bound)
 	MlcL1Hit	hit;
 
 	if (!l1_is_safe() || !mlc_l1_get(read->key, read->keylen, &hit) ||
-		!mlc_read_new_enough(bound, hit.lo) || !may_show(&hit, applied))
+		!mlc_read_new_enough(bound, hit.lo) || !may_show(&hit, applied) ||
+		lacks_own_commit(read, hit.rule, hit.lo) || has_lapsed(read, hit.rule))
 		return false;
 	read->value = hit.value;
 	read->source = MLC_FROM_L1;
@@ -241,7 +277,7 @@ look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
 			mlc_l1_begin(read->key, read->keylen, &read->ticket);
 		read->state = MLC_READ_ASK;
 	}
-	else if (read->link == NULL && l1_is_safe())
+	else if (read->link == NULL && l1_is_safe() && !has_lapsed(read, read->rule->id))
 		(void) mlc_fill_alone(read);
 }
 
@@ -254,9 +290,12 @@ any_is(MlcRead *reads, int n, MlcReadState state)
 	return false;
 }
 
-/* Takes back an answer of Redis that is no row, or shows more than the rights were checked for. */
+/*
+ * Takes back an answer of Redis that is no row, may lack the session's own commit, or shows
+ * more than the rights were checked for.
+ */
 static void
-check_columns(MlcRead *read, XLogRecPtr applied)
+check_answer(MlcRead *read, XLogRecPtr applied)
 {
 	bool		is_wrapped;
 
@@ -265,7 +304,7 @@ check_columns(MlcRead *read, XLogRecPtr applied)
 	is_wrapped = read->value &&
 		mlc_entry_is_wrapped(VARDATA_ANY(read->value), VARSIZE_ANY_EXHDR(read->value));
 	if (!is_wrapped && !mlc_former_columns(read->rule->id, read->value, read->lo, applied) &&
-		!mlc_fill_rule_is_lost(read))
+		!mlc_fill_rule_is_lost(read) && !lacks_own_commit(read, read->rule->id, read->lo))
 		return;
 	read->value = NULL;
 	read->source = MLC_FROM_NOWHERE;
@@ -287,7 +326,8 @@ read_batch(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound)
 			continue;
 
 		/* Without Redis, another session's load is no newer than its ticket. */
-		read->impatient |= !mlc_read_new_enough(bound, read->applied);
+		read->impatient |= !mlc_read_new_enough(bound, read->applied) ||
+			lacks_own_commit(read, read->rule->id, read->applied);
 		if (!mlc_lease_try(read))
 			read->state = MLC_READ_BUSY;
 	}
@@ -302,7 +342,7 @@ read_batch(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound)
 		else
 			mlc_ask(reads, n, token, bound);
 		for (int i = 0; i < n; i++)
-			check_columns(&reads[i], applied);
+			check_answer(&reads[i], applied);
 	}
 	check_standby(reads, n);
 	if (any_is(reads, n, MLC_READ_LEASE) || any_is(reads, n, MLC_READ_ROW))
@@ -510,6 +550,7 @@ get_from(Oid serverid, MlcRead *reads, int n, MlcBound *bound)
 	bool		disabled = mlc_disabled_refresh();
 	bool		cached = !disabled && !row && mlc_read_young_enough(bound, serverid);
 	XLogRecPtr	barrier = mlc_barrier_pending(serverid);
+	XLogRecPtr	own_commit = mlc_read_own_commit(serverid);
 	bool		all_done = true;
 	uint64		start = mlc_stats_sample();
 	MlcPending *pending = NULL;
@@ -521,6 +562,7 @@ get_from(Oid serverid, MlcRead *reads, int n, MlcBound *bound)
 	{
 		if (n > 1 && cached && i % EXPECT == 0)
 			expect(&reads[i], Min(EXPECT, n - i));
+		reads[i].own_commit = own_commit;
 		look_up(&reads[i], cached, cached && barrier == InvalidXLogRecPtr, bound);
 		all_done &= reads[i].state == MLC_READ_DONE;
 	}
@@ -531,15 +573,6 @@ get_from(Oid serverid, MlcRead *reads, int n, MlcBound *bound)
 	count_reads(reads, n, cached, start);
 	if (unlikely(pending != NULL))
 		show_pending(reads, pending, n);
-}
-
-/* The server that the key is read from, or MLC_ALL_SERVERS if there is none. */
-static Oid
-server_of(const MlcRead *read)
-{
-	MlcRule    *rule = read->key ? mlc_match_key(read->key, read->keylen) : NULL;
-
-	return rule ? mlc_link_rule_server(rule) : mlc_link_default_server();
 }
 
 /* The server that has all these keys, or else MLC_ALL_SERVERS. */
@@ -598,7 +631,8 @@ server_matters(const MlcRelayShared *relay, const MlcBound *bound)
 {
 	if (relay == NULL || relay->nservers == 0)
 		return false;
-	return bound != NULL || mlc_barrier_pending(MLC_ALL_SERVERS) != InvalidXLogRecPtr;
+	return bound != NULL || mlc_barrier_pending(MLC_ALL_SERVERS) != InvalidXLogRecPtr ||
+		mlc_read_own_commit(MLC_ALL_SERVERS) != InvalidXLogRecPtr;
 }
 
 void
@@ -623,7 +657,10 @@ mlc_get_ahead(MlcRead *reads, int n)
 
 	(void) mlc_disabled_refresh();
 	for (int i = 0; i < n; i++)
+	{
+		reads[i].own_commit = InvalidXLogRecPtr;
 		look_up(&reads[i], cached, false, NULL);
+	}
 	go_on(reads, n, cached, NULL);
 }
 

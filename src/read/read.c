@@ -28,6 +28,7 @@
 
 static MlcSource last_source = MLC_FROM_NOWHERE;
 static MlcVersion last_lo;
+static XLogRecPtr own_commit = InvalidXLogRecPtr;
 
 /* A standby caches no recording, and gives a strong key from Redis only. */
 bool
@@ -49,6 +50,32 @@ bool
 mlc_read_is_locked(void)
 {
 	return mlc_held_any() && !MLC_FAULT_SKIP("read-locked");
+}
+
+pg_attribute_hot void
+mlc_read_note_commit(XLogRecPtr end)
+{
+	own_commit = end;
+}
+
+XLogRecPtr
+mlc_read_own_commit(Oid serverid)
+{
+	MlcRelayShared *relay;
+
+	if (likely(own_commit == InvalidXLogRecPtr) || MLC_FAULT_SKIP("read-own-commit"))
+		return InvalidXLogRecPtr;
+	relay = mlc_segment_my_relay();
+	if (mlc_delivery_has_passed(relay, MLC_ALL_SERVERS, own_commit))
+		own_commit = InvalidXLogRecPtr;
+	return mlc_delivery_has_passed(relay, serverid, own_commit) ? InvalidXLogRecPtr : own_commit;
+}
+
+/* A standby has no relay.  There Redis recalls the lines (lua/near.lua). */
+bool
+mlc_read_l1_has_lapsed(Oid serverid)
+{
+	return !mlc_delivery_is_vouched(serverid) && !RecoveryInProgress();
 }
 
 XLogRecPtr

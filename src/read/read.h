@@ -76,6 +76,7 @@ typedef struct MlcRead
 	MlcReadState state;
 	MlcRule    *rule;
 	uint64		rules_seen;		/* mlc_rule_changes before the rule was found */
+	XLogRecPtr	own_commit;		/* mlc_read_own_commit() before the first look */
 	MlcLink    *link;
 	MlcL1Ticket ticket;
 	const char *token;			/* of the lease */
@@ -104,6 +105,15 @@ extern bool mlc_read_bypasses(void);
 
 /* Does the session hold a lock?  Then it must see all that has been committed. */
 extern bool mlc_read_is_locked(void);
+
+/* The session has committed changes that caches show only once they are delivered.  Callable at commit. */
+extern void mlc_read_note_commit(XLogRecPtr end);
+
+/* The end of the last such commit, or InvalidXLogRecPtr if the server has passed it.  Ask before reading there. */
+extern XLogRecPtr mlc_read_own_commit(Oid serverid);
+
+/* Is the relay so late that L1 may serve only strong keys?  Redis keeps its own deadline. */
+extern bool mlc_read_l1_has_lapsed(Oid serverid);
 
 /* What a lock or the bound's version demands of a free key; InvalidXLogRecPtr if it is delivered. */
 extern XLogRecPtr mlc_read_owed(MlcBound *bound);

@@ -359,7 +359,14 @@ wait_for_server(void)
 {
 	for (int i = 0; i < WAIT_AT_MOST * 1000 / LOOK_AGAIN; i++)
 	{
-		if (mlc_delivery_states(mlc_segment_relay(MyDatabaseId, false), MLC_ALL_SERVERS) & MLC_IN_STATE(MLC_TARGET_ARMED))
+		MlcRelayShared *relay = mlc_segment_relay(MyDatabaseId, false);
+
+		/*
+		 * A server that has stayed armed gives no leases until the relay has
+		 * caught up.
+		 */
+		if ((mlc_delivery_states(relay, MLC_ALL_SERVERS) & MLC_IN_STATE(MLC_TARGET_ARMED)) &&
+			mlc_delivery_is_vouched(mlc_link_default_server()))
 			return true;
 		mlc_process_nap(LOOK_AGAIN);
 	}

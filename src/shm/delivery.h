@@ -43,7 +43,7 @@ extern MlcServerProgress mlc_delivery_progress(MlcRelayShared *relay, Oid server
 /* Do guarded reads that begin now show all commits up to lsn?  relay may be NULL. */
 extern bool mlc_delivery_has_passed(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn);
 
-/* May L1 serve entries of read sets, as far as mlcache.read_set_timeout goes? */
+/* May L1 serve what only the relay keeps true, as far as mlcache.read_set_timeout goes? */
 extern bool mlc_delivery_is_vouched(Oid serverid);
 
 /* Does the relay run, and get no connection to the server? */

@@ -7,6 +7,7 @@
 # out before the test's own patience, and autovacuum neither takes locks nor changes plans.
 # A test of a deadline sets that deadline itself, or names it in mlctest.deadlines.
 # The profile names only those that also end the wait for somebody who has died.
+# The exception is mlcache.read_set_timeout, which keeps its default.
 
 . "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 . "$MLC_TOP/test/lib/servers.sh"
@@ -21,7 +22,6 @@ autovacuum = off
 deadlock_timeout = 5s
 mlctest.deadlines = 'unseen-loader, silent-master, missing-master'
 mlcache.refresh_timeout = 4s
-mlcache.read_set_timeout = 0
 mlcache.reconnect_max = 200ms
 mlcache.audit_timeout = ${mlc_never}s
 mlcache.document_timeout = ${mlc_never}s

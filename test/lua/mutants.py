@@ -13,7 +13,7 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
      "text, purged, total = voids.judge(ns, key, text)", "",
      ["Void.test_no_reader_is_served"]),
     ("a look takes void entries",
-     "if (barred or voids.floors[args[1]]) and is_armed", "if barred and is_armed",
+     "if (barred or voids.floors[args[1]] or", "if (barred or",
      ["Void.test_no_reader_is_served"]),
     ("a peek takes void entries",
      "not voids.judge(args[1], key, found[2])", "false",

@@ -9,7 +9,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('redis_emptied', cold => 1500);
+my $t = MlcTest->new('redis_emptied', no_deadline => 1, cold => 1500);
 my $log = $t->log_position;
 my $position;
 

@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('changes', cold => 500, strict => 1);
+my $t = MlcTest->new('changes', no_deadline => 1, cold => 500, strict => 1);
 my $log = $t->log_position;
 
 sub cached

@@ -9,7 +9,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('visibility', cold => 100);
+my $t = MlcTest->new('visibility', no_deadline => 1, cold => 100);
 
 for my $skip (0, 1)
 {

@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('tags', no_refill => 1, no_tables => 1);
+my $t = MlcTest->new('tags', no_deadline => 1, no_refill => 1, no_tables => 1);
 my $redis = $t->redis;
 
 $t->sql(<<'SQL');

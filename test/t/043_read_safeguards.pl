@@ -8,7 +8,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('read_safeguards', no_tables => 1, conf => 'mlcache.hold_time = 0');
+my $t = MlcTest->new('read_safeguards', no_deadline => 1, no_tables => 1, conf => 'mlcache.hold_time = 0');
 my $id = 0;
 
 $t->sql(<<'SQL');

@@ -8,7 +8,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('locks_reads', no_tables => 1, conf => 'restart_after_crash = on');
+my $t = MlcTest->new('locks_reads', no_deadline => 1, no_tables => 1, conf => 'restart_after_crash = on');
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);

@@ -9,7 +9,7 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('original', no_tables => 1,
+my $t = MlcTest->new('original', no_deadline => 1, no_tables => 1,
 	conf => "mlcache.l1_size = 0\n");
 my $redis = $t->redis;
 my $url = $redis->url;

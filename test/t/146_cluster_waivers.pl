@@ -8,7 +8,7 @@ use MlcTest;
 use Test::More;
 use Time::HiRes qw(time);
 
-my $t = MlcTest->new('cluster_waivers', no_tables => 1, cluster => { replicas => 0 },
+my $t = MlcTest->new('cluster_waivers', no_deadline => 1, no_tables => 1, cluster => { replicas => 0 },
 	conf => "mlcache.l1_size = 0\nfsync = off");
 my $cluster = $t->redis;
 my $busy = $cluster->owner($cluster->slot('t:1'));

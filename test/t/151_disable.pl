@@ -8,7 +8,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('disable', bare => 1);
+my $t = MlcTest->new('disable', no_deadline => 1, bare => 1);
 my $redis = $t->redis;
 
 $t->sql(<<"SQL");

@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('many_keys', no_tables => 1,
+my $t = MlcTest->new('many_keys', no_deadline => 1, no_tables => 1,
 	conf => "mlcache.quarantine_max_keys = 2\nmlcache.l1_size = 0");
 my $redis = $t->redis;
 

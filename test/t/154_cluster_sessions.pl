@@ -8,7 +8,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('cluster_sessions', no_tables => 1,
+my $t = MlcTest->new('cluster_sessions', no_deadline => 1, no_tables => 1,
 	cluster => { replicas => 0, args => [ '--cluster-preferred-endpoint-type', 'hostname',
 			'--cluster-allow-replica-migration', 'no' ] },
 	conf => 'mlcache.l1_size = 0');

@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('documents_relay', no_tables => 1);
+my $t = MlcTest->new('documents_relay', no_deadline => 1, no_tables => 1);
 my $patient = "mlcache.document_timeout = 5min\nmlcache.refresh_timeout = 4s";
 my $query = 'SELECT string_agg(g.name, chr(32)) FROM film_actor JOIN actor USING (actor_id)'
   . ' JOIN agency g USING (agency_id) WHERE film_id = {id}';

@@ -206,9 +206,22 @@ in_l1('a:1');
 $t->sql('UPDATE a SET n = 6 WHERE id = 1');
 is(n_patiently('a:1'), 6, 'the old primary is a near cache of the new one');
 
-# ---------- an ACL that lacks a command ----------
+# ---------- a late relay ----------
 
 $s->ask('ALTER SYSTEM SET mlcache.standby_l1_eventual = on; SELECT pg_reload_conf()');
+$t->set_relay_conf('mlcache.read_set_timeout = 1s');
+$t->quiesce;
+in_l1('e:1');
+my $late = $t->hold('relay-turn');
+
+$t->wait_held('relay-turn');
+$t->sql('UPDATE e SET n = 6 WHERE id = 1');
+$t->is_soon(sub { n('e:1') }, 6, 'no line outlives a late relay');
+$late->quit;
+$t->clear_fault;
+
+# ---------- an ACL that lacks a command ----------
+
 in_l1('e:1');
 $t->redis->command(qw(ACL SETUSER default -xinfo));
 $there->wait_log(qr/HINT: .*Add to the Redis user.* \+xinfo\|stream/);

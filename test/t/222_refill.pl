@@ -7,7 +7,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('refill', no_tables => 1);
+my $t = MlcTest->new('refill', no_deadline => 1, no_tables => 1);
 my $redis = $t->redis;
 
 $t->sql(<<'SQL');

@@ -10,7 +10,7 @@ use MlcTest;
 use Test::More;
 
 my $port = MlcRedis::free_port();
-my $t = MlcTest->new('address', bare => 1, conf => 'mlcache.hold_time = 0',
+my $t = MlcTest->new('address', no_deadline => 1, bare => 1, conf => 'mlcache.hold_time = 0',
 	redis => [ '--bind', '127.0.0.1', '--port', $port ]);
 my $address = $t->redis->socket . '.address';
 my ($in, $out) = ('', '');

@@ -9,7 +9,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('directory', no_tables => 1, conf => <<'CONF');
+my $t = MlcTest->new('directory', no_deadline => 1, no_tables => 1, conf => <<'CONF');
 mlcache.read_set_size = 64kB
 search_path = public
 mlcache.l1_size = 0

@@ -8,7 +8,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('synchronous', no_tables => 1);
+my $t = MlcTest->new('synchronous', no_deadline => 1, no_tables => 1);
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);

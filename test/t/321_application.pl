@@ -152,7 +152,6 @@ $t->is_soon(sub { $t->slot("catalog_xmin::text::bigint > $xid") }, 't', "the slo
 my $source = "SELECT (mlcache.last_read()).source FROM mlcache.query('TABLE s.c')";
 
 sub peek { return $t->redis->command('FCALL', 'mlc_peek', 1, $_[0], $t->ns)->[0] }
-sub prefixes { return join ' ', grep { /^#/ } @{ $t->redis->command('FCALL', 'mlc_look', 0, $t->ns) } }
 
 $t->set_relay_conf('mlcache.read_set_timeout = 1s');
 $t->quiesce;
@@ -172,12 +171,11 @@ my $holder = $t->hold('relay-turn');
 
 $t->wait_held('relay-turn');
 $t->is_soon($source, 'row', 'L1 and Redis cease to serve the query');
-is(join(' ', $t->look_up($key), peek($key), prefixes()), 'unarmed unarmed #r:', 'also to programs');
-is(peek('ruled:1'), 'hit', 'rules serve on');
+is(join(' ', $t->look_up($key), peek($key)), 'unarmed unarmed', 'also to programs');
 $shop->ask("SET mlcache.synchronous_apply = on; SET mlcache.synchronous_apply_timeout = '50 ms'");
 $t->ok_soon(sub { $shop->ask('INSERT INTO s.a VALUES (1)') =~ /too far behind/ }, 'commits cease to wait');
 $holder->quit;
-$t->is_soon(sub { peek($key) . prefixes() }, 'hit', 'the entry is served again when the relay has caught up');
+$t->is_soon(sub { peek($key) }, 'hit', 'the entry is served again when the relay has caught up');
 $t->is_soon(sub { $shop->ask('INSERT INTO s.a VALUES (1)') }, '', 'and commits wait again');
 
 $_->quit for $shop, $admin;

@@ -7,7 +7,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('flushes', no_tables => 1);
+my $t = MlcTest->new('flushes', no_deadline => 1, no_tables => 1);
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);

@@ -7,7 +7,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('waits', no_tables => 1);
+my $t = MlcTest->new('waits', no_deadline => 1, no_tables => 1);
 
 $t->sql("CREATE TABLE $_ (id int PRIMARY KEY, n int); INSERT INTO $_ SELECT generate_series(1, 9), 0")
   for qw(strong lenient eventual twice watched disabled filtered silent);

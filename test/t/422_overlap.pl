@@ -9,7 +9,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('overlap', bare => 1);
+my $t = MlcTest->new('overlap', no_deadline => 1, bare => 1);
 my $dir = $t->redis->{dir};
 my $gate = IPC::Run::start(
 	[ $ENV{MLC_PYTHON} // '/usr/bin/python3', "$FindBin::RealBin/lib/gate.py", $dir, $t->redis->socket ]);

@@ -38,7 +38,7 @@ sub crash
 sub run_histories
 {
 	my ($name, $lose_master, %options) = @_;
-	my $t = MlcTest->new($name, server => "timeout '1000'", no_tables => 1, terms => 1, conf => $conf, %options);
+	my $t = MlcTest->new($name, no_deadline => 1, server => "timeout '1000'", no_tables => 1, terms => 1, conf => $conf, %options);
 	my $history = MlcHistory->new($t);
 
 	$t->sql('CREATE TABLE fence (n int)');

@@ -9,8 +9,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('one_server_down', no_tables => 1,
-	conf => "mlcache.l1_size = 4MB\nmlcache.read_set_timeout = 2s");
+my $t = MlcTest->new('one_server_down', no_tables => 1, no_deadline => 1, conf => 'mlcache.l1_size = 4MB');
 my $other = MlcRedis->new('second')->start;
 my $url = $other->url;
 my $lock = q{SELECT FROM mlcache.lock_acquire_xact('job');};
@@ -106,6 +105,7 @@ for my $pair ([ 'redis', 'second' ], [ 'second', 'redis' ])
 	$t->sql("SELECT mlcache.resume('$behind')");
 }
 
+$t->set_relay_conf('mlcache.read_set_timeout = 2s');
 $t->wait_armed('second');
 $other->kill9;
 $t->wait_state('down', 'second');

@@ -8,7 +8,7 @@ use MlcRedis;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('collision', no_tables => 1, conf => 'mlcache.read_set_timeout = 0');
+my $t = MlcTest->new('collision', no_tables => 1, no_deadline => 1);
 my $other = MlcRedis->new('second')->start;
 
 $t->sql(<<"SQL");

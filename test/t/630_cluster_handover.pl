@@ -11,7 +11,7 @@ use Test::More;
 
 # The nodes have a long name, which is 127.0.0.1 in octal.
 my @named = ('--cluster-preferred-endpoint-type', 'hostname', '--cluster-announce-hostname', '0' x 70 . '177.0.0.1');
-my $t = MlcListed->new('cluster_handover', patient => 1, server => "stream '10000'",
+my $t = MlcListed->new('cluster_handover', no_deadline => 1, patient => 1, server => "stream '10000'",
 	cluster => { masters => 2, seeds => 4, args => \@named }, conf => 'mlcache.l1_size = 0');
 my $cluster = $t->redis;
 

@@ -7,7 +7,7 @@ use List::Util qw(first);
 use MlcListed;
 use Test::More;
 
-my $t = MlcListed->new('cluster_record', patient => 1, cluster => { masters => 2, seeds => 4 },
+my $t = MlcListed->new('cluster_record', no_deadline => 1, patient => 1, cluster => { masters => 2, seeds => 4 },
 	conf => "mlcache.delete_delays = ''\nmlcache.l1_size = 0");
 my $cluster = $t->redis;
 my $id = 0;

@@ -12,8 +12,8 @@
  * because they expect its "applying".  Soon after a publication, a small batch of an
  * application's keys has none (single.c).
  *
- * Now and then it also moves the deadline until which Redis serves the entries of read
- * sets.  That is a time on the clock of Redis, so a call that is delayed prolongs nothing.
+ * Now and then it also moves the deadline until which Redis serves the keys that are not
+ * strong.  That is a time on the clock of Redis, so a call that is delayed prolongs nothing.
  *
  *-------------------------------------------------------------------------
  */
@@ -74,7 +74,7 @@ mlc_frontier_set(MlcTarget *target, const char *nonce, MlcVersion applied, MlcVe
 }
 
 static int64
-read_set_deadline(const MlcFrontier *frontier)
+hit_deadline(const MlcFrontier *frontier)
 {
 	return mlc_read_set_timeout > 0 ? frontier->current_at + mlc_read_set_timeout : 0;
 }
@@ -82,7 +82,7 @@ read_set_deadline(const MlcFrontier *frontier)
 bool
 mlc_frontier_should_vouch(const MlcTarget *target)
 {
-	int64		gain = read_set_deadline(target->frontier) - target->frontier->vouched_until;
+	int64		gain = hit_deadline(target->frontier) - target->frontier->vouched_until;
 
 	return target->frontier->current_at != 0 && (gain < 0 || gain > mlc_read_set_timeout / RENEWALS);
 }
@@ -91,7 +91,7 @@ static MlcCall *
 vouch(MlcTarget *target)
 {
 	MlcFrontier *frontier = target->frontier;
-	int64		until = read_set_deadline(frontier);
+	int64		until = hit_deadline(frontier);
 
 	frontier->vouched_until = until;
 	frontier->clock_asked_at = mlc_clock_ms();

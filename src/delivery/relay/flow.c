@@ -160,13 +160,17 @@ advance_all(MlcVersion end, int64 covered_at, const MlcBatch *batch)
 	mlc_readers_pass(end);
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
-		if (!destination->kind->applied(destination))
+		bool		is_applied = destination->kind->applied(destination);
+
+		/* While one master is away, the others still get their keys. */
+		if (!is_applied && (destination->needs_rewind || destination->unsure))
 			continue;
 		foreach_ptr(MlcTarget, target, destination->targets)
 		{
 			if (!mlc_target_is_reached(target))
 				continue;
-			mlc_frontier_advance(target, end, batch);
+			if (is_applied)
+				mlc_frontier_advance(target, end, batch);
 			target->frontier->current_at = covered_at;
 		}
 	}

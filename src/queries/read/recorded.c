@@ -138,7 +138,6 @@ mlc_recorded_query(const MlcQueryCall *call, MlcBound *bound)
 		.start = mlc_stats_sample(),
 		.read.ttl = call->ttl,
 		.params = call->params,
-		.is_read_set = true,
 		.bound = bound,
 		.rule = RULE_RECORDED,
 		.why = mlc_result_bypass_reason()

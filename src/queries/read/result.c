@@ -65,6 +65,7 @@ find_link(MlcResult *result)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
 	const MlcUses *uses = mlc_query_uses(result->query);
+	XLogRecPtr	own_commit = mlc_read_own_commit(mlc_link_default_server());
 	MlcLink    *link;
 
 	result->digest = uses->digest;
@@ -77,16 +78,11 @@ find_link(MlcResult *result)
 		return mlc_reason(MLC_WHY_UNTRUSTED_SERVER);
 	if (!mlc_read_young_enough(result->bound, mlc_link_default_server()))
 		return mlc_reason(MLC_WHY_BEHIND_MAX_AGE);
+	if (own_commit != InvalidXLogRecPtr)
+		result->bound = mlc_read_raise_bound(result->bound, own_commit);
 	result->read.link = link;
 	result->looked = true;
 	return NULL;
-}
-
-/* The lines of read sets may be too old while the relay hangs. */
-static bool
-may_use_l1(const MlcResult *result)
-{
-	return !result->is_read_set || mlc_delivery_is_vouched(mlc_link_default_server());
 }
 
 static bool
@@ -95,7 +91,7 @@ look_in_l1(MlcResult *result)
 	MlcRead    *read = &result->read;
 	MlcL1Hit	hit;
 
-	if (!may_use_l1(result))
+	if (mlc_read_l1_has_lapsed(mlc_link_default_server()))
 		return false;
 	MLC_FAULT("fetch-before-ask");
 	if (!mlc_l1_get(read->key, read->keylen, &hit) || hit.rule != MLC_RULE_FETCHED ||
@@ -136,7 +132,8 @@ look_alone(MlcResult *result)
 
 	while (mlc_fill_alone(read))
 	{
-		read->impatient |= !may_use_l1(result) || !mlc_read_new_enough(result->bound, read->applied);
+		read->impatient |= mlc_read_l1_has_lapsed(MLC_ALL_SERVERS) ||
+			!mlc_read_new_enough(result->bound, read->applied);
 		if (mlc_lease_try(read))
 			return false;
 		read->state = MLC_READ_ROW;

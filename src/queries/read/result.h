@@ -29,7 +29,6 @@ typedef struct MlcResult
 	uint64		start;			/* mlc_clock_ns(); 0: do not time a hit in L1 */
 	MlcQuery   *query;
 	char	  **params;
-	bool		is_read_set;	/* needs a relay that vouches for it */
 	bool		by_stamps;		/* see queries/read/stamped.h */
 	bool		dry_run;		/* by stamps it is judged, and not stored */
 	const MlcBound *bound;		/* or NULL */

@@ -4,9 +4,9 @@
 --
 -- Each call of a Lua function and each new table costs a good part of a GET.  So
 -- the registered functions settle one case themselves: the namespace serves, no
--- purge or large strong commit is under way in it, the key has no merge rule, and
--- its guard is an entry's.  The rest, and malformed calls, go to mlc_get(), look()
--- and near.peek(), with which they must agree.
+-- purge or large strong commit is under way in it, the relay is not late, the key has
+-- no merge rule, and its guard is an entry's.  The rest, and malformed calls, go to
+-- mlc_get(), look() and near.peek(), with which they must agree.
 --
 -- The state is read on every call, because it can go, or be replaced by a master's,
 -- without a call of any function.
@@ -20,7 +20,7 @@ do
 
 	-- What memory says of the namespace reading.ns.  Only another function can change
 	-- it, and register() then resets reading.ns.
-	local state_name, nonce, term, buffer, shared, stamped
+	local state_name, nonce, term, deadline, buffer, shared, stamped
 
 	local function is_usual(ns)
 		if not armed[ns] or barriers.versions[ns] or voids.floors[ns] or closings.owners[ns] then
@@ -29,8 +29,14 @@ do
 		call, try = redis.call, redis.pcall
 		state_name, nonce, term, buffer = state_key(ns), armed[ns], terms[ns], buffers[ns]
 		shared, stamped = keyspace.is_shared(ns), '|||@' .. ns .. '|'
-		reading.ns = ns
+		deadline, reading.ns = reading.deadlines[ns], ns
 		return true
+	end
+
+	-- Has the arming's term or the relay's deadline run out?  One reading of the clock does for both.
+	local function is_overdue()
+		local now = (term or deadline) and now_ms()
+		return term and reading.is_outside(term, now) or deadline and reading.is_outside(deadline, now)
 	end
 
 	local function generally(callback, keys, args)
@@ -74,8 +80,7 @@ do
 		local state = payload and try('HMGET', state_name, 'nonce', 'applied') or
 			try('HMGET', state_name, 'nonce', 'applied', 'applying')
 		local applied = state[2]
-		if found.err or byte(key) == HASH and read_sets.has_lapsed(ns, key) or
-			state[1] ~= nonce or not applied or term and has_run_out(ns) then
+		if found.err or state[1] ~= nonce or not applied or is_overdue() then
 			return generally(mlc_get, keys, args)
 		elseif not payload then
 			return look(ns, key, name, payload, text, token, lease_ms, nonce, applied, state[3], stale == '1')
@@ -95,8 +100,7 @@ do
 		local found = call('MGET', key, guard_name(key))
 		local state = try('HMGET', state_name, 'nonce', 'applied')
 		local payload, text, applied = found[1], found[2], state[2]
-		if byte(key) == HASH and read_sets.has_lapsed(ns, key) or
-			state[1] ~= nonce or not applied or term and has_run_out(ns) then
+		if state[1] ~= nonce or not applied or is_overdue() then
 			return generally(near.peek, keys, args)
 		elseif not payload then
 			return keyspace.missed(ns, key)
@@ -119,8 +123,8 @@ do
 	-- A client sends this, then MGET of entries and their guards, then this again, all
 	-- on one connection.  If both answers have the same epoch, nothing but the guards has
 	-- decided about hits in between, except for keys that begin with one of the prefixes:
-	-- those may have a merge rule, be another namespace's, or be read sets that the relay no
-	-- longer vouches for.  Unlike MULTI, this works across the slots of a node.
+	-- those may have a merge rule, or be another namespace's.  Unlike MULTI, this works
+	-- across the slots of a node.
 	local function mlc_look(keys, args)
 		if #keys ~= 0 or #args ~= 1 then
 			return generally(arg_error, 'expected no key and the namespace')
@@ -131,11 +135,8 @@ do
 		end
 		local state = try('HMGET', state_name, 'nonce', 'applied')
 		local heads = keyspace.heads(ns, buffer and buffer.rules or {}, MAX_HEADS)
-		if state[1] ~= nonce or not state[2] or term and has_run_out(ns) or not heads then
+		if state[1] ~= nonce or not state[2] or is_overdue() or not heads then
 			return {}
-		end
-		if has_run_out(ns, read_sets.terms) then
-			heads[#heads + 1] = read_sets.PREFIX
 		end
 		born = born or concat(call('TIME'), '.')
 		return {format('%s %.0f', born, reading.epoch), state[2], unpack(heads)}

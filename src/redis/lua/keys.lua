@@ -285,6 +285,11 @@ do
 		return first == LETTER_M and find(token, '^mlcache%-') or first == LETTER_R and find(token, '^relay%-')
 	end
 
+	-- The refiller shows no reader what it finds, and must get on while the relay is late.
+	function keyspace.is_refiller(token)
+		return find(token, '^mlcache%-refill%-')
+	end
+
 	-- A document that is found by its read set can be loaded by PostgreSQL only.
 	function keyspace.needs_loader(ns, key, token)
 		return known[ns] and known[ns].any_recorded and not keyspace.is_loader(token) and

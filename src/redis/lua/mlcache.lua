@@ -40,7 +40,8 @@
 -- restart, a full resynchronization or a promotion, and with it every hit,
 -- lease and fill, until the relay has looked and armed the server again.
 -- Where another master can take its place, the arming also has a term, and runs
--- out unless the relay prolongs it (tenure.lua).
+-- out unless the relay prolongs it (tenure.lua).  On every server, the keys that
+-- only the relay keeps true have a deadline, which it moves while it keeps up.
 --
 -- Errors begin with a word to tell them by: MLCARG (malformed call; nothing
 -- was done), MLCNONCE (not the history the caller believes in), MLCCAS (the
@@ -62,14 +63,13 @@ local waivers = {}			-- the nonce under which a master is not told of every batc
 local tags = {}				-- of state keys, where the relay has said so
 local buffers = {}			-- of write-back, by namespace (merge_seal.lua)
 local taking_ns				-- see takes_changes() in merge_open.lua
-local reading = {ns = false, epoch = 0, leases = {}}		-- see hit.lua and lease.lua
+local reading = {ns = false, epoch = 0, leases = {}, deadlines = {}}		-- see hit.lua, lease.lua and tenure.lua
 local keyspace = {}			-- functions of keys.lua and overwrite.lua
 local near = {directories = {}}		-- and of near.lua
 
--- The entries of read sets: their prefix, their longest life without a ttl, and by
--- namespace the time for which the relay has vouched for them (tenure.lua).
+-- The entries of read sets: their prefix, and their longest life without a ttl.
 -- since.lua logs their removals.
-local read_sets = {PREFIX = '#r:', LIFE_MS = 3600000, terms = {}}
+local read_sets = {PREFIX = '#r:', LIFE_MS = 3600000}
 
 -- Keys that are closed by prefix (writer.lua).  This is lost only together with
 -- the arming.
@@ -518,10 +518,13 @@ local function note_nonce(ns, nonce)
 end
 
 -- A clock that was set back must not make a term longer.
+function reading.is_outside(term, now)
+	return now >= term.to or now < term.from
+end
+
 local function has_run_out(ns, of)
 	local term = (of or terms)[ns]
-	local now = term and now_ms()
-	return term and (now >= term.to or now < term.from)
+	return term and reading.is_outside(term, now_ms())
 end
 
 -- Is the claim still that of a holder whose name begins with this text?
@@ -533,9 +536,19 @@ function read_sets.has(key)
 	return sub(key, 1, #read_sets.PREFIX) == read_sets.PREFIX
 end
 
--- Is it the key of a read set, and has the relay not vouched for these in time?
-function read_sets.has_lapsed(ns, key)
-	return read_sets.has(key) and has_run_out(ns, read_sets.terms)
+-- Has the relay's deadline passed (mlcache.read_set_timeout)?
+function reading.is_late(ns)
+	return has_run_out(ns, reading.deadlines)
+end
+
+-- Does that keep the key from being served?  text is its guard, if it has one.  A strong key is
+-- true without the relay.  A value of mlcache.set() has no table to be read from instead.  It is
+-- the only entry of a free key whose two versions are equal (see mlc_fill).
+function reading.has_lapsed(ns, key, text)
+	if not reading.is_late(ns) or keyspace.strong_shape(ns, key) then
+		return false
+	end
+	return not (text and byte(key) ~= HASH and find(text, '^(%x+)|%1|') and keyspace.stamp(ns, key))
 end
 
 local function is_armed(ns, nonce)
@@ -578,7 +591,7 @@ end
 
 -- 0 keys; ns [, follower, its last event] -> {sysid, applied, applying, nonce, armed};
 -- '' for what is missing; armed is 1 when this process serves hits, leases and fills.
--- For a near cache that names itself (stream.lua), it is 0 behind a barrier too.
+-- For a near cache that names itself (stream.lua), it is also 0 behind a barrier or a late relay.
 -- With ns and an event alone, a sixth value says how many to read after it (share.lua).
 local function mlc_state(keys, args)
 	need_keys(keys, 0, 0)
@@ -589,7 +602,7 @@ local function mlc_state(keys, args)
 	end
 	local serves = is_armed(args[1], state[4]) and state[2]
 	if args[3] then
-		serves = serves and not barriers.stands(args[1], state[2])
+		serves = serves and not barriers.stands(args[1], state[2]) and not reading.is_late(args[1])
 		barriers.follow(args[1], need_name('follower', args[2]), args[3], serves)
 	end
 	for i = 1, 4 do
@@ -632,7 +645,7 @@ local function mlc_begin(keys, args)
 	if args[5] and find(need_version('purged', args[5]), '[^0]') then
 		redis.call('HSET', key, 'purged', args[5])
 	end
-	terms[args[1]], read_sets.terms[args[1]] = nil, nil
+	terms[args[1]], reading.deadlines[args[1]] = nil, nil
 	announced[args[1]] = nil
 	note_nonce(args[1], args[2])
 	barriers.versions[args[1]] = nil		-- it is armed only once it has all commits so far
@@ -718,7 +731,7 @@ local function mlc_armed(keys, args)
 		return 'in part'		-- no nonce, so the caller has to ask mlc_get
 	end
 	local barred = barriers.versions[args[1]] and barriers.stands(args[1], (select(2, get_state(args[1]))))
-	if (barred or voids.floors[args[1]]) and is_armed(args[1], armed[args[1]]) then
+	if (barred or voids.floors[args[1]] or reading.is_late(args[1])) and is_armed(args[1], armed[args[1]]) then
 		return 'in part ' .. armed[args[1]]
 	end
 	if terms[args[1]] and has_run_out(args[1]) then
@@ -1061,9 +1074,6 @@ end
 -- lease, its guard says of tags what tags() returns.  If that is false, there is no lease.
 local function look(ns, key, name, payload, text, token, lease_ms, nonce, applied, applying, stale,
 	tags, committed)
-	if byte(key) == HASH and read_sets.has_lapsed(ns, key) then
-		return {'unarmed'}
-	end
 	if buffers[ns] and not committed and not keyspace.is_loader(token) and buffers[ns].gives(key) then
 		local counts = (not voids.floors[ns] or voids.judge(ns, key, text)) and text
 		return buffers[ns].look(key, counts, applied, function()
@@ -1072,6 +1082,9 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 	end
 	if text and #text ~= PLAIN_ENTRY_LEN and keyspace.is_stamped_by_other(ns, text) then
 		text = false
+	end
+	if reading.has_lapsed(ns, key, text) and not keyspace.is_refiller(token) then
+		return {'unarmed'}
 	end
 	local purged, total
 	if voids.floors[ns] then
@@ -1257,6 +1270,10 @@ local function mlc_fill(keys, args)
 		ttl = read_sets.LIFE_MS
 	end
 
+	-- A loaded value must not look like one of mlcache.set().  No commit ends this close behind another.
+	if stamp and not reserved and lo == hi then
+		hi = sub(hi, 1, -2) .. 'f'
+	end
 	if lo ~= applied and before(applied, lo) then
 		keyspace.note_digest(key, lo .. '|' .. hi, not absent and payload)
 	end

@@ -144,6 +144,14 @@ do
 		return true
 	end
 
+	-- Empties a standby that has entered keys which are not strong, since the stream may not tell of them in time.
+	local function recall_eventual(dir, cache)
+		if cache.streams and cache.seat then
+			cache.streams = false
+			recall_all(dir, cache)
+		end
+	end
+
 	-- ---------- directories ----------
 
 	-- For how many ms may the cache's hold last, by the clock of this server?
@@ -247,10 +255,7 @@ do
 		recall_prefix(dir, prefix)
 		-- The stream tells of a pattern before all of its entries have gone.
 		for _, cache in pairs(dir.caches) do
-			if cache.streams and cache.seat then
-				cache.streams = false
-				recall_all(dir, cache)
-			end
+			recall_eventual(dir, cache)
 		end
 	end
 
@@ -344,6 +349,9 @@ do
 				keys = {}, heads = {}, recalls = {}}
 			dir.caches[cache.id], dir.count = cache, dir.count + 1
 		end
+		if reading.is_late(ns) then
+			recall_eventual(dir, cache)
+		end
 		acknowledge(dir, cache, number)
 		pass_question(dir, cache)
 		cache.question, cache.due, cache.heard = question, cache.owed, dir.tended
@@ -436,7 +444,7 @@ do
 		local ns, dir, cache = find_cache(args[1], args[2])
 		local kinds = {}
 		for i = 1, need_keys(keys, 1, MAX_KEYS) do
-			kinds[i] = cache and enter(ns, dir, cache, keys[i]) or 'no'
+			kinds[i] = cache and not reading.has_lapsed(ns, keys[i]) and enter(ns, dir, cache, keys[i]) or 'no'
 			if kinds[i] == 'eventual' then
 				cache.streams = true
 			end

@@ -72,7 +72,7 @@ do
 	-- For how long the namespace serves read sets without word from the relay.
 	local function ms_left(ns)
 		local now, left = now_ms(), read_sets.LIFE_MS
-		for _, term in pairs({terms[ns], read_sets.terms[ns]}) do
+		for _, term in pairs({terms[ns], reading.deadlines[ns]}) do
 			left = math.min(left, now < term.from and 0 or term.to - now)
 		end
 		return left

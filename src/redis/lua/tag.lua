@@ -250,6 +250,10 @@ local function mlc_peek(keys, args)
 	if not is_armed(args[1], nonce) or not applied or barriers.stands(args[1], applied) and not args[3] then
 		return {'unarmed'}
 	end
+	-- A free key that is not there stays a miss.  Of a rule's key, that could be taken for "no such row".
+	if reading.has_lapsed(args[1], key, found[2]) and (found[1] or not keyspace.stamp(args[1], key)) then
+		return {'unarmed'}
+	end
 	local guard = found[1] and not keyspace.is_foreign(args[1], key, found[2]) and
 		parse_guard(found[2])
 	if not guard or guard.lo == '' or guard.absent then
@@ -540,9 +544,6 @@ register('mlc_untag', mlc_untag, 'allow-oom')
 register('mlc_touch', mlc_touch, 'allow-oom')
 function near.peek(keys, args)
 	local answer, buffer = mlc_peek(keys, args), buffers[args[1]]
-	if read_sets.has_lapsed(args[1], keys[1]) then
-		return {'unarmed'}
-	end
 	return buffer and answer[1] ~= 'unarmed' and buffer.peek(keys[1], answer) or answer
 end
 register('mlc_indexes', mlc_indexes, 'no-writes')

@@ -238,9 +238,9 @@ do
 		return now
 	end
 
-	-- The same for the entries of read sets alone.
+	-- The same for the keys that only the relay keeps true (reading.has_lapsed).
 	local function mlc_vouch(keys, args)
-		return mlc_prolong(keys, args, read_sets.terms)
+		return mlc_prolong(keys, args, reading.deadlines)
 	end
 
 	-- 0 keys; ns, holder [, nonce] -> 1 if this ends the holder's arming, else 0.  It changes memory

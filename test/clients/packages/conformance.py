@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import redis
 from mlctest import TIMEOUTS, main, until
-from rig import REDIS, Failed, applied, configure, sql
+from rig import REDIS, Failed, applied, configure, set_deadline, sql
 from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
 from waits import Waits
 
@@ -491,6 +491,20 @@ class NearCache(Scenario):
             applied("SELECT mlcache." + removal)
             until(lambda: self.cache.get("banner", near=True) is None)
 
+    def test_no_hit_outlives_a_late_relay(self):
+        self.open()
+        set_deadline(self, "1s")
+        applied("SELECT mlcache.set('banner', 'sale')")
+        for read in self.readers():
+            self.keep_near(read)
+        self.pause()
+        sql(self.change)
+        for read in self.readers():
+            until(lambda: "new" in read(near=True))
+        self.all_read("new")
+        values = dict(self.cache.many([self.key, "banner"]))
+        self.assertEqual((json.loads(values[self.key])["name"], values["banner"]), ("new", "sale"))
+
     def test_an_answer_that_its_event_overtook_is_not_kept(self):
         self.open()
         self.keep_near(self.readers()[2])
@@ -720,6 +734,7 @@ class Locks(Scenario):
 
     def test_reads_under_a_lock_are_current(self):
         self.open(pool=False)
+        set_deadline(self, "0")
         self.fill(self.key, self.query)
         self.all_read("old")
         self.pause()

@@ -37,6 +37,13 @@ def configure(setting, value):
     until(lambda: sql(f"SHOW {setting}") == value)
 
 
+def set_deadline(test, timeout):
+    """Sets for how long hits outlive a late relay, until the test ends."""
+    test.addCleanup(configure, "mlcache.read_set_timeout", sql("SHOW mlcache.read_set_timeout"))
+    configure("mlcache.read_set_timeout", timeout)
+    quiesce(sql)
+
+
 def serves_holders():
     """Has Redis got what earlier holders of locks have written?"""
     return REDIS.fcall("mlc_look", 0, sql("SELECT mlcache.lock_namespace()"))

@@ -60,6 +60,28 @@ def pause_delivery(world: World, _: str) -> None:
     world.outages.append(lambda: world.admin("SELECT mlcache.resume('redis')"))
 
 
+@step("pause()", calm=True)
+def read_behind_relay(world: World, _: str) -> None:
+    """The writer sees its commit at once, and others do when the deadline of hits has passed."""
+    key, reader = f"item:{BEHIND}", world.session()
+
+    def shows(sql: Session, n: int) -> bool:
+        return bool(json.loads(sql("SELECT mlcache.get(%s)", key)[0] or "{}").get("n") == n)
+
+    reader("SELECT mlcache.get(%s)", key)
+    world.admin("SELECT mlcache.pause('redis')")
+    until("the pause", lambda: world.admin(
+        "SELECT 1 FROM mlcache.stat_servers WHERE state = 'paused'"))
+    n, = world.sql(f"INSERT INTO item (id) VALUES ({BEHIND})"
+                   " ON CONFLICT (id) DO UPDATE SET n = excluded.n RETURNING n")
+    if not shows(world.sql, n):
+        world.note("1 own commit", f"{key} lacks {n}")
+    if not within(PATIENCE, lambda: shows(reader, n)):
+        world.note("1 late relay", f"{key} lacks {n}")
+    reader.close()
+    world.admin("SELECT mlcache.resume('redis')")
+
+
 @step("The slot is lost")
 def drop_slot(world: World, _: str) -> None:
     world.has_dropped_slot = True

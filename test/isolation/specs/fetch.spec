@@ -50,6 +50,7 @@ setup
 }
 # the relay, which is yet to come, begins with this
 setup { ALTER SYSTEM SET mlcache.fault_points = 'relay-before-applying=wait'; }
+setup { ALTER SYSTEM SET mlcache.read_set_timeout = 0; }
 setup { SELECT pg_reload_conf(); }
 # braces would end the block
 setup { SELECT 1 FROM mlcache.attach('k', tag => 'k'); }
@@ -114,6 +115,7 @@ session s
 setup			{ SET mlcache.lease_timeout = 600000; SET mlcache.fault_points = 'fetch-before-ask=wait, fetch-before-run=wait, fetch-before-fill=wait, fetch-before-l1=wait, free-before-l1=wait'; }
 step sfetch		{ SELECT * FROM read(); }
 step snote		{ SELECT * FROM read_note(); }
+teardown		{ ALTER SYSTEM RESET mlcache.read_set_timeout; }
 
 # one that waits for nobody
 session r

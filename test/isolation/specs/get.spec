@@ -45,6 +45,7 @@ setup
 }
 # the relay, which is yet to come, begins with this
 setup { ALTER SYSTEM SET mlcache.fault_points = 'relay-before-applying=wait'; }
+setup { ALTER SYSTEM SET mlcache.read_set_timeout = 0; }
 setup { SELECT pg_reload_conf(); }
 # braces would end the block
 setup { SELECT 1 FROM mlcache.attach('k', key => format('k:%sid%s', chr(123), chr(125))); }
@@ -105,6 +106,7 @@ setup			{ SET mlcache.lease_timeout = 600000; SET mlcache.fault_points = 'l1-cop
 step sget		{ SELECT * FROM read('k:1'); }
 # whether its lease has gone by then depends on the relay
 step svalue		{ SELECT v FROM read('k:1'); }
+teardown		{ ALTER SYSTEM RESET mlcache.read_set_timeout; }
 
 # a reader that waits for nobody
 session r

@@ -44,6 +44,7 @@ setup
 }
 # the relay, which is yet to come, begins with this
 setup { ALTER SYSTEM SET mlcache.fault_points = 'relay-before-applying=wait'; }
+setup { ALTER SYSTEM SET mlcache.read_set_timeout = 0; }
 setup { SELECT pg_reload_conf(); }
 setup { SELECT 1 FROM mlcache.watch('k'); }
 setup { DO $$ BEGIN PERFORM mlctest.quiesce(); END $$; }
@@ -107,6 +108,7 @@ setup
 step sread		{ SELECT * FROM read(); }
 step srandom	{ SELECT mlcache.query('SELECT random() < 2 AS x'); }
 step saudit		{ SET client_min_messages = warning; SELECT class FROM mlcache.audit('k'); }
+teardown		{ ALTER SYSTEM RESET mlcache.read_set_timeout; }
 
 session r
 setup			{ SET mlcache.lease_wait = '1 h'; SET statement_timeout = '60 s'; }
