@@ -68,10 +68,13 @@ def read_behind_relay(world: World, _: str) -> None:
     def shows(sql: Session, n: int) -> bool:
         return bool(json.loads(sql("SELECT mlcache.get(%s)", key)[0] or "{}").get("n") == n)
 
+    def turn(function: str, state: str) -> None:
+        world.admin(f"SELECT mlcache.{function}('redis')")
+        until(f"the state {state}", lambda: world.admin(
+            "SELECT bool_and(state = %s) FROM mlcache.stat_servers", state)[0])
+
     reader("SELECT mlcache.get(%s)", key)
-    world.admin("SELECT mlcache.pause('redis')")
-    until("the pause", lambda: world.admin(
-        "SELECT 1 FROM mlcache.stat_servers WHERE state = 'paused'"))
+    turn("pause", "paused")
     n, = world.sql(f"INSERT INTO item (id) VALUES ({BEHIND})"
                    " ON CONFLICT (id) DO UPDATE SET n = excluded.n RETURNING n")
     if not shows(world.sql, n):
@@ -79,7 +82,7 @@ def read_behind_relay(world: World, _: str) -> None:
     if not within(PATIENCE, lambda: shows(reader, n)):
         world.note("1 late relay", f"{key} lacks {n}")
     reader.close()
-    world.admin("SELECT mlcache.resume('redis')")
+    turn("resume", "armed")
 
 
 @step("The slot is lost")
