@@ -99,6 +99,7 @@ RESET ROLE;
 SELECT armed();
 TABLE reads;
 REVOKE EXECUTE ON FUNCTION unseal FROM PUBLIC;
+SELECT quiesce();
 TABLE reads;
 SELECT count(mlcache.detach_query(key)) FROM mlcache.documents;
 

@@ -50,6 +50,7 @@ SELECT id, events FROM mlcache.stat_rules WHERE id <= 0 ORDER BY id;
 SELECT * FROM rules WHERE key IN ('free keys', 'fetch');
 SELECT * FROM seen WHERE operation ~ '^fetch';
 SELECT mlcache.detach('p', tag => 'p');
+SELECT quiesce();
 SELECT mlcache.reset_stats();
 SELECT count(*) FROM mlcache.stat_rules WHERE id <= 0;
 SELECT count(mlcache.get('p:1')) FROM generate_series(1, 5001);
