@@ -82,7 +82,7 @@ SELECT quiesce();
 SELECT redis('GET item:1'), redis('TTL item:1')::int > 3000;
 SELECT id, ttl, action, columns FROM mlcache.alter_rule('item', 'item:{id}', action => 'invalidate', columns => '{cents}', reset => '{ttl}');
 SELECT shown('item:1');
-SELECT redis('TTL item:1');
+SELECT redis('TTL item:1')::int > 80000;
 UPDATE item SET cents = 2;
 SELECT quiesce();
 SELECT redis('EXISTS item:1');

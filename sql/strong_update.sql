@@ -18,7 +18,7 @@ SELECT armed();
 CALL change('account:1', 'UPDATE account SET balance = 1.50 WHERE id = 1');
 SELECT pttl::int BETWEEN 3000000 AND 3600000 AS ttl FROM redis('PTTL account:1') pttl;
 CALL change('note:1', $$UPDATE account SET note = 'one' WHERE id = 1$$);
-SELECT pttl FROM redis('PTTL note:1') pttl;
+SELECT pttl::int BETWEEN 80000000 AND 86400000 AS day FROM redis('PTTL note:1') pttl;
 
 -- nothing that the rule looks at: until the relay comes, the copy is what it was
 SELECT mlcache.get('note:1') IS NOT NULL AS cached;

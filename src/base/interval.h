@@ -15,7 +15,7 @@
 /* The longest time that the functions in Redis take: 100 years, in ms. */
 #define MLC_REDIS_TIME_MAX (INT64CONST(100) * 366 * 86400 * 1000)
 
-/* So many ms can still be added to a timestamp as microseconds. */
+/* So many ms can still be added to a timestamp as microseconds.  It also stands for infinity. */
 #define MLC_INTERVAL_MAX (1000 * MLC_REDIS_TIME_MAX)
 
 /* An interval in ms, a month being 30 days; saturates at MLC_INTERVAL_MAX. */

@@ -94,7 +94,7 @@ mlc_dirty_touch(MlcDirtySet *set, const MlcRule *rule)
 	entry->all_level = entry->nevents = entry->run = 0;
 	entry->strong = rule->consistency == MLC_STRONG;
 	entry->degrade = rule->degrade;
-	entry->ttl = rule->ttl;
+	entry->ttl = rule->expiry;
 	entry->nservers = 0;
 	if (entry->strong)
 		copy_servers(set, entry, rule);

@@ -52,7 +52,8 @@ typedef struct MlcRule
 	MlcOp		action;
 	MlcConsistency consistency;
 	MlcCapture	capture;
-	int64		ttl;			/* ms; 0: none */
+	int64		ttl;			/* ms, as declared; 0: none */
+	int64		expiry;			/* ms that a new entry lasts; 0: for ever */
 	int64		negative_ttl;	/* ms; 0: none */
 	int64		stale;			/* ms that a removed copy may be read; 0: none */
 	int			ncolumns;		/* payload columns; 0: all */

@@ -71,7 +71,10 @@ mlc_ask_token(bool of_rule)
 
 /* ---- calls ---- */
 
-/* Does the answer come with how long the copy in L1 may live? */
+/*
+ * Does the answer come with how long the copy in L1 may live?  The default expiry promises no
+ * freshness, so it is not worth a command: the copy then gets a day of its own.
+ */
 static bool
 with_pttl(MlcRead *read)
 {

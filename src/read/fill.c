@@ -54,7 +54,7 @@ mlc_fill_push_snapshot(bool latest)
 int64
 mlc_fill_ttl(const MlcRule *rule, bool found)
 {
-	return found ? rule->ttl : rule->negative_ttl > 0 ? rule->negative_ttl : mlc_negative_ttl;
+	return found ? rule->expiry : rule->negative_ttl > 0 ? rule->negative_ttl : mlc_negative_ttl;
 }
 
 bool
@@ -410,7 +410,7 @@ mlc_fill_l1(MlcRead *read)
 	if (ttl == -2 || ttl == 0)
 		return;					/* gone meanwhile */
 	if (ttl < 0)
-		ttl = read->value == NULL ? mlc_fill_ttl(read->rule, false) : 0;
+		ttl = mlc_fill_ttl(read->rule, read->value != NULL);
 	if (!put_into_l1(read, read->lo, ttl) && read->link == NULL)
 		mlc_lease_end_in_vain(read);
 }

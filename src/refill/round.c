@@ -228,7 +228,7 @@ room_of(MlcRefillRound *round, MlcLink *node)
 		return room;
 
 	/* Redis can evict these very entries. */
-	if (round->rule->ttl > 0)
+	if (round->rule->expiry > 0)
 		return ALL_THE_ROOM;
 
 	/* Redis leaves the buffers of replicas and of the AOF out of account. */
@@ -275,7 +275,7 @@ queue_fills(MlcRefillRound *round, MlcLink *node)
 		mlc_size_sent(node->conn, row->key, keylen, row->payloadlen);
 		mlc_call_append(node->conn,
 						mlc_call_fill(row->key, keylen, round->token, row->payload, row->payloadlen,
-									  round->rule->ttl, row->lo, round->hi, node->ns));
+									  round->rule->expiry, row->lo, round->hi, node->ns));
 	}
 }
 

@@ -39,6 +39,9 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
+/* In ms.  redis/lua/keys.lua has the same for the fills of programs. */
+#define DEFAULT_EXPIRY (SECS_PER_DAY * INT64CONST(1000))
+
 typedef struct RuleById
 {
 	int32		id;				/* hash key */
@@ -280,6 +283,20 @@ names_column(HeapTuple tuple, TupleDesc desc, int attnum, char ***names)
 	return n;
 }
 
+/*
+ * The default is not stored, so it holds for the rules of every release, and follows a change of
+ * the action.  Replicated rows that have expired would not be loaded again.
+ */
+static int64
+expiry_of(const MlcRule *rule)
+{
+	if (rule->ttl >= MLC_INTERVAL_MAX)
+		return 0;
+	if (rule->ttl > 0)
+		return Min(rule->ttl, MLC_REDIS_TIME_MAX);
+	return rule->action == MLC_OP_REPLICATE ? 0 : DEFAULT_EXPIRY;
+}
+
 MlcRule *
 mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
 {
@@ -307,7 +324,8 @@ mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
 	rule->action = mlc_rule_action_parse(text_column(tuple, desc, MLC_RULE_ACTION));
 	rule->consistency = mlc_rule_consistency_parse(text_column(tuple, desc, MLC_RULE_CONSISTENCY));
 	rule->capture = text_column(tuple, desc, MLC_RULE_CAPTURE)[0];
-	rule->ttl = Min(int8_column(tuple, desc, MLC_RULE_TTL), MLC_REDIS_TIME_MAX);
+	rule->ttl = int8_column(tuple, desc, MLC_RULE_TTL);
+	rule->expiry = expiry_of(rule);
 	rule->negative_ttl = Min(int8_column(tuple, desc, MLC_RULE_NEGATIVE_TTL), MLC_REDIS_TIME_MAX);
 	rule->stale = Min(int8_column(tuple, desc, MLC_RULE_STALE), MLC_REDIS_TIME_MAX);
 	rule->ncolumns = names_column(tuple, desc, MLC_RULE_COLUMNS, &rule->columns);

@@ -26,6 +26,7 @@
 #include "ddl/locks.h"
 #include "ddl/ready.h"
 #include "ddl/renamed.h"
+#include "ddl/rule_servers.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "model/keytype.h"
@@ -34,7 +35,6 @@
 #include "rule/template.h"
 #include "rule/unconfirmed.h"
 #include "shm/segment.h"
-#include "sql/rule_servers.h"
 #include "storage/lmgr.h"
 #include "tcop/pquery.h"
 #include "utils/builtins.h"
@@ -115,7 +115,7 @@ set_servers(const MlcDeployStep *step)
 	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(function), CStringGetTextDatum("EXECUTE"))))
 		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, "set_servers");
 	mlc_segment_require();
-	(void) mlc_set_servers(mlc_rule_file_name(step->entry), InvalidOid, step->stored->rule, step->draft->servers, step->draft->nservers);
+	(void) mlc_rule_servers_set(mlc_rule_file_name(step->entry), InvalidOid, step->stored->rule, step->draft->servers, step->draft->nservers);
 }
 
 /* A change of servers alone needs no purge of those that stay. */

@@ -328,9 +328,18 @@ class Fill(LibraryTest):
         self.assertEqual(self.entry(), "a|b\0c\n\xff")
         self.assertEqual(self.guard(), {"lo": V(100), "hi": V(110), "floor": "", "flags": "",
                                         "token": "", "deadline": "", "nonce": "", "marks": ""})
-        self.assertEqual([self.r.pttl("k"), self.r.pttl("mlc:{k}")], [-1, -1])
         self.fcall("mlc_publish", [], "db", "n1", V(100), V(105), V(120))
         self.assertEqual(self.get(token="t2"), ["hit", "a|b\0c\n\xff", V(100), V(110), V(105)])
+
+    def test_without_a_ttl(self):
+        self.fcall("mlc_shape", [], "db", 1, "day:", "id", "integer", 0, "", "strong")
+        self.fcall("mlc_shape", [], "db", 2, "ever:", "id", "integer", 0, "", "strong", "permanent")
+        for key, token, hours in (("k", "t1", 24), ("day:1", "t1", 24), ("ever:1", "t1", 0),
+                                  ("day:2", "mlcache-1", 0), ("#r:db:1", "t1", 1), ("#1", "t1", 0)):
+            self.assertEqual(self.get(key, token)[0], "lease", key)
+            self.assertEqual(self.fill(key, token=token), "ok", key)
+            for name in key, "mlc:{%s}" % key:
+                self.assertEqual(round(self.r.ttl(name) / 3600), hours, name)
 
     def test_time_to_live(self):
         def expire_together():

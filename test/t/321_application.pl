@@ -161,7 +161,7 @@ $t->sql("SELECT mlcache.get('ruled:1')");
 my ($key) = @{ $t->redis->command('KEYS', '#r:*') };
 
 cmp_ok($t->redis->command('PTTL', $_), '>', 0, 'entry and guard expire without a ttl') for $key, "mlc:{$key}";
-is($t->redis->command('PTTL', 'ruled:1'), -1, "a rule's entry does not");
+cmp_ok($t->redis->command('TTL', 'ruled:1'), '>', 3600, "a rule's entry lasts longer");
 like($t->sql("SELECT detail FROM mlcache.check_setup() WHERE item = 'arming_timeout of redis'"),
 	qr/ADD arming_timeout '5000'/, 'check_setup() advises a bound for rules');
 

@@ -259,8 +259,8 @@ class Cache(BaseCache):
         """Like get(), but a miss is loaded by the application, under a lease.
 
         loader is a query for one value, with params, or a function that reads through the
-        connection it is given.  The entry goes after ttl seconds, or when the key or one
-        of its tags is invalidated.  Always name the same tags for a key.
+        connection it is given.  The entry goes after ttl seconds, by default a day, or when the
+        key or one of its tags is invalidated.  Always name the same tags for a key.
         """
         return run(self._reader.get_or_load(key, loader, params, tags, ttl, min_version, near))
 

@@ -81,7 +81,7 @@ audit_node(MlcAudit *audit, MlcRule *rule, MlcLink *server, MlcLink *link,
 	walk.pattern = make_pattern(rule);
 	walk.total = mlc_remote_size(&remote);
 	mlc_seen_begin(&walk.seen);
-	keep = rule->action == MLC_OP_REPLICATE && rule->ttl == 0;
+	keep = rule->action == MLC_OP_REPLICATE && rule->expiry == 0;
 	by_row = mlc_rows_can_walk(walk.rows) &&
 		(keep || mlc_ordered_pays(&walk));
 	walk.rows_expected = by_row ? mlc_rows_estimate(walk.rows) : 0;

@@ -125,6 +125,8 @@ append_call(MlcTarget *target, int32 id, const MlcRule *rule, List *recorded)
 		mlc_command_add_cstr(shape, "strong");
 	else if (shape->argc > 0 && list_member_int(recorded, id))
 		mlc_command_add_cstr(shape, "recorded");
+	if (shape->argc > 0 && rule->expiry == 0)
+		mlc_command_add_cstr(shape, "permanent");
 	mlc_call_append(target->conn, mlc_call_shape(target->server->ns, id, shape));
 }
 

@@ -290,6 +290,20 @@ do
 		return find(token, '^mlcache%-refill%-')
 	end
 
+	local DAY_MS = 86400000		-- as DEFAULT_EXPIRY in rule/rule.c
+
+	-- The ttl of a fill that names none.  PostgreSQL's own loaders know their rule, and mean it.
+	function keyspace.default_ttl(ns, key, token)
+		if byte(key) == HASH then
+			return read_sets.has(key) and read_sets.LIFE_MS or 0
+		end
+		local is_permanent = keyspace.is_loader(token) or known[ns] and known[ns].any_permanent and
+			any_fit(known[ns], key, function(shape, texts, escaped)
+				return escaped and shape.permanent and has_types(shape, texts)
+			end)
+		return is_permanent and 0 or DAY_MS
+	end
+
 	-- A document that is found by its read set can be loaded by PostgreSQL only.
 	function keyspace.needs_loader(ns, key, token)
 		return known[ns] and known[ns].any_recorded and not keyspace.is_loader(token) and
@@ -446,17 +460,18 @@ do
 		return redis.status_reply('OK')
 	end
 
+	local FLAGS = {strong = true, recorded = true, delete = true, permanent = true}
+
 	-- 0 keys; ns, rule [, first literal, then for each column: name, kind, size,
-	-- literal after it [, 'strong', 'recorded' or 'delete']].  Sets the shape of a rule, or forgets it.
+	-- literal after it, then up to three of FLAGS].  Sets the shape of a rule, or forgets it.
 	local function mlc_shape(keys, args)
 		need_keys(keys, 0, 0)
 		need_args(args, 2, 1000000)
 		local ns, rule, head = need_name('namespace', args[1]), args[2], args[3]
-		local last = #args % 4 == 0 and args[#args]
-		local flag = (last == 'strong' or last == 'recorded' or last == 'delete') and table.remove(args)
-		local shape = head and {
-			head = head, rule = rule, strong = flag == 'strong', recorded = flag == 'recorded', delete = flag == 'delete'
-		}
+		local shape = head and {head = head, rule = rule}
+		while #args % 4 ~= 3 and shape and FLAGS[args[#args]] do
+			shape[table.remove(args)] = true
+		end
 		read_columns(shape, args, 4, #args)
 		local shapes = shapes_of(ns)
 		forget(shapes, rule)
@@ -467,6 +482,7 @@ do
 			add(shapes, shape)
 			shapes.any_recorded = shapes.any_recorded or shape.recorded
 			shapes.any_delete = shapes.any_delete or shape.delete
+			shapes.any_permanent = shapes.any_permanent or shape.permanent
 		end
 		return redis.status_reply('OK')
 	end

@@ -1215,10 +1215,10 @@ local function store(key, payload, name, text, ttl)
 	return ttl and redis.call('SET', name, text, 'PX', ttl) or redis.call('MSET', name, text)
 end
 
--- 1 key; token, payload, ttl (ms, 0 = none), lo, hi, absent (0/1) [, ns] ->
+-- 1 key; token, payload, ttl (ms, 0 = the default), lo, hi, absent (0/1) [, ns] ->
 -- 'ok' or 'refused'.  lo is the applied that came with the lease, hi the
 -- insert position read after the loader's snapshot was taken.  With absent
--- the payload is ignored.  The entry of a read set always gets a ttl.
+-- the payload is ignored.
 local function mlc_fill(keys, args)
 	need_keys(keys, 1, 1)
 	need_args(args, 6, 7)
@@ -1265,9 +1265,8 @@ local function mlc_fill(keys, args)
 	if voids.floors[ns] and not voids.judge(ns, key, entry_text(lo, hi, false, tagged)) then
 		return 'refused'
 	end
-	local reserved = byte(key) == HASH
-	if reserved and ttl == 0 and read_sets.has(key) then
-		ttl = read_sets.LIFE_MS
+	if ttl == 0 then
+		ttl = keyspace.default_ttl(ns, key, token)
 	end
 
 	-- A loaded value must not look like one of mlcache.set().  No commit ends this close behind another.
@@ -1279,7 +1278,7 @@ local function mlc_fill(keys, args)
 	end
 
 	-- A stale copy must not come back when this answer has gone.
-	if not reserved then
+	if byte(key) ~= HASH then
 		call_if_here('UNLINK', kept_name(name))
 	end
 	store(key, not absent and payload, name, entry_text(lo, hi, absent, tagged, stamp), ttl)

@@ -304,7 +304,7 @@ local function mlc_untag(keys, args)
 	return {page[1], went}
 end
 
--- 1 key and its indexes; token, lease_ms, ns, ttl (ms, 0 = none) -> as mlc_get,
+-- 1 key and its indexes; token, lease_ms, ns, ttl (ms, 0 = the default) -> as mlc_get,
 -- for a key with tags: with a lease it enters the indexes.	 ttl is that of the
 -- fill to come.  'unarmed' where the indexes may be evicted, and no lease while one is full.
 local function mlc_get_tagged(keys, args)
@@ -332,6 +332,7 @@ local function mlc_get_tagged(keys, args)
 			return not has_full_index(ns, keys, now) and tags_text(keys, 2, ns)
 		end)
 	if answer[1] == 'lease' then
+		ttl = ttl > 0 and ttl or keyspace.default_ttl(ns, key, token)
 		enter_indexes(keys, now, ttl > 0 and lease_ms + ttl or 0)
 	end
 	return answer
