@@ -17,14 +17,14 @@
 extern MlcWant mlc_monitor_wanted(MlcDemand *demand);
 extern MlcWant mlc_auditor_wanted(MlcDemand *demand);
 
-/* Do the settings ask for one? */
-extern bool mlc_monitor_is_enabled(void);
-extern bool mlc_auditor_is_enabled(void);
+/* Do the settings and the database ask for one?  The caller holds MlcShared.lock. */
+extern bool mlc_monitor_is_needed(const MlcRelayShared *relay);
+extern bool mlc_auditor_is_needed(const MlcRelayShared *relay);
 
 /*
  * The main loop of both; it returns when the worker is needed no more.  tick returns
  * the ms from its own start to that of the next.
  */
-extern void mlc_worker_loop(MlcRelayShared *relay, bool (*is_enabled) (void), int (*tick) (void));
+extern void mlc_worker_loop(MlcRelayShared *relay, bool (*is_needed) (const MlcRelayShared *), int (*tick) (void));
 
 #endif							/* MLC_AUDIT_WORKER_H */

@@ -11,7 +11,7 @@
 
 const MlcFindingInfo mlc_findings[MLC_FINDING_KINDS] = {
 #define MLC_FINDING(code, name, feature, severity, staleness, alert, lifetime, meaning) \
-	{name, MLC_SEVERITY_##severity, MLC_ALERTING_##alert, lifetime},
+	{name, MLC_SEVERITY_##severity, MLC_STALENESS_##staleness, MLC_ALERTING_##alert, lifetime},
 #include "base/findinglist.h"
 };
 

@@ -50,6 +50,7 @@ typedef struct MlcFindingInfo
 {
 	const char *name;			/* the column "finding" of health() */
 	MlcSeverity severity;
+	MlcStaleness staleness;
 	MlcAlerting alerting;
 	int			lifetime;		/* s after the last report; 0: until cleared */
 } MlcFindingInfo;

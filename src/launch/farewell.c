@@ -106,10 +106,16 @@ leave(MlcVisit *visit, bool empty)
 										 wrong),
 								psprintf("If it is gone for good: SELECT mlcache.forget_server(%s);",
 										 quote_literal_cstr(server->name))))
+	{
+		MlcRelayShared *relay = mlc_segment_relay(visit->dbid, false);
+
+		if (relay)
+			relay->needs_monitor = true;
 		ereport(LOG,
 				(errmsg("mlcache: the Redis that server \"%s\" of database %u has left will be cleared when it answers",
 						server->name, visit->dbid),
 				 errdetail("%s", wrong)));
+	}
 	return wrong == NULL;
 }
 

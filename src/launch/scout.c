@@ -19,6 +19,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "audit/consistency.h"
+#include "audit/health/health.h"
 #include "audit/health/history.h"
 #include "base/catalog.h"
 #include "base/hash.h"
@@ -35,6 +36,7 @@
 #include "redis/server.h"
 #include "redis/visit.h"
 #include "rule/inval.h"
+#include "rule/objects.h"
 #include "rule/rule.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
@@ -231,6 +233,20 @@ mlc_scout_here(void)
 	mlc_segment_wake_launcher();
 }
 
+/* A migration may have taken the last rule before the server was restarted. */
+static void
+resume_monitor(void)
+{
+	MlcRelayShared *relay;
+
+	if (RecoveryInProgress() || !mlc_objects_are_current() || mlc_rule_every() != NIL ||
+		!mlc_finding_any_stale(mlc_health_check_catalogs()))
+		return;
+	relay = mlc_segment_claim(MyDatabaseId);
+	if (relay)
+		relay->needs_monitor = true;
+}
+
 void
 mlc_scout_main(Datum arg)
 {
@@ -243,6 +259,7 @@ mlc_scout_main(Datum arg)
 	if (OidIsValid(get_extension_oid("mlcache", true)))
 	{
 		mlc_scout_here();
+		resume_monitor();
 		mlc_keeper_resume();
 		mlc_flusher_resume();
 		mlc_tracker_resume();

@@ -131,6 +131,8 @@ typedef struct MlcRelayShared
 	bool		ready;			/* the relay has its slot: later commits are
 								 * delivered; lock */
 	bool		retired;		/* the last relay left of its own accord; lock */
+	bool		needs_monitor;	/* keys may be stale although no relay is
+								 * wanted; the monitor clears it */
 	bool		uninstalled;	/* the extension has been dropped; lock */
 	bool		dropping;		/* DROP DATABASE waits for the workers; it
 								 * sets, the launcher clears */

@@ -82,6 +82,11 @@ class World:
     def note(self, harm: str, detail: object) -> None:
         self.seen.setdefault(harm, str(detail))
 
+    def has_alerted(self, finding: str, subject: str) -> bool:
+        alert = f'{{"alert":"{finding}","state":"begin"'
+        return any(alert in line and f'"subject":"{subject}"' in line
+                   for line in self.machine.log.read_text(errors="replace").splitlines())
+
     def is_filled_by_app(self, table: str) -> bool:
         return self.rules[table].get("action") == "delete"
 

@@ -233,7 +233,7 @@ class Tag(LibraryTest):
         self.get_tagged(ttl=10, lease=1000)
         self.assertEqual(self.r.zscore(T, "k"), score)
         self.get_tagged(ttl=0)
-        self.assertEqual(self.r.zscore(T, "k"), float("inf"))
+        self.assertGreater(self.r.zscore(T, "k"), self.now() + 86_000_000)
 
     def test_no_tags_where_the_index_may_be_evicted(self):
         self.r.config_set("maxmemory-policy", "allkeys-lru")

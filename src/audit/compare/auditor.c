@@ -466,5 +466,5 @@ mlc_auditor_main(Datum arg)
 {
 	relay = &mlc_shared->relays[DatumGetInt32(arg)];
 	mlc_process_connect(relay->dbid);
-	mlc_worker_loop(relay, mlc_auditor_is_enabled, tick);
+	mlc_worker_loop(relay, mlc_auditor_is_needed, tick);
 }

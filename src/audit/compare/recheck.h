@@ -43,7 +43,9 @@ mlc_finding_is_violation(const MlcFinding *finding)
 {
 	if (finding->verdict == MLC_VERDICT_UNKNOWN || finding->is_harmless)
 		return false;
-	return finding->verdict != MLC_VERDICT_MISSING && !(finding->rule && finding->rule->template->verbatim);
+	if (finding->rule && finding->rule->template->verbatim)
+		return finding->verdict == MLC_VERDICT_STALE;
+	return finding->verdict != MLC_VERDICT_MISSING;
 }
 
 typedef struct MlcAudit

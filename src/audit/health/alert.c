@@ -52,6 +52,15 @@ mlc_alert_is_raised(MlcHistory *history, MlcFindingKind kind,
 	return state && state->raised;
 }
 
+bool
+mlc_alert_any_stale(MlcHistory *history)
+{
+	for (int i = 0; i < history->nalerts; i++)
+		if (history->alerts[i].raised && mlc_findings[history->alerts[i].kind].staleness == MLC_STALENESS_STALE)
+			return true;
+	return false;
+}
+
 static void
 field(StringInfo json, const char *name, const char *value)
 {
@@ -90,13 +99,25 @@ say(const MlcAlertState *state, const MlcHealthFinding *finding, TimestampTz now
 		Async_Notify(CHANNEL, json.data);
 }
 
+/* A migration may lose thousands of rules, which must not silence another kind of alert. */
+static bool
+has_room(const MlcHistory *history, MlcFindingKind kind)
+{
+	if (history->nalerts < MLC_MAX_ALERTS)
+		return true;
+	for (int i = 0; i < history->nalerts; i++)
+		if (history->alerts[i].kind == (int) kind)
+			return false;
+	return true;
+}
+
 /* A state for what has just been found; NULL: there are too many. */
 static MlcAlertState *
 enter(MlcHistory *history, MlcHealthFinding *finding)
 {
 	MlcAlertState *state = find(history, finding->kind, finding->subject);
 
-	if (state || history->nalerts == MLC_MAX_ALERTS)
+	if (state || !has_room(history, finding->kind))
 		return state;
 	LWLockAcquire(&history->lock, LW_EXCLUSIVE);
 	state = &history->alerts[history->nalerts];

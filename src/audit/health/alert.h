@@ -17,6 +17,9 @@
 extern bool mlc_alert_is_raised(MlcHistory *history, MlcFindingKind kind,
 								const char *subject);
 
+/* Is an alert raised that means stale keys? */
+extern bool mlc_alert_any_stale(MlcHistory *history);
+
 /*
  * Takes in what a look has found.  For each alert that begins or ends: a line
  * in the server log, and the same as a notification on channel mlcache_alert,

@@ -27,7 +27,10 @@ extern const char *mlc_finding_severity(MlcFindingKind kind);
 /* Does the monitor raise an alert for it? */
 extern bool mlc_finding_alerts(MlcFindingKind kind);
 
-/* Appends a finding to the list.  Copies subject, and takes over detail and advice. */
+/* Does one of these (MlcHealthFinding) mean stale keys? */
+extern bool mlc_finding_any_stale(List *findings);
+
+/* Appends a finding to the list.  Copies subject, and takes over detail and advice, which may be NULL. */
 extern void mlc_finding_add(List **findings, MlcFindingKind kind, const char *subject,
 							char *detail, char *advice);
 

@@ -552,11 +552,7 @@ advise_unique_index(const MlcRule *rule)
 static void
 check_rule(Check *check, MlcRule *rule)
 {
-	MlcRuleStat *stat = mlc_segment_rule_stat(MyDatabaseId, rule->id);
 	char	   *key = rule->key;
-	double		hits;
-	double		reads;
-	double		events;
 
 	/* a dump that was restored in part, or DDL while we were not loaded */
 	if (lacks_unique_index(rule))
@@ -567,12 +563,22 @@ check_rule(Check *check, MlcRule *rule)
 		add(check, MLC_FINDING_DISABLED, key, pstrdup(DISABLED_DETAIL),
 			psprintf("SELECT mlcache.enable(%s, %s);",
 					 mlc_hint_regclass(rule->relid), quote_literal_cstr(key)));
+}
+
+static void
+check_hit_ratio(Check *check, MlcRule *rule)
+{
+	MlcRuleStat *stat = mlc_segment_rule_stat(MyDatabaseId, rule->id);
+	double		hits;
+	double		reads;
+	double		events;
+
 	if (stat->dbid != MyDatabaseId || mlc_disabled_rule(rule->id) || rule->template->verbatim || !sees_all_reads())
 		return;
 	reads = count_reads(stat, &hits);
 	events = pg_atomic_read_u64(&stat->events);
 	if (reads >= ENOUGH_READS && hits / reads < mlc_alert_hit_ratio)
-		add(check, MLC_FINDING_HIT_RATIO, key,
+		add(check, MLC_FINDING_HIT_RATIO, rule->key,
 			psprintf("Of %.0f keys read, %.1f %% were cached (mlcache.alert_hit_ratio is %.1f %%); %.0f changes were delivered meanwhile.",
 					 reads, hits / reads * 100, mlc_alert_hit_ratio * 100, events),
 			psprintf("SELECT * FROM mlcache.stat_rules WHERE id = %d;", rule->id));
@@ -598,16 +604,18 @@ check_fetched(Check *check)
 					 MLC_RULE_FETCHED));
 }
 
-static void
-check_matches(Check *check, const MlcRedisLook *looks, int nlooks)
+List *
+mlc_health_check_matches(const MlcRedisLook *looks, int nlooks)
 {
+	Check		check = {0};
 	List	   *reachable = NIL;
 
 	for (int i = 0; i < nlooks; i++)
 		reachable = lappend_oid(reachable, looks[i].serverid);
 	foreach_ptr(MlcUnmatched, each, mlc_unmatched_poll(reachable))
-		add(check, each->is_guess ? MLC_FINDING_OTHER_PREFIX : MLC_FINDING_UNMATCHED, each->rule->key,
+		add(&check, each->is_guess ? MLC_FINDING_OTHER_PREFIX : MLC_FINDING_UNMATCHED, each->rule->key,
 			psprintf("No key was found that matches this rule's template. %s", each->detail), each->advice);
+	return check.findings;
 }
 
 /* ---- audits ---- */
@@ -625,6 +633,26 @@ needs_repair(void)
 	return false;
 }
 
+/* A repair removes an application's keys that have no rows, so it is advised only where a stale one was found. */
+static char *
+advise_repair(Oid dbid)
+{
+	StringInfo	tables = makeStringInfo();
+	ListCell   *lc;
+
+	if (mlc_extras_caches_statements(dbid))
+		return pstrdup("SELECT a.* FROM pg_stat_user_tables t, mlcache.audit(t.relid, repair => true) a WHERE t.schemaname !~ '^(mlcache$|pg_)';");
+	foreach(lc, mlc_consistency_unrepaired())
+	{
+		if (!OidIsValid(lfirst_oid(lc)))
+			appendStringInfoString(tables, " OR true");
+		else
+			appendStringInfo(tables, " OR relation = %u::oid", lfirst_oid(lc));
+	}
+	return psprintf("SELECT a.* FROM (SELECT relation FROM mlcache.rules WHERE tag IS NULL AND (action <> 'delete'%s)"
+					" UNION SELECT relation FROM mlcache.watched WHERE active) r, mlcache.audit(r.relation, repair => true) a;", tables->data);
+}
+
 /* health() tells of the last hour until all is repaired, an alert of the last minute. */
 static void
 check_consistency(Check *check, Oid dbid, bool alert)
@@ -637,9 +665,7 @@ check_consistency(Check *check, Oid dbid, bool alert)
 			psprintf("Audits have compared %lld cached values within the last %s, and found %lld wrong. The server log names the keys that the background audit found.",
 					 (long long) seen.checked, alert ? "minute" : "hour",
 					 (long long) seen.violations),
-			pstrdup(mlc_extras_caches_statements(dbid) ?
-					"SELECT a.* FROM pg_stat_user_tables t, mlcache.audit(t.relid, repair => true) a WHERE t.schemaname !~ '^(mlcache$|pg_)';" :
-					"SELECT a.* FROM (SELECT relation FROM mlcache.rules WHERE tag IS NULL AND action <> 'delete' UNION SELECT relation FROM mlcache.watched WHERE active) r, mlcache.audit(r.relation, repair => true) a;"));
+			advise_repair(dbid));
 }
 
 /* ---- the primaries of foreign tables ---- */
@@ -746,6 +772,17 @@ mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
 {
 	Check		check = {relay, history, raised, GetCurrentTimestamp(), 0, NIL};
 
+	/*
+	 * The other checks read our tables.  The disarmer reports a Redis that
+	 * may still serve.
+	 */
+	if (mlc_objects_are_outdated())
+	{
+		add(&check, MLC_FINDING_OUTDATED, get_database_name(MyDatabaseId),
+			pstrdup("The SQL objects of mlcache are too old for its library. " MLC_OBJECTS_EFFECT), pstrdup(MLC_OBJECTS_UPDATE));
+		check_troubles(&check);
+		return check.findings;
+	}
 	if (relay)
 	{
 		check_relay(&check);
@@ -773,29 +810,37 @@ mlc_health_check_sampled(MlcHistory *history)
 }
 
 List *
+mlc_health_check_catalogs(void)
+{
+	Check		check = {0};
+
+	if (mlc_disabled_refresh())
+		add(&check, MLC_FINDING_DISABLED, get_database_name(MyDatabaseId),
+			pstrdup(DISABLED_DETAIL), pstrdup("SELECT mlcache.enable();"));
+	if (RecoveryInProgress())
+		return check.findings;
+	if (!XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_extras_any_watched() && mlc_server_any())))
+		add(&check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),
+			pstrdup("Nothing is cached, since the relay needs wal_level = logical."),
+			pstrdup(mlc_patroni_setting_fix("wal_level", "logical")));
+	foreach_ptr(MlcRule, rule, mlc_rule_all())
+		check_rule(&check, rule);
+	return list_concat(check.findings, mlc_rules_findings());
+}
+
+List *
 mlc_health_check_all(void)
 {
 	MlcRelayShared *relay = RecoveryInProgress() ? NULL : mlc_segment_my_relay();
-	List	   *settings = mlc_extras_settings_findings();
 	MlcHistory *history = mlc_history_mine(false);
 	MlcRedisLook *looks = palloc0(sizeof(MlcRedisLook) * MLC_MAX_TARGETS);
 	MlcRedisLook *before = palloc0(sizeof(MlcRedisLook) * MLC_MAX_TARGETS);
 	int			nbefore = 0;
 	int			nlooks = 0;
-	Check		check = {relay, history, NULL, GetCurrentTimestamp(), 0, NIL};
-	ListCell   *lc;
+	Check		check = {.findings = mlc_extras_settings_findings()};
 
-	/*
-	 * The other checks read our tables.  The disarmer reports a Redis that
-	 * may still serve.
-	 */
 	if (mlc_objects_are_outdated())
-	{
-		add(&check, MLC_FINDING_OUTDATED, get_database_name(MyDatabaseId),
-			pstrdup("The SQL objects of mlcache are too old for its library. " MLC_OBJECTS_EFFECT), pstrdup(MLC_OBJECTS_UPDATE));
-		check_troubles(&check);
-		return check.findings;
-	}
+		return mlc_health_check(relay, history, NULL, 0, NULL);
 	if (history)
 	{
 		LWLockAcquire(&history->lock, LW_SHARED);
@@ -813,26 +858,26 @@ mlc_health_check_all(void)
 	 */
 	if (mlc_disabled_refresh())
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_QUARANTINE_FAILED, NULL);
-	check.findings = list_concat(mlc_health_check(relay, history, looks, nlooks, NULL), settings);
-	if (!RecoveryInProgress() && !XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_extras_any_watched() && mlc_server_any())))
-		add(&check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),
-			pstrdup("Nothing is cached, since the relay needs wal_level = logical."),
-			pstrdup(mlc_patroni_setting_fix("wal_level", "logical")));
-	if (mlc_disabled_refresh())
-		add(&check, MLC_FINDING_DISABLED, get_database_name(MyDatabaseId),
-			pstrdup(DISABLED_DETAIL), pstrdup("SELECT mlcache.enable();"));
 	mlc_lineage_load();
 	if (mlc_lineage_is_for_tests())
 		add(&check, MLC_FINDING_FOR_TESTS, get_database_name(MyDatabaseId),
 			pstrdup(MLC_HEALTH_FOR_TESTS), pstrdup(MLC_HEALTH_FOR_TESTS_FIX));
 	if (!RecoveryInProgress())
 	{
-		foreach(lc, mlc_rule_all())
-			check_rule(&check, lfirst(lc));
+		foreach_ptr(MlcRule, rule, mlc_rule_all())
+			check_hit_ratio(&check, rule);
 		check_fetched(&check);
-		check_matches(&check, looks, nlooks);
-		check.findings = list_concat(check.findings, mlc_rules_findings());
 	}
+
+	/*
+	 * The monitor makes only the checks below, so the others can raise no
+	 * alert.
+	 */
+	Assert(!mlc_finding_any_stale(check.findings));
+	check.findings = list_concat(mlc_health_check(relay, history, looks, nlooks, NULL), check.findings);
+	check.findings = list_concat(check.findings, mlc_health_check_catalogs());
+	if (!RecoveryInProgress())
+		check.findings = list_concat(check.findings, mlc_health_check_matches(looks, nlooks));
 	list_sort(check.findings, worst_first);
 	return check.findings;
 }

@@ -38,7 +38,14 @@ extern List *mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
 							  MlcFindingRaised raised);
 
 /*
- * The same with a fresh look at each Redis, and what concerns single rules.
+ * What costs more, since it goes through all rules: what the catalogs say of them, and whether they
+ * match keys in the servers of these looks.  The SQL objects must be current.
+ */
+extern List *mlc_health_check_catalogs(void);
+extern List *mlc_health_check_matches(const MlcRedisLook *looks, int nlooks);
+
+/*
+ * All of these with a fresh look at each Redis, and what raises no alert.
  * Takes a second for each Redis that does not answer.
  */
 extern List *mlc_health_check_all(void);

@@ -16,12 +16,13 @@
 #include "postgres.h"
 
 #include "access/xlogdefs.h"
+#include "base/finding.h"
 #include "datatype/timestamp.h"
 #include "shm/segment.h"
 
 #define MLC_SECONDS 600			/* samples of a second */
 #define MLC_MINUTES 1440		/* samples of a minute */
-#define MLC_MAX_ALERTS 64		/* of a database, at a time */
+#define MLC_MAX_ALERTS 64		/* of a database, besides one of each kind */
 #define MLC_SAMPLED 16			/* databases without a relay */
 #define MLC_SUBJECT_LEN 128
 
@@ -93,7 +94,7 @@ typedef struct MlcHistory
 	int			nlooks;
 	MlcRedisLook looks[MLC_MAX_TARGETS];
 	int			nalerts;
-	MlcAlertState alerts[MLC_MAX_ALERTS];
+	MlcAlertState alerts[MLC_MAX_ALERTS + MLC_FINDING_KINDS];
 } MlcHistory;
 
 /* Hooks for shared memory.  From _PG_init only. */

@@ -4,6 +4,7 @@ from typing import Container
 
 from schema import APP, AUDITED, STEP, TABLES, keys, rows
 from step import step
+from waiting import until
 from world import World
 
 
@@ -39,6 +40,14 @@ def audit(world: World, table: str) -> None:
     verdicts = dict(world.admin("SELECT key, class FROM mlcache.audit(%s, repair => true) "
                                 "WHERE class <> 'missing'", table))
     check_verdicts(world, verdicts, spoiled)
+
+
+@step("audit()", ["page"], calm=True)
+def audit_own_keys(world: World, table: str) -> None:
+    """A stale key of the application must raise an alert."""
+    spoiled = spoil_key(world, table)
+    if spoiled in world.admin("SELECT key FROM mlcache.audit(%s, repair => true)", table):
+        until("the alert", lambda: world.has_alerted("violations", "copies"))
 
 
 @step("compare()", ["page"], calm=True)

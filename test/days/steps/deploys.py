@@ -5,8 +5,9 @@ from contextlib import suppress
 
 from psycopg2 import errors
 
-from schema import PLAIN, TABLES
+from schema import CANARIES, PLAIN, TABLES, keys
 from step import step
+from waiting import until
 from world import World
 
 UNCHANGED, CHANGED, ANEW = "Deploying unchanged", "Changing a rule", "Detaching a rule"
@@ -43,6 +44,21 @@ def alter_rule(world: World, table: str) -> None:
 def deploy_change(world: World, table: str) -> None:
     change_an_option(world, table)
     deploy(world, world.file_of_rules(), prune=True)
+
+
+@step(CHANGED, ["item", "price", "account", "basket"], calm=True)
+def leave_out_ttl(world: World, table: str) -> None:
+    """Such entries must expire all the same."""
+    world.rules[table].pop("ttl", None)
+    world.apply_rules()
+    world.await_quiet()
+    key, = keys(table, CANARIES[:1])
+
+    def read_ttl() -> int:
+        world.sql("SELECT mlcache.get(%s)", key)
+        return int(world.redis("TTL", key))
+
+    until("an entry that expires", lambda: read_ttl() > 0)
 
 
 @step(ANEW, PLAIN + ["visit"], calm=True)

@@ -2,6 +2,7 @@
 from promises import HOSTED_DDL, HOSTED_REWRITE
 from schema import PLAIN, TABLES
 from step import statements, step
+from waiting import until
 from world import World
 
 from .writes import among
@@ -41,3 +42,17 @@ def swap_table(world: World, table: str) -> None:
         INSERT INTO new TABLE {table}; SELECT mlcache.detach('{table}');
         ALTER TABLE {table} RENAME TO old; ALTER TABLE new RENAME TO {table}""")
     world.sql("DROP TABLE old")
+
+
+@step("Dropping the view", calm=True)
+def drop_view_of_query(world: World, _: str) -> None:
+    """The alert must begin although nobody calls health().  Each time has a key of its own."""
+    table = "draft" + str(world.sql("SELECT nextval('tick')")[0])
+    key = table + ":{id}"
+    world.sql(f"CREATE TABLE {table} (id int PRIMARY KEY)")
+    world.sql("SELECT mlcache.attach_query(%s, %s, action => 'delete')",
+              key, f"SELECT id FROM {table} WHERE id = {{id}}")
+    view, = world.sql("SELECT view::text FROM mlcache.documents WHERE key = %s", key)
+    world.sql(f"DROP VIEW {view} CASCADE; DROP TABLE {table}")
+    until("the alert", lambda: world.has_alerted("query dropped", key))
+    world.admin("DELETE FROM mlcache.dropped_query WHERE key = %s", key)
