@@ -19,6 +19,7 @@ typedef struct MlcDelays
 } MlcDelays;
 
 extern MlcDelays mlc_delete_delays;
+extern int	mlc_delete_late_after;	/* ms; 0: off */
 extern int	mlc_delete_max_lag; /* ms */
 extern char *mlc_confirm_template;
 

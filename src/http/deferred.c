@@ -4,8 +4,8 @@
  *	  Keys that are purged again when Redis can no longer serve their old data.
  *
  * A page that is made after its purge may still get an old row from Redis: one that the
- * application has stored late, a copy under "stale", or any entry of a server that was given
- * up.  Each kind of wait has a backlog of its own, so that a long one delays no short one.
+ * application has stored late, a copy under "stale", or any entry of a server that was away.
+ * Each kind of wait has a backlog of its own, so that a long one delays no short one.
  *
  *-------------------------------------------------------------------------
  */
@@ -65,7 +65,7 @@ mlc_deferred_clock(MlcDeferred *deferred, const MlcRedisProgress *redis)
 {
 	int64		now;
 
-	if (deferred->until == MLC_UNTIL_RETURN && redis->any_given_up)
+	if (deferred->until == MLC_UNTIL_RETURN && (redis->any_given_up || redis->any_away))
 		return InvalidXLogRecPtr;
 	if (deferred->until == MLC_UNTIL_SETTLED)
 		return redis->settled;

@@ -15,7 +15,7 @@
 
 /* What keys wait for.  A positive number stands for so many ms of a rule's "stale". */
 #define MLC_UNTIL_DELETED 0		/* the last repeated deletion */
-#define MLC_UNTIL_RETURN (-1)	/* the same, on a Redis that was given up */
+#define MLC_UNTIL_RETURN (-1)	/* the same, on a Redis that was away */
 #define MLC_UNTIL_SETTLED (-2)	/* the deletion that waits for a late reader */
 
 typedef struct MlcRedisProgress
@@ -23,7 +23,10 @@ typedef struct MlcRedisProgress
 	XLogRecPtr	applied;		/* by every Redis that is waited for */
 	XLogRecPtr	deleted;		/* the same, with the deletions of all delays */
 	XLogRecPtr	settled;		/* and with those that wait for late readers */
+	int64		late_until;		/* it has had the late deletions that were due
+								 * before this time of mlc_clock_ms() */
 	bool		any_given_up;	/* or still being purged */
+	bool		any_away;		/* and no longer waited for */
 } MlcRedisProgress;
 
 typedef struct MlcDeferred

@@ -6,7 +6,8 @@
  * One call is under way at a time, and keys gather meanwhile.  HTTP caches have
  * no leases, so a page that was being made during a purge is stored after it;
  * that is why each purge is repeated a while later.  The saved position passes a
- * change only after the repetition.
+ * change only after the repetition.  For slower pages, a key gets one more purge
+ * after mlcache.delete_late_after, which the position does not wait for.
  *
  * A cache in front of a gateway fetches the old page again until the gateway is
  * purged too.  So a key whose last purge has overtaken a gateway gets one more,
@@ -22,6 +23,7 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "http/complaint.h"
@@ -71,6 +73,7 @@ mlc_purger_create(const MlcHttpServer *server)
 	mlc_backlog_init(&purger->changes);
 	mlc_backlog_init(&purger->repeats);
 	mlc_backlog_init(&purger->overtaken);
+	purger->recent = mlc_recent_create(context);
 	clear_troubles(server);
 	MemoryContextSwitchTo(old);
 	return purger;
@@ -193,14 +196,29 @@ mlc_purger_defer(MlcPurger *purger, const char *text, size_t len, XLogRecPtr com
 					deferred_limit(purger));
 }
 
-/* Of one that was given up, the changed keys are known. */
+void
+mlc_purger_add_late(MlcPurger *purger, const char *text, size_t len, int occasions)
+{
+	char		key[MLC_SURROGATE_LEN + 1];
+
+	if (len == 0 || purger->server->is_foreign)
+		return;
+	mlc_provider_spell(text, len, key);
+	mlc_recent_add(purger->recent, key, (int) strlen(key), occasions, mlc_clock_ms());
+}
+
+/* A Redis that was given up is old by the keys that wait for its return.  One that was merely away may be older. */
+static bool
+knows_missed_keys(MlcPurger *purger)
+{
+	return purger->has_given_up_redis && mlc_backlog_is_due(deferred_keys(purger, MLC_UNTIL_RETURN), PG_UINT64_MAX);
+}
+
 void
 mlc_purger_distrust(MlcPurger *purger)
 {
-	MlcBacklog *keys = deferred_keys(purger, MLC_UNTIL_RETURN);
-
-	if (purger->heard != InvalidXLogRecPtr && !mlc_backlog_is_due(keys, PG_UINT64_MAX))
-		mlc_backlog_add(keys, NULL, InvalidXLogRecPtr, purger->heard, 0, 0);
+	if (purger->heard != InvalidXLogRecPtr && !knows_missed_keys(purger))
+		mlc_backlog_add(deferred_keys(purger, MLC_UNTIL_RETURN), NULL, InvalidXLogRecPtr, purger->heard, 0, 0);
 }
 
 static void
@@ -227,7 +245,14 @@ defer_until_settled(MlcPurger *purger, List *keys, XLogRecPtr from, XLogRecPtr t
 		mlc_backlog_add(backlog, key, from, to, 0, deferred_limit(purger));
 }
 
-/* Many may fall due at once.  They get half of the room for repeats; false: that is taken. */
+/* Many keys may fall due at once, so they get only half of the room for repeats. */
+static long
+room_for_released(const MlcPurger *purger)
+{
+	return (purger->server->backlog + 1) / 2 - hash_get_num_entries(purger->repeats.keys);
+}
+
+/* Returns false if keys are due for which there is no room. */
 static bool
 release(MlcPurger *purger, MlcDeferred *deferred, const MlcRedisProgress *redis)
 {
@@ -235,7 +260,7 @@ release(MlcPurger *purger, MlcDeferred *deferred, const MlcRedisProgress *redis)
 
 	while (mlc_backlog_is_due(&deferred->keys, clock))
 	{
-		long		room = (purger->server->backlog + 1) / 2 - hash_get_num_entries(purger->repeats.keys);
+		long		room = room_for_released(purger);
 		List	   *keys;
 
 		if (room <= 0)
@@ -253,14 +278,34 @@ release(MlcPurger *purger, MlcDeferred *deferred, const MlcRedisProgress *redis)
 	return true;
 }
 
+static void
+release_late(MlcPurger *purger, const MlcRedisProgress *redis)
+{
+	MlcRecentDue due = mlc_recent_take(purger->recent, redis->late_until, (int) room_for_released(purger));
+	List	   *keys = NIL;
+
+	foreach_ptr(StringInfoData, key, due.keys)
+		keys = lappend(keys, key->data);
+	if (keys != NIL)
+		repeat_deferred(purger, keys);
+	if (due.is_early || (due.is_incomplete && !purger->server->is_foreign))
+		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_DELETED_EARLY, purger->server->name,
+								  due.is_early ?
+								  "Keys that wait for their late purge have filled mlcache.relay_work_mem. The oldest could not wait, so their pages may be old." :
+								  "It is not known which keys have changed during a long transaction, so pages may show the old rows that it has cached.",
+								  "Raise mlcache.relay_work_mem. SELECT mlcache.invalidate_pattern('*') purges all pages and keys.");
+}
+
 void
 mlc_purger_release(MlcPurger *purger, const MlcRedisProgress *redis)
 {
 	bool		all_fit = true;
 
-	purger->lacks_redis = redis->any_given_up;
+	purger->has_given_up_redis = redis->any_given_up || knows_missed_keys(purger);
+	purger->lacks_redis = redis->any_given_up || redis->any_away;
 	foreach_ptr(MlcDeferred, deferred, purger->deferred)
 		all_fit &= release(purger, deferred, redis);
+	release_late(purger, redis);
 	if (all_fit)
 		purger->crowded_since = 0;
 	else if (purger->crowded_since == 0)

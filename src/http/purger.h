@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/recent.h"
 #include "base/throttle.h"
 #include "http/backlog.h"
 #include "http/deferred.h"
@@ -37,7 +38,9 @@ typedef struct MlcPurger
 	MlcBacklog	overtaken;		/* due when the gateways behind have caught up */
 	List	   *deferred;		/* of MlcDeferred; they become repeats */
 	TimestampTz crowded_since;	/* due ones wait for room there; 0: none do */
-	bool		lacks_redis;	/* one is given up, */
+	MlcRecent  *recent;			/* keys for a late purge; they become repeats */
+	bool		has_given_up_redis;
+	bool		lacks_redis;	/* one is given up or away, */
 	bool		lacked_redis;	/* or was when the last call began */
 
 	/* This position becomes "repeated" once its purges have been repeated. */
@@ -88,6 +91,9 @@ extern void mlc_purger_add_all(MlcPurger *purger, XLogRecPtr commit, const char 
 /* Has a key that was added, or with NULL all pages, purged again later; see http/deferred.h. */
 extern void mlc_purger_defer(MlcPurger *purger, const char *text, size_t len, XLogRecPtr commit,
 							 int64 until);
+
+/* Has a key that was added purged again at these occasions of base/recent.h, and never by purging all pages. */
+extern void mlc_purger_add_late(MlcPurger *purger, const char *text, size_t len, int occasions);
 
 /*
  * Passes the deferred keys from a relay that ends to the next, which then needs no WAL for

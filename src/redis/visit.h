@@ -37,7 +37,7 @@ typedef struct MlcVisit
 typedef enum MlcVisitNote
 {
 	MLC_NOTE_JOINING,			/* of delivery/deliver/joining.c */
-	MLC_NOTE_MOVED,				/* the same */
+	MLC_NOTE_UNUSED,			/* stored records have a note here */
 	MLC_NOTE_PROCESS,			/* of delivery/deliver/copied.c */
 	MLC_NOTE_CLUSTER			/* of delivery/cluster/record.c */
 } MlcVisitNote;

@@ -97,6 +97,7 @@ class HostedWorld(World):
         self.file.write_text(self.file_of_rules())
         self.sidecar = self.machine.spawn(*self.command(
             self.file, "--mlcache.delete_delays=100ms,600ms", "--mlcache.reconnect_max=200ms",
+            "--mlcache.delete_late_after=0",
             "--log_line_prefix=%m [%p] sidecar ", "--dynamic_shared_memory_type=mmap",
             *(f"--{setting}" for setting in super().settings())))
 

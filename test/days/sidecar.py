@@ -29,7 +29,8 @@ class SidecarWorld(World):
             f"MLCACHE_REDIS_URL=redis://mlcache:first@{self.redis.masters[0].address}"
             f"?stream=10000&timeout={timeout}&connect_timeout={timeout}",
             BIN / "mlcache-sidecar", self.dir / "rules", "--mlcache.delete_delays=100ms,600ms",
-            "--mlcache.reconnect_max=200ms", "--log_line_prefix=%m [%p] ",
+            "--mlcache.delete_late_after=0", "--mlcache.reconnect_max=200ms",
+            "--log_line_prefix=%m [%p] ",
             *(f"--{setting}" for setting in super().settings()))
         until("the sidecar attaches its rules", lambda: self.admin(
             "SELECT count(*) FROM mlcache.rules") == [len(self.rules) + 1])

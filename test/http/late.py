@@ -12,18 +12,22 @@ import redis
 from apis import EVERYTHING
 from cdns import Cdn
 from mlctest import TIMEOUTS
-from world import applied, change, commit, configure, finds, kill_relay, relay, sql, stat, until
+from world import (applied, change, commit, configure, finds, is_saved, kill_relay, relay, sql,
+                   stat, until)
 
 
 class Late(Cdn, unittest.TestCase):
     kind = "fastly"
 
-    def setUp(self) -> None:
-        # A CDN that is defined while Redis is owed a deletion would be emptied a second time.
+    def await_deletions(self) -> None:
         namespace = sql("SELECT 'db' || oid FROM pg_database WHERE datname = current_database()")
         with redis.Redis.from_url(os.environ["MLC_REDIS_URL"]) as server:
-            until("the deletions of the last test",
+            until("the deletions that keep the slot",
                   lambda: not server.fcall("mlc_repeat_from", 0, namespace))
+
+    def setUp(self) -> None:
+        # A CDN that is defined while Redis is owed a deletion would be emptied a second time.
+        self.await_deletions()
         sql("""CREATE TABLE maker (id int PRIMARY KEY, n int);
             CREATE TABLE model (id int PRIMARY KEY, maker int);
             INSERT INTO maker VALUES (1, 0), (2, 0), (3, 0);
@@ -31,11 +35,13 @@ class Late(Cdn, unittest.TestCase):
         self.addCleanup(lambda: applied(commit("DROP TABLE maker, model CASCADE"), "redis"))
 
     def prepare(self, rules: str, **settings: str) -> None:
+        """The settings come last, so that they do not put off the repeat of a first purge."""
+        applied(commit(rules), "redis")
+        self.await_deletions()
         for name, value in settings.items():
             configure(f"mlcache.{name}", f"'{value}'")
             self.addCleanup(configure, f"mlcache.{name}", "DEFAULT")
             until("the setting", lambda: sql(f"SHOW mlcache.{name}") == value)
-        applied(commit(rules), "redis")
         self.define()
 
     def change(self, maker: int) -> str:
@@ -130,6 +136,47 @@ class Late(Cdn, unittest.TestCase):
         # A key that falls due before Redis has stored its new position comes once more, later.
         self.assertEqual(self.account.calls[:3], [["maker:2"], ["maker:1"], ["maker:3"]])
         self.assertLessEqual(set(self.purged()), {"maker:1", "maker:2", "maker:3"})
+
+    def test_late_for_a_slow_page_and_never_all_pages(self) -> None:
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}')", delete_late_after="10min")
+        self.define(repeat_after=1, backlog=4)
+        until("the repeat of the first purge", lambda: self.account.calls)
+        self.account.calls.clear()
+        for product in range(1, 10):
+            change(product)
+            self.assert_comes(f"product:{product}", times=2)
+        configure("mlcache.delete_late_after", "'1ms'")
+        for product in range(1, 10):
+            self.assert_comes(f"product:{product}", times=3)
+
+    def test_after_a_long_transaction(self) -> None:
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}', action => 'delete')",
+                     delete_delays="20ms", delete_max_lag="100ms")
+        with closing(psycopg2.connect("")) as reader:
+            reader.cursor().execute("TABLE maker")
+            applied(self.change(1))
+            self.await_deletions()
+            version = change(1)
+            until("all purges so far", lambda: is_saved(version))
+            self.account.calls.clear()
+        self.assert_comes("maker:1")
+        self.assertNotIn("product:1", self.purged())
+
+    def test_while_redis_is_away_and_after_its_return(self) -> None:
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}')")
+        configure("mlctest.deadlines", "'redis-away'")
+        self.addCleanup(configure, "mlctest.deadlines", "DEFAULT")
+        with redis.Redis.from_url(os.environ["MLC_REDIS_URL"]) as server:
+            for maker, meanwhile in (1, server.ping), (2, server.flushall):
+                sql("SELECT mlcache.pause('redis')")
+                until("the pause", lambda: stat("state", "redis") == "paused")
+                version = self.change(maker)
+                applied(version)
+                self.assertFalse(sql("SELECT mlcache.wait_applied(%s, '1 ms')", version))
+                meanwhile()
+                sql("SELECT mlcache.resume('redis')")
+                self.assert_comes(f"maker:{maker}", times=2)
+                applied(change(1), "redis")
 
     def add_redis(self, url: str, options: str = "") -> None:
         sql("CREATE SERVER second FOREIGN DATA WRAPPER mlcache "

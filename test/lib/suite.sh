@@ -15,11 +15,13 @@
 
 mlc_never=$((2 * MLC_PATIENCE))
 
+# A late deletion would take the keys of a later case, and the barrier does not wait for it.
 # refresh_timeout is at its maximum, and must stay below deadlock_timeout.
 # shellcheck disable=SC2034
 MLC_PROFILE="
 autovacuum = off
 deadlock_timeout = 5s
+mlcache.delete_late_after = 0
 mlctest.deadlines = 'unseen-loader, silent-master, missing-master'
 mlcache.refresh_timeout = 4s
 mlcache.reconnect_max = 200ms

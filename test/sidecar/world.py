@@ -316,7 +316,8 @@ class Sidecar(Server):
             ),
             **variables,
         }
-        self.options = options
+        # As in the profile of the other tests, no late deletion takes the keys of a later case.
+        self.options = ("--mlcache.delete_late_after=0", *options)
         self.start(rules)
         atexit.register(self.stop)
 

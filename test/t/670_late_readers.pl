@@ -64,6 +64,7 @@ is(beside_transaction($update), join(',', @pages), 'with the setting off, what a
 limit('10min');
 is(beside_transaction($update), '', 'with it on, that is deleted');
 is(beside_transaction('ALTER TABLE page ADD extra int'), '', '...or purged');
+is(beside_transaction("SELECT mlcache.invalidate_pattern('page:*')"), '', '...also after a pattern');
 is(beside_transaction($update, sub { $t->without_relay('SELECT') }), '', '...also by the next relay');
 
 my $reader = older_transaction('template1');
@@ -160,7 +161,7 @@ $t->put(@pages);
 limit(0);
 $t->delays('20ms');
 $t->quiesce;
-is($t->present(@pages), join(',', @pages), 'a first purge is not repeated if nothing is late at the last delay');
+is($t->present(@pages), '', 'a first purge is repeated even if nothing is late');
 replay('resume');
 connect_standby();
 limit('10min');

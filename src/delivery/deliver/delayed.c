@@ -13,6 +13,8 @@
  * The slot keeps a commit until its last deletion (pending.c).  Losing the slot would purge every
  * rule, so a deletion stops waiting when it holds too much WAL.
  *
+ * Each step also sends what has fallen due in late.c, for which neither the slot nor delivery waits.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -25,13 +27,16 @@
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/delayed.h"
 #include "delivery/deliver/frontier.h"
+#include "delivery/deliver/late.h"
 #include "delivery/deliver/pending.h"
 #include "delivery/deliver/pipeline.h"
+#include "delivery/deliver/scope.h"
 #include "delivery/deliver/settle.h"
 #include "delivery/deliver/unlink.h"
 #include "delivery/deliver/void.h"
 #include "lib/ilist.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "redis/calls_deliver.h"
 #include "shm/trouble.h"
 #include "utils/memutils.h"
@@ -41,7 +46,7 @@
 #define TELL_PAUSE 200			/* ms between two moves of "pending" */
 #define KEYS_A_STEP (4 * MLC_BATCH_EVENTS)	/* from each queue */
 
-/* The keys of one batch, or the signature of one purge and any parts that it has. */
+/* The keys of one batch, or one purge as mlc_delayed_spell_purge() gives it. */
 typedef struct Repetition
 {
 	dlist_node	node;
@@ -49,7 +54,6 @@ typedef struct Repetition
 	MlcVersion	before;			/* its commits come after this */
 	MlcSettling settling;
 	bool		is_purge;
-	bool		is_only_if_late;	/* it is not repeated after the last delay */
 	XLogRecPtr	floor;			/* of a purge that is being repeated */
 	int			len;
 	char		names[FLEXIBLE_ARRAY_MEMBER];	/* each ends with a zero */
@@ -190,20 +194,25 @@ mlc_delayed_done(XLogRecPtr applied, bool with_held)
 
 /* ---- adding ---- */
 
-static Repetition *
+static MlcRepeats *
+need_repeats(MlcDestination *destination)
+{
+	/* A list that is all zeros is empty. */
+	if (destination->repeats == NULL)
+		destination->repeats = MemoryContextAllocZero(destination->context, sizeof(MlcRepeats));
+	return destination->repeats;
+}
+
+static void
 enqueue(MlcDestination *destination, MlcVersion before, XLogRecPtr end, bool is_purge, const char *names, int len)
 {
 	Repetition *repetition = MemoryContextAlloc(destination->context, sizeof(Repetition) + len);
-	MlcRepeats *repeats = destination->repeats;
+	MlcRepeats *repeats = need_repeats(destination);
 
-	/* A list that is all zeros is empty. */
-	if (repeats == NULL)
-		repeats = destination->repeats = MemoryContextAllocZero(destination->context, sizeof(MlcRepeats));
 	repetition->sent_at = mlc_clock_ms();
 	repetition->before = before;
 	repetition->settling = mlc_settle_begin(end);
 	repetition->is_purge = is_purge;
-	repetition->is_only_if_late = false;
 	repetition->len = len;
 	memcpy(repetition->names, names, len);
 	dlist_push_tail(&repeats->queues[0], &repetition->node);
@@ -212,27 +221,30 @@ enqueue(MlcDestination *destination, MlcVersion before, XLogRecPtr end, bool is_
 	foreach_ptr(MlcTarget, target, destination->targets)
 		mlc_pending_tell(target, mlc_pending_earlier(target->frontier->pending, before));
 	bring_deadline_forward(destination);
-	return repetition;
 }
 
 void
 mlc_delayed_add_keys(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const StringInfoData *keys)
 {
-	(void) enqueue(destination, before, end, false, keys->data, keys->len);
+	enqueue(destination, before, end, false, keys->data, keys->len);
+}
+
+StringInfo
+mlc_delayed_spell_purge(const MlcBatchEvent *purge)
+{
+	const char *name = mlc_scope_name(purge);
+	StringInfo	text = makeStringInfo();
+
+	appendBinaryStringInfo(text, name, (int) strlen(name) + 1);
+	if (purge->parts)
+		appendBinaryStringInfo(text, purge->parts->data, purge->parts->len);
+	return text;
 }
 
 void
-mlc_delayed_add_purge(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const MlcRelayRule *rule,
-					  const StringInfoData *parts, bool is_only_if_late)
+mlc_delayed_add_purge(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const StringInfoData *purge)
 {
-	StringInfoData text;
-
-	initStringInfo(&text);
-	appendBinaryStringInfo(&text, rule->signature, (int) strlen(rule->signature) + 1);
-	if (parts)
-		appendBinaryStringInfo(&text, parts->data, parts->len);
-	enqueue(destination, before, end, true, text.data, text.len)->is_only_if_late = is_only_if_late;
-	pfree(text.data);
+	enqueue(destination, before, end, true, purge->data, purge->len);
 }
 
 /* ---- late readers ---- */
@@ -262,7 +274,6 @@ hold_if_late(MlcDestination *destination, const Repetition *done)
 		return;
 	copy = MemoryContextAlloc(destination->context, sizeof(Repetition) + done->len);
 	memcpy(copy, done, sizeof(Repetition) + done->len);
-	copy->is_only_if_late = false;
 	dlist_push_tail(&repeats->queues[HELD], &copy->node);
 	repeats->held_bytes += GetMemoryChunkSpace(copy);
 }
@@ -297,20 +308,47 @@ unlink_keys(MlcDestination *destination, List *keys, MlcOwed owed)
 	mlc_unlink_keys(&destination->repeats->unlinks, destination, own, owed);
 }
 
-static void
-purge_again(MlcTarget *target, Repetition *purge)
+bool
+mlc_delayed_repeats_pattern(Oid server, const char *glob)
 {
-	const char *signature = purge->names;
-	int			skip = (int) strlen(signature) + 1;
-	StringInfoData parts = {.data = purge->names + skip,.len = purge->len - skip};
-	MlcVersion	now = target->frontier->applied;
+	bool		any = false;
 
-	purge->floor = ++now.lsn;
-	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(server))
 	{
-		if (strcmp(rule->signature, signature) == 0 && !mlc_void_covers(target, signature, now))
-			mlc_void_take_parts(target, signature, now, parts.len > 0 ? &parts : NULL);
+		if (!mlc_keytype_may_match(glob, rule->template))
+			continue;
+		if (rule->is_held)
+			return false;
+		any = true;
 	}
+	return any;
+}
+
+/* Can the scope still have keys of a rule with the action "delete"? */
+static bool
+is_still_deleted(Oid server, const char *name)
+{
+	MlcScope	scope;
+
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(server))
+	{
+		if (strcmp(rule->signature, name) == 0)
+			return true;
+	}
+	return mlc_scope_parse(name, &scope) && scope.kind == MLC_SCOPE_PATTERN &&
+		mlc_delayed_repeats_pattern(server, scope.text);
+}
+
+/* Returns the position of its floor, which is invalid if there is nothing to purge. */
+static XLogRecPtr
+purge_again(MlcTarget *target, char *purge, int len, bool is_quiet)
+{
+	int			skip = (int) strlen(purge) + 1;
+	StringInfoData parts = {.data = purge + skip,.len = len - skip};
+
+	if (!is_still_deleted(target->server->serverid, purge))
+		return InvalidXLogRecPtr;
+	return mlc_void_repeat(target, purge, parts.len > 0 ? &parts : NULL, is_quiet);
 }
 
 static void
@@ -366,14 +404,35 @@ run_queue(MlcDestination *destination, int queue, List *targets)
 		unlink_keys(destination, keys, owed);
 	foreach_ptr(Repetition, done, finished)
 	{
-		if (done->is_purge && !done->is_only_if_late && targets != NIL)
+		if (done->is_purge && targets != NIL)
 		{
-			purge_again(linitial(targets), done);
+			done->floor = purge_again(linitial(targets), done->names, done->len, false);
 			dlist_push_tail(&repeats->purging, &done->node);
 		}
 		else
 			pfree(done);
 	}
+}
+
+/* So much later, a key may have lost its rule, or the rule its action. */
+static void
+run_late(MlcDestination *destination, MlcTarget *live)
+{
+	List	   *deleting = mlc_rulebook_deleting(destination->server->serverid);
+	MlcOwed		owed = {.due = destination->repeats->stepped_at};
+	List	   *keys = NIL;
+
+	foreach_ptr(StringInfoData, due, mlc_late_take(destination, KEYS_A_STEP))
+	{
+		bool		is_purge = (int) strlen(due->data) < due->len;
+
+		if (is_purge)
+			(void) purge_again(live, due->data, due->len, true);
+		else if (mlc_rulebook_any_gives(deleting, due->data))
+			keys = lappend(keys, due->data);
+	}
+	if (keys != NIL)
+		unlink_keys(destination, keys, owed);
 }
 
 /* missed lies before the deletions that a cluster has yet to accept. */
@@ -414,6 +473,8 @@ step(MlcDestination *destination)
 	}
 	for (int i = 0; i <= HELD; i++)
 		run_queue(destination, i, live);
+	if (live != NIL)
+		run_late(destination, linitial(live));
 	foreach_ptr(MlcTarget, target, live)
 		(void) mlc_pipeline_push(target);
 }
@@ -437,6 +498,8 @@ mlc_delayed_run(MlcDestination *destination)
 	MemoryContext context;
 	MemoryContext old;
 
+	if (mlc_late_due_at(destination) != PG_INT64_MAX)
+		(void) need_repeats(destination);
 	if (!may_step(destination))
 	{
 		bring_deadline_forward(destination);
@@ -458,6 +521,8 @@ mlc_delayed_timeout(long limit)
 
 		if (destination->repeats && destination->repeats->bytes > 0 && mlc_delays_await_readers())
 			left = Min(left, mlc_settle_pause());
+		if (destination->targets != NIL && mlc_target_is_live(linitial(destination->targets)))
+			left = Min(left, mlc_late_due_at(destination) - mlc_clock_ms());
 		limit = Min(limit, Max(left, STEP_PAUSE));
 	}
 	return limit;

@@ -12,13 +12,18 @@
 
 #include "delivery/deliver/destination.h"
 
+/* May the pattern match keys of the action "delete", and none of an unconfirmed rule, which could be logins? */
+extern bool mlc_delayed_repeats_pattern(Oid server, const char *glob);
+
+/* Spells the purge of a rule, or a pattern: the name of its scope, a zero, and any parts that it has. */
+extern StringInfo mlc_delayed_spell_purge(const MlcBatchEvent *purge);
+
 /*
- * These queue the repetition of keys, each of which ends with a zero, or of a purge, whose parts may be
- * NULL.  Their commits lie between before and end.  is_only_if_late: only a late reader calls for it.
+ * These queue the repetition of keys, each of which ends with a zero, or of a purge in that spelling.
+ * Their commits lie between before and end.
  */
 extern void mlc_delayed_add_keys(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const StringInfoData *keys);
-extern void mlc_delayed_add_purge(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const MlcRelayRule *rule,
-								  const StringInfoData *parts, bool is_only_if_late);
+extern void mlc_delayed_add_purge(MlcDestination *destination, MlcVersion before, XLogRecPtr end, const StringInfoData *purge);
 
 /* Call it after each look of settle.c. */
 extern void mlc_delayed_note_settled(MlcDestination *destination);

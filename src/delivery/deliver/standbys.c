@@ -19,12 +19,11 @@
 #include <netdb.h>
 
 #include "access/xlog.h"
+#include "base/activity.h"
 #include "base/clock.h"
-#include "base/compat.h"
 #include "base/delays.h"
 #include "base/list.h"
 #include "common/ip.h"
-#include "delivery/decode/rulebook.h"
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/standbys.h"
 #include "miscadmin.h"
@@ -123,26 +122,16 @@ static bool
 identify(pid_t sender, StandbyIdentity *identity)
 {
 	const PGPROC *proc = BackendPidGetProc(sender);
-	bool		is_found = false;
+	const PgBackendStatus *status = mlc_activity_of(sender);
 
-	if (proc == NULL)
+	if (proc == NULL || status == NULL)
 		return false;
 	memset(identity, 0, sizeof(StandbyIdentity));
 	mlc_slot_find_used_by(proc, &identity->slot);
-	pgstat_clear_backend_activity_snapshot();
-	for (int i = 1; i <= pgstat_fetch_stat_numbackends(); i++)
-	{
-		const PgBackendStatus *status = &pgstat_get_local_beentry_by_index(i)->backendStatus;
-
-		if (status->st_procpid != sender)
-			continue;
-		(void) pg_getnameinfo_all(&status->st_clientaddr.addr, (int) status->st_clientaddr.salen,
-								  identity->address, ADDRESS_LEN, NULL, 0, NI_NUMERICHOST);
-		namestrcpy(&identity->name, status->st_appname);
-		is_found = true;
-	}
-	pgstat_clear_backend_activity_snapshot();
-	return is_found;
+	(void) pg_getnameinfo_all(&status->st_clientaddr.addr, (int) status->st_clientaddr.salen,
+							  identity->address, ADDRESS_LEN, NULL, 0, NI_NUMERICHOST);
+	namestrcpy(&identity->name, status->st_appname);
+	return true;
 }
 
 static bool
@@ -322,10 +311,4 @@ mlc_standbys_replayed(XLogRecPtr decoded)
 			lowest = Min(lowest, standby->replayed);
 	}
 	return lowest;
-}
-
-bool
-mlc_standbys_are_behind(XLogRecPtr decoded)
-{
-	return mlc_rulebook_any_deletes() && mlc_delays_await_readers() && mlc_standbys_replayed(decoded) < decoded;
 }

@@ -22,7 +22,4 @@ extern XLogRecPtr mlc_standbys_replayed(XLogRecPtr decoded);
 /* Reads the stored standbys.  Call it once. */
 extern void mlc_standbys_load(void);
 
-/* Does the action "delete" wait for a standby that lacks this position? */
-extern bool mlc_standbys_are_behind(XLogRecPtr decoded);
-
 #endif							/* MLC_DELIVER_STANDBYS_H */

@@ -43,6 +43,9 @@ extern void mlc_edge_note(MlcBatch *batch);
 /* Purges what Redis has applied, without waiting.  All up to sent was noted. */
 extern void mlc_edge_run(XLogRecPtr sent);
 
+/* Has that stopped waiting for a Redis which is away?  Then the relay must decode even without one. */
+extern bool mlc_edge_goes_ahead(void);
+
 /* For how many ms the relay may sleep after that. */
 extern long mlc_edge_timeout(void);
 

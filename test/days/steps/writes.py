@@ -1,10 +1,12 @@
 """Writes, and transactions and readers that stay open for the round."""
 import io
 import json
+from typing import Callable
 
 from schema import LATE, OPEN, PREPARED, STEP, TABLES, rows
 from step import statements, step
-from waiting import within
+from steps.on_postgres import end_relay
+from waiting import PATIENCE, within
 from world import World
 
 WRITES = "Writes"
@@ -72,6 +74,51 @@ def slow_reader(world: World, table: str) -> None:
         world.redis("SET", f"{table}:{LATE}", old)
         cursor.execute("COMMIT")
     world.transactions.append(store)
+
+
+def store_after_the_delays(world: World, table: str) -> str:
+    """Changes a row, and stores the old one when the slot has stopped waiting.  Returns its key."""
+    world.await_quiet()
+    old = json.dumps(rows(world.sql, table, [LATE])[LATE])
+    world.sql(f"UPDATE {table} SET n = DEFAULT WHERE id = {LATE}")
+    world.await_quiet()
+    world.redis("SET", f"{table}:{LATE}", old)
+    return f"{table}:{LATE}"
+
+
+@step(WRITES, ["page", "member"], calm=True)
+def slow_request(world: World, table: str) -> None:
+    """Stores an old row from outside any transaction, just before the late deletion."""
+    world.primary.configure("SET mlcache.delete_late_after = '10min'")
+    key = store_after_the_delays(world, table)
+    world.primary.configure("SET mlcache.delete_late_after = '1ms'")
+    within(PATIENCE, lambda: not world.redis("EXISTS", key))
+    world.primary.configure("RESET mlcache.delete_late_after")
+
+
+def outlast_the_limit(world: World, table: str, meanwhile: Callable[[], object]) -> None:
+    """Stores an old row in a transaction that has outlasted mlcache.delete_max_lag."""
+    if world.standby:
+        return      # It would be ignored under so low a limit.
+    cursor = world.session().cursor()
+    cursor.execute("BEGIN")
+    world.primary.configure("SET mlcache.delete_max_lag = '500ms'")
+    key = store_after_the_delays(world, table)
+    world.primary.configure("RESET mlcache.delete_max_lag")
+    meanwhile()
+    cursor.execute("COMMIT")
+    within(PATIENCE, lambda: not world.redis("EXISTS", key)
+           and not any(world.primary.dir.glob("data/pg_stat/*mlcache_awaited*")))
+
+
+@step(WRITES, ["page", "member"], calm=True)
+def long_transaction(world: World, table: str) -> None:
+    outlast_the_limit(world, table, lambda: None)
+
+
+@step("Keys wait", ["page", "member"], calm=True)
+def restart_in_long_transaction(world: World, table: str) -> None:
+    outlast_the_limit(world, table, lambda: end_relay(world, ""))
 
 
 @step(WRITES, may_wait=False)
