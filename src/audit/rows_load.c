@@ -15,10 +15,12 @@
 #include "audit/rows.h"
 #include "audit/rows_state.h"
 #include "base/compat.h"
+#include "base/list.h"
 #include "base/redact.h"
 #include "base/subxact.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
+#include "model/spellings.h"
 #include "read/load.h"
 #include "rule/hint.h"
 #include "shm/trouble.h"
@@ -52,6 +54,7 @@ typedef struct KeyBatch
 	MlcCopy    *copy;			/* that is being taken apart */
 	int			room;			/* for its readings */
 	List	   *readings;
+	List	   *of_nulls;		/* copies whose keys may spell a NULL */
 	int			next;			/* the one to convert next */
 	int			nkeys;			/* that a row can have */
 	MlcCopy   **wanted;			/* their copies */
@@ -68,10 +71,16 @@ add_reading(const char *const *values, const size_t *lens, void *arg)
 	reading->copy = keys->copy;
 	for (int i = 0; i < keys->rows->ncolumns; i++)
 	{
+		const MlcTemplate *template = keys->rows->rule->template;
+		const char *boolean = mlc_spellings_boolean(template, i, values[i], lens[i]);
+
+		if (mlc_spellings_is_null(template, i, values[i], lens[i]))
+			keys->of_nulls = lappend(keys->of_nulls, keys->copy);
+
 		/* Adjacent texts may be cut inside a character. */
 		if (!pg_verifymbstr(values[i], (int) lens[i], true))
 			return false;
-		reading->texts[i] = pnstrdup(values[i], lens[i]);
+		reading->texts[i] = boolean ? pstrdup(boolean) : pnstrdup(values[i], lens[i]);
 	}
 	keys->readings = lappend(keys->readings, reading);
 	return --keys->room == 0;
@@ -381,6 +390,15 @@ mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 		if (!rows->has_failed && !rows->is_sample)
 			report_failure(rows->rule, keys.wanted[keys.next], error);
 		rows->has_failed = true;
+	}
+
+	/* Any number of rows may have a NULL, and the lookup finds none of them. */
+	foreach_ptr(MlcCopy, copy, keys.of_nulls)
+	{
+		if (mlc_row_is_absent(&copy->row))
+			copy->row.state = MLC_ROW_UNKNOWN;
+		else if (copy->row.state == MLC_ROW_FOUND)
+			copy->row.state = MLC_ROW_MANY;
 	}
 	MemoryContextSwitchTo(old);
 }

@@ -177,7 +177,15 @@ decode_char(const char *utf8, size_t len, char *piece, int *used)
 	*used = 1;
 	piece[0] = '\0';
 	piece[1] = utf8[0];
-	return utf8[0] == '\0' ? 1 : 2;
+	if (utf8[0] != '\0')
+		return 2;
+	if (len == 1 || !IS_HIGHBIT_SET(utf8[1]))
+		return 1;
+
+	/* A character behind a real zero byte would look like an escaped byte. */
+	*used = 2;
+	piece[2] = utf8[1];
+	return 3;
 }
 
 static size_t

@@ -20,6 +20,7 @@
  */
 #include "model/key.h"
 #include "model/printed.h"
+#include "model/spellings.h"
 
 #define OWN_PREFIX "mlc:"		/* begins our names in Redis, and no key */
 #define OWN_PREFIX_LEN 4
@@ -53,6 +54,7 @@ typedef struct KeySearch
 {
 	const MlcTemplate *template;
 	const char *end;			/* of the key */
+	bool		as_printed;		/* only PostgreSQL's spelling counts */
 	int			skip;			/* so many matches are passed over */
 	MlcReadingTest test;		/* or those that fail this */
 	void	   *arg;
@@ -590,13 +592,20 @@ mlc_key_render_all(const MlcTemplate *template, const char *const *values,
 	int			variants = mlc_key_variants(template);
 	int			start = out->len;
 	MlcRender	result = MLC_RENDER_NULL;
+	MlcSpellings spellings;
 
-	for (int i = 0; i < variants; i++)
+	if (!template->verbatim)
+		return mlc_key_render(template, values, out);
+	mlc_spellings_begin(&spellings, template, values, variants);
+	do
 	{
-		result = render_variant(template, values, i, out);
-		if (result == MLC_RENDER_OK)
-			appendStringInfoCharMacro(out, '\0');
-	}
+		for (int i = 0; i < variants; i++)
+		{
+			result = render_variant(template, spellings.current, i, out);
+			if (result == MLC_RENDER_OK)
+				appendStringInfoCharMacro(out, '\0');
+		}
+	} while (mlc_spellings_next(&spellings));
 	if (out->len == start)
 		return result;
 	out->len--;
@@ -751,7 +760,7 @@ split(const MlcTemplate *template, const char *key, size_t len,
 bool
 mlc_key_text_has(const MlcTemplate *template, char byte)
 {
-	return template->verbatim ? byte != '\0' : value_byte(byte);
+	return template->verbatim || value_byte(byte);
 }
 
 /* Is this how some value of the column stands in a key? */
@@ -780,6 +789,18 @@ is_printed_by(const MlcTemplate *template, int column, const char *text, size_t 
 	return true;
 }
 
+static bool
+is_value_of(const KeySearch *search, int column, const char *text, size_t len)
+{
+	const MlcTemplate *template = search->template;
+
+	if (is_printed_by(template, column, text, len))
+		return true;
+	if (search->as_printed)
+		return false;
+	return mlc_spellings_boolean(template, column, text, len) || mlc_spellings_is_null(template, column, text, len);
+}
+
 /* Tries each end of the value of a part, and the rest of the template behind it. */
 static bool
 search_value(KeySearch *search, int number, const char *at)
@@ -799,7 +820,7 @@ search_value(KeySearch *search, int number, const char *at)
 		if (len > 0 && !mlc_key_text_has(template, at[len - 1]))
 			break;
 		search->found_len[column] = len;
-		if (is_printed_by(template, column, at, len) &&
+		if (is_value_of(search, column, at, len) &&
 			search_from(search, number + 1, at + len))
 			return true;
 	}
@@ -884,7 +905,7 @@ bool
 mlc_key_match(const MlcTemplate *template, const char *key, size_t len,
 			  char **values)
 {
-	KeySearch	search = {.template = template};
+	KeySearch	search = {.template = template,.as_printed = true};
 	const char **found = search.found;
 	size_t	   *found_len = search.found_len;
 

@@ -16,7 +16,8 @@
  *
  * The keys of a verbatim template are an application's.  Their values are not
  * escaped, and they have no guards.  So it needs no separators, and a key may have
- * several readings.  It may also have lists of words: 'title:{id}:{en|de}'.
+ * several readings.  It may also have lists of words: 'title:{id}:{en|de}'.  Its values
+ * stand for all their usual spellings (model/spellings.h).
  *
  * A key must get along with its guard, which lives in the same hash slot
  * under a name made from the key (mlc_key_guard).  So these are no keys:
@@ -40,62 +41,13 @@
 #include "postgres_fe.h"
 #endif
 #include "lib/stringinfo.h"
+#include "model/keytemplate.h"
 
 /* Begins the keys of what mlcache.fetch() caches, and no others. */
 #define MLC_FETCH_PREFIX '#'
 
 /* Likewise for the entries of read sets. */
 #define MLC_READ_PREFIX "#r:"
-
-#define MLC_KEY_MAX_COLUMNS 16
-#define MLC_KEY_MAX_VARIANTS 64 /* keys that lists make of one row */
-#define MLC_KEY_MAX_LEN 65535	/* bytes in a rendered key */
-#define MLC_KEY_MAX_WIDE (16 * 1024 * 1024) /* in one of a wide template */
-#define MLC_KEY_MAX_LITERAL 1024	/* bytes of literal text in a template */
-#define MLC_KEY_MAX_TEMPLATE 8192	/* bytes in a template's text */
-
-typedef struct MlcKeyPart
-{
-	bool		is_column;
-	const char *text;			/* literal, or the column's name */
-	int			len;
-	int			column;			/* index into columns, when is_column; lists
-								 * count as columns here */
-	int			stop;			/* literal: offset of the first byte that a
-								 * value never shows, or -1 */
-} MlcKeyPart;
-
-/* Which texts a column can put into a key. */
-typedef enum MlcKeyType
-{
-	MLC_KEY_TEXT,				/* any; stands for all other types too */
-	MLC_KEY_INT2,
-	MLC_KEY_INT4,
-	MLC_KEY_INT8,
-	MLC_KEY_UUID,
-	MLC_KEY_BOOL,
-	MLC_KEY_DATE,
-	MLC_KEY_LIST				/* no column: one of the words of its name */
-} MlcKeyType;
-
-typedef struct MlcTemplate
-{
-	int			nparts;
-	MlcKeyPart *parts;
-	int			ncolumns;		/* distinct columns, in order of appearance */
-	int			nlists;			/* they follow those in columns and types */
-	const char *columns[MLC_KEY_MAX_COLUMNS];
-	bool		tagged;			/* its keys have a hash tag of their own */
-	bool		check;			/* values decide whether there is a key */
-	bool		wide;			/* set by the caller: its keys only carry
-								 * values to a way back */
-	bool		unseparated;	/* only types can tell where a value ends */
-
-	/* These are set by the caller, too. */
-	bool		verbatim;
-	bool		untyped;		/* the types of its columns are not known */
-	MlcKeyType	types[MLC_KEY_MAX_COLUMNS];
-} MlcTemplate;
 
 /* Why a template was refused: for errdetail and errhint. */
 typedef struct MlcKeyError
@@ -135,7 +87,10 @@ extern bool mlc_key_is_storable(const char *text, MlcKeyError *error);
 extern MlcRender mlc_key_render(const MlcTemplate *template,
 								const char *const *values, StringInfo out);
 
-/* The same for the keys of all words of its lists, with a zero byte between two keys. */
+/*
+ * The same for the keys of all words of its lists and all spellings of the values, with a zero
+ * byte between two keys.  Under a verbatim template a NULL has keys too.
+ */
 extern MlcRender mlc_key_render_all(const MlcTemplate *template,
 									const char *const *values, StringInfo out);
 
@@ -143,14 +98,14 @@ extern MlcRender mlc_key_render_all(const MlcTemplate *template,
 extern bool mlc_key_renders(const MlcTemplate *template, const char *const *values,
 							const char *key, size_t len);
 
-/* How many keys a row gives, or MLC_KEY_MAX_VARIANTS + 1 if they are more. */
+/* How many keys its lists give, or MLC_KEY_MAX_VARIANTS + 1 if they are more. */
 extern int	mlc_key_variants(const MlcTemplate *template);
 
 /*
  * The reverse: does this key come from this template?  On true values[i] is
  * the unescaped text of columns[i] (each a chunk of its own in the current
  * context); on false values is untouched.  A key that would not be rendered
- * letter by letter from these values is no match.  The text of a value is as
+ * letter by letter by mlc_key_render() is no match.  The text of a value is as
  * valid in the database's encoding as the key is.
  */
 extern bool mlc_key_match(const MlcTemplate *template, const char *key,
@@ -159,7 +114,8 @@ extern bool mlc_key_match(const MlcTemplate *template, const char *key,
 /*
  * Could a row give this key?  mlc_key_match() takes "user_042" and "user_x" for
  * 'user_{id}', so that a read can convert them or raise an error.  This takes
- * only what the types of the columns print.  Ask it before touching a key.
+ * only what the types of the columns print, in any spelling that is rendered.  Ask it before
+ * touching a key.  A text in a verbatim key may have zero bytes.
  */
 extern bool mlc_key_gives(const MlcTemplate *template, const char *key, size_t len);
 

@@ -14,6 +14,7 @@
 #include "common/hashfn.h"
 #include "lib/qunique.h"
 #include "model/keyparts.h"
+#include "model/spellings.h"
 #include "nodes/pg_list.h"
 
 #define HASH_BITS (64 - MLC_KEY_MAX_COLUMNS)
@@ -27,14 +28,23 @@ struct MlcPartsIndex
 };
 
 static MlcKeyParts
-hash_parts(int mask, const char *const *values, const size_t *lens)
+hash_parts(const MlcTemplate *template, int mask, const char *const *values, const size_t *lens)
 {
 	uint64		hash = 0;
 
 	for (int i = 0; i < MLC_KEY_MAX_COLUMNS; i++)
 	{
-		if (mask & (1 << i))
-			hash = hash_bytes_extended((const unsigned char *) values[i], (int) lens[i], hash);
+		const char *boolean;
+
+		if ((mask & (1 << i)) == 0)
+			continue;
+
+		/*
+		 * Of the types that a part can have, only this one has several
+		 * spellings.
+		 */
+		boolean = mlc_spellings_boolean(template, i, values[i], lens[i]);
+		hash = hash_bytes_extended((const unsigned char *) (boolean ? boolean : values[i]), boolean ? 1 : (int) lens[i], hash);
 	}
 	return ((uint64) mask << HASH_BITS) | (hash >> MLC_KEY_MAX_COLUMNS);
 }
@@ -53,7 +63,7 @@ mlc_keyparts_add(StringInfo set, const MlcTemplate *template, const char *const 
 		lens[i] = strlen(values[i]);
 		mask |= 1 << i;
 	}
-	parts = hash_parts(mask, values, lens);
+	parts = hash_parts(template, mask, values, lens);
 	appendBinaryStringInfo(set, (const char *) &parts, sizeof(parts));
 }
 
@@ -88,7 +98,7 @@ has_reading(const char *const *values, const size_t *lens, void *arg)
 
 	for (int i = 0; i < list_length(index->masks); i++)
 	{
-		MlcKeyParts parts = hash_parts(list_nth_int(index->masks, i), values, lens);
+		MlcKeyParts parts = hash_parts(index->template, list_nth_int(index->masks, i), values, lens);
 
 		if (bsearch(&parts, index->members, index->count, sizeof(MlcKeyParts), compare_parts))
 			return true;
@@ -97,7 +107,7 @@ has_reading(const char *const *values, const size_t *lens, void *arg)
 }
 
 bool
-mlc_keyparts_match(MlcPartsIndex *index, const char *key)
+mlc_keyparts_match(MlcPartsIndex *index, const char *key, size_t len)
 {
-	return mlc_key_any_reading(index->template, key, strlen(key), has_reading, index);
+	return mlc_key_any_reading(index->template, key, len, has_reading, index);
 }

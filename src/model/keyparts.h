@@ -27,6 +27,6 @@ extern void mlc_keyparts_add(StringInfo set, const MlcTemplate *template, const 
 extern MlcPartsIndex *mlc_keyparts_index(const StringInfoData *set, const MlcTemplate *template);
 
 /* Could a row give the key, with the known values of a member? */
-extern bool mlc_keyparts_match(MlcPartsIndex *index, const char *key);
+extern bool mlc_keyparts_match(MlcPartsIndex *index, const char *key, size_t len);
 
 #endif							/* MLC_MODEL_KEYPARTS_H */

@@ -80,17 +80,35 @@ mlc_keytype_signature(const char *text, const MlcTemplate *template)
 {
 	char		types[MLC_KEY_MAX_COLUMNS + 1] = {0};
 	char		lists[MLC_KEY_MAX_COLUMNS * sizeof(" 65535")] = "";
+	char		nulls[sizeof("?ffffffff")] = "";
+	uint32		nullable = template->nullable;
 
 	if (template->untyped)
 		return pstrdup(text);
 	for (int i = 0; i < template->ncolumns; i++)
+	{
 		types[i] = letters[template->types[i]];
+
+		/* A text matches the spellings of NULL anyway. */
+		if (template->types[i] == MLC_KEY_TEXT)
+			nullable &= ~(1U << i);
+	}
+	if (nullable != 0)
+		snprintf(nulls, sizeof(nulls), "?%x", nullable);
 	for (int i = 0; i < template->nparts; i++)
 	{
 		if (is_list(template, &template->parts[i]))
 			snprintf(lists + strlen(lists), sizeof(lists) - strlen(lists), " %d", i);
 	}
-	return psprintf("%s\t%s%s%s", text, types, template->verbatim ? "!" : "", lists);
+	return psprintf("%s\t%s%s%s%s", text, types, template->verbatim ? "!" : "", lists, nulls);
+}
+
+char *
+mlc_keytype_without_nulls(const char *signature)
+{
+	size_t		text_len = strlen(mlc_keytype_text(signature));
+
+	return pnstrdup(signature, text_len + strcspn(signature + text_len, "?"));
 }
 
 char *
@@ -128,6 +146,8 @@ mlc_keytype_parse(const char *signature)
 	for (int i = 0; i < template->ncolumns; i++)
 		template->types[i] = (MlcKeyType) (strchr(letters, types[1 + i]) - letters);
 	template->verbatim = types[1 + template->ncolumns] == '!';
+	if (strchr(types, '?'))
+		template->nullable = strtoul(strchr(types, '?') + 1, NULL, 16) & ((1U << template->ncolumns) - 1);
 	return template;
 }
 
@@ -234,7 +254,12 @@ put_value(KeyToken *token, const MlcTemplate *template, int column)
 				token = put_token(token, *at == '-' ? "-" : "0123456789abcdef", false);
 			return token;
 		case MLC_KEY_BOOL:
-			return put_token(token, "tf", false);
+
+			/*
+			 * Of its other spellings, only a digit is a value of another
+			 * narrow type.
+			 */
+			return put_token(token, template->verbatim ? "tf10" : "tf", false);
 		case MLC_KEY_DATE:
 			/* Past its first byte, it has a hyphen or the f of infinity. */
 			token = put_token(token, "-0123456789i", false);

@@ -16,10 +16,14 @@ extern char mlc_keytype_letter(MlcKeyType type);
 /*
  * Returns, in the current context, the signature under which Redis remembers a
  * template: its text, a tab, a letter for each column, and '!' if it is verbatim.
- * For each list there follow a blank and the number of its part.
+ * For each list there follow a blank and the number of its part.  If columns of narrow types are
+ * nullable, it ends with '?' and their bits in hex.
  * The signature of an untyped template is its text.
  */
 extern char *mlc_keytype_signature(const char *text, const MlcTemplate *template);
+
+/* A signature without that end, as an older release has left it in Redis.  In the current context. */
+extern char *mlc_keytype_without_nulls(const char *signature);
 
 /* The template of a signature, or NULL if it is none. */
 extern MlcTemplate *mlc_keytype_parse(const char *signature);

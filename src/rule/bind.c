@@ -341,8 +341,11 @@ mlc_bind_render(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
 		bool		isnull;
 		Datum		value = heap_getattr(tuple, binding->attnums[i], desc, &isnull);
 
-		if (isnull)
+		if (isnull && !template->verbatim)
 			return MLC_RENDER_NULL;
+		values[i] = NULL;
+		if (isnull)
+			continue;
 		switch (binding->renderers[i])
 		{
 			case MLC_TEXT_INT2:

@@ -64,7 +64,7 @@ extern bool mlc_bind_rule(MlcRule *rule, Relation relation,
 extern const char *mlc_bind_virtual_column(const MlcRule *rule);
 
 /*
- * Appends the key of a tuple.  NULL columns: MLC_RENDER_NULL.  Allocates in
+ * Appends the keys of a tuple, as mlc_key_render_all() does.  Allocates in
  * the current context only for types that need their output function.
  */
 extern MlcRender mlc_bind_render(MlcBinding *binding, HeapTuple tuple,

@@ -205,11 +205,12 @@ MlcRule *
 mlc_match_key(const char *key, uint32 keylen)
 {
 	MlcRule    *found = NULL;
+	char	   *values[MLC_KEY_MAX_COLUMNS];
 
 	refresh();
 	foreach_ptr(MlcRule, rule, headless)
 	{
-		if (mlc_key_gives(rule->template, key, keylen) && (found == NULL || rule->id < found->id))
+		if (mlc_key_match(rule->template, key, keylen, values) && (found == NULL || rule->id < found->id))
 			found = rule;
 	}
 	for (int i = 0; i < nlengths && lengths[i] <= keylen; i++)

@@ -9,6 +9,7 @@
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
 #include "access/transam.h"
 #include "base/fault.h"
 #include "catalog/pg_attribute.h"
@@ -19,13 +20,19 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
+/* Unlike getBaseType(), this bears a domain that has just been dropped. */
+static Oid
+base_type(Oid type)
+{
+	while (type >= FirstGenbkiObjectId)
+		type = GetSysCacheOid1(TYPEOID, Anum_pg_type_typbasetype, ObjectIdGetDatum(type));
+	return type;
+}
+
 MlcKeyType
 mlc_template_type(Oid type)
 {
-	/* Unlike getBaseType(), this bears a domain that has just been dropped. */
-	while (type >= FirstGenbkiObjectId)
-		type = GetSysCacheOid1(TYPEOID, Anum_pg_type_typbasetype, ObjectIdGetDatum(type));
-	switch (type)
+	switch (base_type(type))
 	{
 		case INT2OID:
 			return MLC_KEY_INT2;
@@ -46,6 +53,20 @@ mlc_template_type(Oid type)
 }
 
 void
+mlc_template_set_type(MlcTemplate *template, int column, Oid type, bool is_nullable)
+{
+	uint32		bit = template->verbatim ? 1U << column : 0;
+
+	template->types[column] = mlc_template_type(type);
+	if (is_nullable)
+		template->nullable |= bit;
+	if (base_type(type) == BPCHAROID)
+		template->padded |= bit;
+	if (base_type(type) == NUMERICOID)
+		template->decimal |=bit;
+}
+
+void
 mlc_template_set_types(MlcTemplate *template, Oid relid)
 {
 	for (int i = 0; template->verbatim && i < template->nparts; i++)
@@ -55,12 +76,18 @@ mlc_template_set_types(MlcTemplate *template, Oid relid)
 	}
 	for (int i = 0; i < template->ncolumns; i++)
 	{
-		Oid			type = GetSysCacheOid2(ATTNAME, Anum_pg_attribute_atttypid,
-										   ObjectIdGetDatum(relid),
-										   CStringGetDatum(template->columns[i]));
+		HeapTuple	tuple = SearchSysCacheAttName(relid, template->columns[i]);
+		Form_pg_attribute column;
 
-		template->untyped |= !OidIsValid(type);
-		template->types[i] = mlc_template_type(type);
+		if (tuple == NULL)
+		{
+			template->untyped = true;
+			template->types[i] = MLC_KEY_TEXT;
+			continue;
+		}
+		column = (Form_pg_attribute) GETSTRUCT(tuple);
+		mlc_template_set_type(template, i, column->atttypid, !column->attnotnull);
+		ReleaseSysCache(tuple);
 
 		/* The primary may widen its column at any time. */
 		if ((template->types[i] == MLC_KEY_INT2 || template->types[i] == MLC_KEY_INT4) &&

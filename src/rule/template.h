@@ -22,6 +22,9 @@ mlc_template_is_verbatim(const char *action)
 /* The type in a key of a column that has this type or domain. */
 extern MlcKeyType mlc_template_type(Oid type);
 
+/* Sets the type of one column, and what its spellings depend on. */
+extern void mlc_template_set_type(MlcTemplate *template, int column, Oid type, bool is_nullable);
+
 /*
  * Sets the types from a relation, or "untyped" if it lacks a column.  In a verbatim template,
  * {a|b} becomes a list unless the relation has such a column.  Takes no lock on it.

@@ -36,6 +36,13 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
     ("the arming does not read floors",
      "voids.load(args[1])\n\tarmed", "armed",
      ["Void.test_floors_outlive_the_memory"]),
+    # -- the sets of tags
+    ("the set of a tag is removed",
+     "if is_set_of_tag(key) then", "if false then",
+     ["Cluster.test_remove_spares_the_sets_of_tags"]),
+    ("every key with a zero byte is spared",
+     "try_in_slot('TYPE', key).ok == 'set'", "true",
+     ["Cluster.test_remove_spares_the_sets_of_tags"]),
     # -- the stream
     ("events enter out of turn",
      "turn > 0 and turns[ns] ~= turn - 1", "false",

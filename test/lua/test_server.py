@@ -258,6 +258,15 @@ class Cluster(OwnServer):
         self.give_away("b")
         self.assertEqual(self.fcall("mlc_remove", [], "db{tag}", "", "a", "b"), [0, 0, 1, 2])
 
+    def test_remove_spares_the_sets_of_tags(self):
+        spared, cached = ["p:\0tags\0a", "p:\1tags\1a"], ["p:ids", "p:\1ids"]
+        for key in spared + cached:
+            self.r.sadd(key, "x")
+        self.r.set("p:\0", "x")
+        keys = [*spared, *cached, "p:\0"]
+        self.assertEqual(self.fcall("mlc_remove", [], "db{tag}", "", *keys), [0, 0, 5])
+        self.assertEqual([key for key in keys if self.r.exists(key)], spared)
+
     def number(self, key):
         """The lowest number whose digits are in the slot of the key."""
         slot = self.r.execute_command("CLUSTER", "KEYSLOT", key)

@@ -30,6 +30,7 @@
 #include "delivery/decode/reorder.h"
 #include "delivery/decode/rulebook.h"
 #include "delivery/decode/shortcut.h"
+#include "model/spellings.h"
 #include "utils/fmgroids.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
@@ -109,7 +110,7 @@ mlc_shortcut_learn(MlcRelFile file, Relation relation)
 
 		if (!is_plain_binding(binding))
 			return;
-		table.most_keys += 2 * mlc_key_variants(binding->rule->template);
+		table.most_keys += 2 * mlc_key_variants(binding->rule->template) * mlc_spellings_most_ways(binding->rule->template);
 
 		/* This reads catalogs when it first meets a rule. */
 		(void) mlc_rulebook_enter(binding->rule);

@@ -60,7 +60,7 @@ typedef struct ReapWalk
 								 * step: */
 	MlcFound	by_template;
 	MlcFound	by_pattern;
-	List	   *verbatim;		/* keys of an application */
+	List	   *verbatim;		/* of StringInfo: keys of an application */
 	List	   *indexes;		/* of ReapIndex; the last ones are asked for */
 	int			asked;			/* of those, the next to be answered */
 	int			unanswered;
@@ -73,7 +73,7 @@ struct MlcReaper
 	List	   *templates;		/* of MlcTemplate */
 	List	   *verbatim;		/* likewise, of the action "delete" */
 	List	   *parts;			/* of MlcPartsIndex */
-	List	   *constants;		/* keys */
+	List	   *constants;		/* of StringInfo: keys */
 	List	   *patterns;		/* of MlcScope */
 	List	   *indexes;		/* of ReapScope */
 	List	   *tags;			/* likewise */
@@ -140,7 +140,7 @@ add_constants(MlcReaper *reaper, const MlcTemplate *template)
 
 	(void) mlc_key_render_all(template, NULL, keys);
 	for (char *at = keys->data; at < keys->data + keys->len; at += strlen(at) + 1)
-		reaper->constants = lappend(reaper->constants, at);
+		reaper->constants = mlc_purge_add_key(reaper->constants, at, strlen(at));
 }
 
 void
@@ -313,7 +313,7 @@ find_index(MlcReaper *reaper, MlcTarget *target, const char *name)
 	}
 	foreach_ptr(ReapScope, entry, text ? reaper->tags : NIL)
 	{
-		if (mlc_scope_has(entry->scope, text))
+		if (mlc_scope_has(entry->scope, text, strlen(text)))
 			floor = mlc_version_later(floor, entry->floor);
 	}
 	if (floor.lsn != InvalidXLogRecPtr)
@@ -363,28 +363,28 @@ ask_for_members(MlcReaper *reaper, MlcTarget *target, ReapWalk *walk)
 /* ---- the scan ---- */
 
 static bool
-is_in_scope(List *scopes, const char *key)
+is_in_scope(List *scopes, const char *key, size_t len)
 {
 	foreach_ptr(MlcScope, scope, scopes)
 	{
-		if (mlc_scope_has(scope, key))
+		if (mlc_scope_has(scope, key, len))
 			return true;
 	}
 	return false;
 }
 
 static bool
-matches_pattern(List *patterns, const char *key, bool by_guard)
+matches_pattern(List *patterns, const char *key, size_t len, bool by_guard)
 {
-	return by_guard && is_in_scope(patterns, key);
+	return by_guard && is_in_scope(patterns, key, len);
 }
 
 static bool
-has_changed_parts(const MlcReaper *reaper, const char *key)
+has_changed_parts(const MlcReaper *reaper, const char *key, size_t len)
 {
 	foreach_ptr(MlcPartsIndex, index, reaper->parts)
 	{
-		if (mlc_keyparts_match(index, key))
+		if (mlc_keyparts_match(index, key, len))
 			return true;
 	}
 	return false;
@@ -405,10 +405,11 @@ find_verbatim(MlcReaper *reaper, const MlcReply *names)
 	for (size_t i = 0; i < names->nelements; i++)
 	{
 		const char *key = names->elements[i]->str;
+		size_t		len = names->elements[i]->len;
 
-		if (mlc_templates_give(purged, key, true) || has_changed_parts(reaper, key) ||
-			(mlc_templates_give(deleting, key, true) && is_in_scope(reaper->patterns, key)))
-			keys = lappend(keys, pstrdup(key));
+		if (mlc_templates_give(purged, key, len, true) || has_changed_parts(reaper, key, len) ||
+			(mlc_templates_give(deleting, key, len, true) && is_in_scope(reaper->patterns, key, len)))
+			keys = mlc_purge_add_key(keys, key, len);
 	}
 	return keys;
 }
@@ -471,7 +472,7 @@ read_split(MlcTarget *target, MlcReply *reply, void *arg)
 static void
 remove_found(MlcReaper *reaper, MlcTarget *target, ReapWalk *walk)
 {
-	MlcFound	none = {NIL, NIL};
+	MlcFound	none = {0};
 
 	mlc_reap_keys(reaper, target, walk->by_template.keys);
 	for (List *rest = walk->by_pattern.keys; rest != NIL; rest = list_copy_tail(rest, KEYS_A_CALL))
@@ -479,14 +480,8 @@ remove_found(MlcReaper *reaper, MlcTarget *target, ReapWalk *walk)
 													   list_copy_head(rest, KEYS_A_CALL)), read_split);
 	foreach_ptr(char, name, list_concat(walk->by_template.kept, walk->by_pattern.kept))
 		ask(reaper, target, mlc_call_simple("i", "UNLINK", name, NULL), read_attempt);
-	for (List *rest = walk->verbatim; rest != NIL; rest = list_copy_tail(rest, KEYS_A_CALL))
-	{
-		MlcArgs    *keys = mlc_call_args(NULL, 0);
-
-		foreach_ptr(char, key, list_copy_head(rest, KEYS_A_CALL))
-			mlc_command_add_cstr(keys, key);
-		ask_here(reaper, target, mlc_call_remove(keys, target->server->ns, ""), read_done);
-	}
+	foreach_ptr(MlcCall, call, mlc_purge_calls(target, walk->verbatim))
+		ask_here(reaper, target, call, read_done);
 	walk->by_template = walk->by_pattern = none;
 	walk->verbatim = NIL;
 }

@@ -119,11 +119,11 @@ mlc_scope_glob(const MlcScope *scope, StringInfo out)
 }
 
 bool
-mlc_scope_has(const MlcScope *scope, const char *key)
+mlc_scope_has(const MlcScope *scope, const char *key, size_t len)
 {
 	if (scope->template)
-		return mlc_key_gives(scope->template, key, strlen(key));
-	return mlc_utf8_test(mlc_glob_match, scope->text, strlen(scope->text), key, strlen(key));
+		return mlc_key_gives(scope->template, key, len);
+	return mlc_utf8_test(mlc_glob_match, scope->text, strlen(scope->text), key, len);
 }
 
 /* The newest rule that the relay knows with the scope's template or tags. */

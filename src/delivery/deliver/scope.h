@@ -45,7 +45,7 @@ extern const char *mlc_scope_pattern(const MlcScope *scope);
 extern void mlc_scope_glob(const MlcScope *scope, StringInfo out);
 
 /* Does the key, or for MLC_SCOPE_TAGS the text of an index, belong to the scope? */
-extern bool mlc_scope_has(const MlcScope *scope, const char *key);
+extern bool mlc_scope_has(const MlcScope *scope, const char *key, size_t len);
 
 /*
  * Fills in the event that tells the stream of the scope once more, but for its

@@ -63,21 +63,22 @@ lower_bound(List *sorted, int low, int high, int at, int byte)
 }
 
 bool
-mlc_templates_give(List *sorted, const char *key, bool by_guard)
+mlc_templates_give(List *sorted, const char *key, size_t len, bool by_guard)
 {
 	int			low = 0;
 	int			high = list_length(sorted);
 
-	/* No template has a zero byte, so the key's end empties the range. */
 	for (int at = 0; low < high; at++)
 	{
 		for (; low < high && head_byte(list_nth(sorted, low), at) == END; low++)
 		{
 			MlcTemplate *template = list_nth(sorted, low);
 
-			if ((by_guard || !template->untyped) && mlc_key_gives(template, key, strlen(key)))
+			if ((by_guard || !template->untyped) && mlc_key_gives(template, key, len))
 				return true;
 		}
+		if ((size_t) at == len)
+			break;
 		low = lower_bound(sorted, low, high, at, (unsigned char) key[at]);
 		high = lower_bound(sorted, low, high, at, (unsigned char) key[at] + 1);
 	}

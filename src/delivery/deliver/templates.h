@@ -17,6 +17,6 @@
 extern List *mlc_templates_sort(List *templates);
 
 /* Does one of them give the key?  One whose types are not known counts only by_guard. */
-extern bool mlc_templates_give(List *sorted, const char *key, bool by_guard);
+extern bool mlc_templates_give(List *sorted, const char *key, size_t len, bool by_guard);
 
 #endif							/* MLC_DELIVER_TEMPLATES_H */

@@ -126,7 +126,9 @@ mlc_remote_condition(MlcLogin *conn, const MlcFollowed *followed, bool is_exact)
 			appendStringInfo(condition, " AND %s", compare_text(conn, followed, i, column, text));
 		else
 			appendStringInfo(condition, " AND %s = (SELECT %s::%s)", column, text, format_type_with_typemod(type, -1));
-		if (!is_exact)
+
+		/* A char(n) and a numeric have keys in several spellings. */
+		if (!is_exact && ((rule->template->padded | rule->template->decimal) &(1U << i)) == 0)
 			appendStringInfo(condition, " AND concat(%s) COLLATE \"C\" = %s", column, text);
 	}
 	return condition->data;

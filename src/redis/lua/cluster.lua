@@ -175,8 +175,19 @@ local function remove(key, name, found, owner, now)
 	return asked and type(gone) ~= 'table'
 end
 
+-- Frameworks list the entries of a tag in a set whose name no entry can have: Symfony puts the
+-- byte 0 or 1 around "tags".  An entry that is stored while its set goes could never be
+-- invalidated again.  Other sets may be cached values.
+local function is_set_of_tag(key)
+	if not find(key, '\0', 1, true) and not find(key, '\1tags\1', 1, true) then
+		return false
+	end
+	return try_in_slot('TYPE', key).ok == 'set'
+end
+
 -- 0 keys; ns, owner or '', key...: mlc_invalidate for whatever of these keys
--- is on this node, be it whole, or its entry or guard alone.
+-- is on this node, be it whole, or its entry or guard alone.  The set of a tag stays,
+-- and counts as removed.
 -- -> {0, 0, removed, number...}: the numbers, from 1, are those of keys that
 -- are not here, or not wholly.
 local function mlc_remove(keys, args)
@@ -192,7 +203,9 @@ local function mlc_remove(keys, args)
 	for i = 3, #args do
 		local key, removed = args[i]
 		local guarded, name = pcall(guard_name, key)
-		if guarded then
+		if is_set_of_tag(key) then
+			removed = true
+		elseif guarded then
 			removed = remove(key, name, try_in_slot('GET', name), owner, now)
 		elseif key ~= '' and sub(key, 1, 4) ~= 'mlc:' then
 			-- The key of an application may have braces that allow no guard.
