@@ -1,11 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/broad.c
- *	  Refuses a broad template that nobody has confirmed.
+ *	  Refuses a template that is broad or seems mistaken, unless somebody has confirmed it.
  *
  * A purge deletes every key that matches, and a broad template may match logins, today or next year.
  * The verdict depends on the template and its types alone, so every database comes to the same one.
  * A confirmation is not stored.  A rule that exists has had one, so only what a change adds is judged.
+ * A glob or the like is judged at each change of the rule, since older releases stored it unasked.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,6 +17,7 @@
 #include "ddl/broad.h"
 #include "model/keytype.h"
 #include "port/pg_bitutils.h"
+#include "rule/placeholder.h"
 #include "rule/rule.h"
 #include "rule/unconfirmed.h"
 #include "utils/builtins.h"
@@ -82,6 +84,19 @@ mlc_broad_check(const MlcRule *rule, uint32 accepted)
 				 errhint("If all matching keys are cached values, %s", mlc_broad_confirmation(rule->key))));
 }
 
+static void
+refuse_placeholder(const MlcRule *rule)
+{
+	MlcPlaceholder *placeholder = mlc_placeholder_find(rule);
+
+	if (placeholder)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("key template '%s' must be corrected or confirmed", rule->key),
+				 errdetail("%s", placeholder->description),
+				 errhint(MLC_PLACEHOLDER_ADVICE " If your keys really have that text, %s", mlc_broad_confirmation(rule->key))));
+}
+
 void
 mlc_broad_check_change(const MlcRule *rule, const MlcRule *former)
 {
@@ -89,6 +104,7 @@ mlc_broad_check_change(const MlcRule *rule, const MlcRule *former)
 
 	if (rule->tag || mlc_broad_is_confirmed(rule->key))
 		return;
+	refuse_placeholder(rule);
 	if (former == NULL)
 	{
 		foreach_ptr(MlcRule, other, mlc_rule_near(rule->key))

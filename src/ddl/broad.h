@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/broad.h
- *	  Refuses a broad template that nobody has confirmed.
+ *	  Refuses a template that is broad or seems mistaken, unless somebody has confirmed it.
  *
  *-------------------------------------------------------------------------
  */
@@ -24,7 +24,10 @@ extern char *mlc_broad_confirmation(const char *key);
  */
 extern void mlc_broad_check(const MlcRule *rule, uint32 accepted);
 
-/* The same for a rule that is attached, or altered from former.  Neither may purge an unconfirmed rule's keys. */
+/*
+ * The same for a rule that is attached, or altered from former.  Neither may purge an unconfirmed
+ * rule's keys, or have an unconfirmed glob or the like (rule/placeholder.h).
+ */
 extern void mlc_broad_check_change(const MlcRule *rule, const MlcRule *former);
 
 #endif							/* MLC_DDL_BROAD_H */

@@ -31,6 +31,7 @@
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "rule/ended.h"
+#include "rule/placeholder.h"
 #include "rule/spi.h"
 #include "rule/template.h"
 #include "rule/unconfirmed.h"
@@ -472,7 +473,9 @@ mlc_sql_is_confirmed_broad(PG_FUNCTION_ARGS)
 
 	if (rule == NULL || rule->tag)
 		PG_RETURN_BOOL(false);
-	PG_RETURN_BOOL(mlc_keytype_broad_columns(rule->template) != 0 && !mlc_unconfirmed_is_held(rule));
+	if (mlc_unconfirmed_is_held(rule))
+		PG_RETURN_BOOL(false);
+	PG_RETURN_BOOL(mlc_keytype_broad_columns(rule->template) != 0 || mlc_placeholder_find(rule) != NULL);
 }
 
 /* ---- the sidecar ---- */

@@ -16,7 +16,7 @@ def least_rights() -> str:
     """Returns the manual's ACL for PostgreSQL, with the keys of a day in place of its example."""
     line, = re.findall(r"^ACL SETUSER mlcache on >secret (.*)", Path("redis.md").read_text(), re.M)
     return str(line).replace("~product:*", " ".join(
-        f"~{table}:*" for table in [*schema.TABLES, "counter", "offer", "barrier"]))
+        f"~{table}:*" for table in [*schema.TABLES, "counter", "offer", "quote", "barrier"]))
 
 
 class World:

@@ -333,11 +333,8 @@ class Start(unittest.TestCase):
 
     @unittest.skipUnless(LONG, "these warnings are those of attach")
     def test_templates_of_other_languages_and_coverage(self):
-        rules = "product items/*\nproduct a/#{id}\nproduct b/${id}\nproduct c/{id}"
-        sidecar = self.start(primary, rules).healthy()
-        log = sidecar.log.read_text()
-        self.assertRegex(log, r"(?s)'items/\*'.*a pattern.*'a/#.*interpolation.*'b/\$.*interpolat")
-        self.assertNotIn("matches 'c/", log)
+        sidecar = self.start(primary, "product items/* confirmed\nproduct c/{id}").healthy()
+        self.assertNotIn("matches 'c/", sidecar.log.read_text())
 
         def is_logged():
             fill("items/1")

@@ -48,7 +48,7 @@ sub attach
 {
 	my ($key, $how) = @_;
 	my $where = join ' AND ', 'true', map { sprintf($how, $_) . " = {$_}" } $how =~ /%/ ? $key =~ /\{(\w+)\}/g : ();
-	my $confirm = $key =~ /\{a\}/ ? "SET mlcache.confirm_template = '$key';" : '';
+	my $confirm = $key =~ /\{a\}|\*/ ? "SET mlcache.confirm_template = '$key';" : '';
 
 	$where =~ s/id \|\| ''/id + 0/;
 	return "$confirm SELECT mlcache.attach_query('$key', \$\$SELECT * FROM item WHERE $where\$\$, 'delete');" if $how =~ /%/;

@@ -76,21 +76,38 @@ $t->apply(attach('kept', 'own') . "; SELECT mlcache.detach('product')");
 
 # ---------- templates ----------
 
-says(attach($_), qr/WARNING: .*looks like a pattern/s) for 'shop:product/*', 'shop:product/\d+', 'shop:product/%';
-says(attach("shop:product/$_"), qr/WARNING: .*another language's interpolation/s) for '#{id}', '${id}', '%s', '$id', ':id', '{{id}}', '<id>';
-says(q{SELECT mlcache.attach('product', 'product:${id}')}, qr/WARNING: .*interpolation/s);
-says(q{SELECT mlcache.attach_query('list:#{c}', 'SELECT * FROM product WHERE category_id = {c}', 'delete')}, qr/WARNING: .*interpolation/s);
+my $unclear = qr/ERROR: .*must be corrected or confirmed/s;
+
+says(attach("shop:product/$_"), qr/$unclear.*looks like a pattern.*bare braces.*SET mlcache.confirm_template/s)
+  for '*', '\d+', '%', '?', '[0-9]', '{id}:*', '{id}:??';
+says(attach("shop:product/$_"), qr/$unclear.*another language's interpolation/s) for '#{id}', '${id}', '%s', '$id', ':id', '{{id}}', '<id>';
+says(q{SELECT mlcache.attach('product', 'product:${id}')}, $unclear);
+says(q{SELECT mlcache.attach_query('list:#{c}', 'SELECT * FROM product WHERE category_id = {c}', 'delete')}, $unclear);
+
+my $entry = '"relation": "product", "key": "usd:${id}", "action": "delete"';
+
+says("SELECT mlcache.apply_rules('[{$entry}]')", $unclear, 'so is an entry of a file');
+$t->apply("SELECT mlcache.apply_rules('[{$entry, \"confirmed\": true}]')");
+is($t->messages("SELECT mlcache.apply_rules('[{$entry}]')"), '', '...but not once it is stored');
+is($t->sql("SELECT bool_and(e @> '{\"confirmed\": true}') FROM jsonb_array_elements(mlcache.export_rules()::jsonb) e WHERE e ->> 'key' ~ 'usd'"),
+	't', '...and its export is confirmed');
+says(q{SELECT mlcache.alter_rule('product', 'usd:${id}', capture => 'trigger')}, $unclear);
+$t->put('usd:$1');
+$t->apply('UPDATE product SET name = name WHERE id = 1');
+is($t->present('usd:$1'), '', 'keys can really have such a character');
+$t->apply("SELECT mlcache.detach('product')");
 
 fill();
 $t->put('order#1', 'shop:cart/1', 'shop:session:9f8e', 'users:online', 'lock:offer:1', 'preview:1',
-	':1:item:1', 'code:20f3acc1216b4de991eed289f53fd0e2', 'sold:1:True');
+	':1:item:1', 'code:20f3acc1216b4de991eed289f53fd0e2', 'sold:1:TRUE');
 says(attach($_), qr/WARNING: .*another prefix/s) for 'product/{id}', 'app:shop:product/{id}', 'store:product/{id}', ':2:item:{id}';
 says(attach($_), qr/WARNING: .*another spelling/s)
   for 'shop:products/{id}', 'shop:prodcut/{id}', 'shop:product:{id}', 'Shop:Product/{id}', 'shop:product/{id} ', '"shop:product/{id}"',
   'code:{code}', 'sold:{id}:{sold}';
-unlike($t->messages("BEGIN; SET mlcache.confirm_template = 'user:{name}'; " . attach($_)), qr/WARNING|ERROR/, "no warning for $_")
+unlike($t->messages("BEGIN; SET mlcache.confirm_template = '$_'; " . attach($_)), qr/WARNING|ERROR/, "no warning for $_")
   for 'shop:product/{id}', 'order#{id}', 'shop:card/{id}', 'shop:review/{id}', 'shop:product/{id}/price', 'user:{name}', 'shop:product/count',
   'offer:{id}', 'review:{id}';
+unlike($t->messages('BEGIN; ' . attach($_)), qr/ERROR/, "no confirmation for $_") for 'list?page={id}', 'list?ids[]={id}', 'cost$:{id}';
 
 says(attach('shop:product/{product_id}'), qr/column "product_id" .*does not exist/);
 says(attach('shop:product/{ID}'), qr/column "ID" .*does not exist/);
@@ -101,7 +118,7 @@ says(attach('{id}'), qr/must have literal text/);
 says(attach('shop:product/{name}'), qr/must be confirmed.*SET mlcache.confirm_template/s);
 says(attach('page:{1 | 2}'), qr/cannot begin or end with a blank/);
 
-$t->apply(attach('shop:product/*') . '; ' . attach('product/{id}') . '; ' . attach('shop:review/{id}'));
+$t->apply("SET mlcache.confirm_template = 'shop:product/*'; " . attach('shop:product/*') . '; ' . attach('product/{id}') . '; ' . attach('shop:review/{id}'));
 $t->is_soon(\&findings, 'rule matches nothing: product/{id}, rule matches nothing: shop:product/*', 'wrong templates are findings, and an empty cache is none');
 $t->apply(attach('shop:prodcut/{id}'));
 $t->is_soon("SELECT string_agg(severity || ' ' || subject, ', ' ORDER BY subject) FROM mlcache.health() WHERE finding ~ '^rule'",
@@ -110,8 +127,16 @@ $t->apply("SELECT mlcache.detach('product', 'shop:prodcut/{id}')");
 $t->put('product/1');
 $t->is_soon(\&findings, 'rule matches nothing: shop:product/*', '...until a key matches');
 $t->apply("SELECT mlcache.detach('product')");
+$t->apply(q{SET mlcache.confirm_template = 'shop:product/${id}'; SELECT mlcache.attach('product', 'shop:product/${id}')});
+$t->is_soon(\&findings, 'rule matches nothing: shop:product/${id}', 'a rule that stores values has that finding too');
+$t->apply("SELECT mlcache.detach('product')");
 
 # ---------- the other arguments ----------
+
+$t->sql("UPDATE product SET name = 'New York' WHERE id = 1");
+$t->put('city:New York', 'user:session:9f8e', 'is:1:true');
+says("SELECT mlcache.attach('product', '$_')", qr/ERROR: .*misses their spelling.*action => 'delete'/s) for 'city:{name}', 'is:{id}:{sold}';
+says("SELECT mlcache.attach('product', 'user:{name}')", qr/\A(?!.*ERROR).*WARNING: .*misses their spelling/s, 'keys without rows need no action');
 
 says(attach('p:{id}', 'products'), qr/relation "products" does not exist/);
 says(attach('p:{id}', 'cheap'), qr/Attach the tables that the view reads/);

@@ -12,18 +12,6 @@
 
 #include "model/rule.h"
 
-/* Text in a template that stands for a value elsewhere, or is invisible, and is literal here. */
-typedef struct MlcPlaceholder
-{
-	const char *text;			/* the first of them, such as "*" or "#{" */
-	const char *kind;			/* what it is elsewhere, with its article */
-	MlcTemplate *meant;			/* the template with a column for each, or
-								 * NULL */
-} MlcPlaceholder;
-
-/* Returns the placeholder of a rule's template, or NULL if it seems to have none. */
-extern MlcPlaceholder *mlc_spelling_placeholder(const MlcRule *rule);
-
 /* A rule's template, prepared for comparisons. */
 typedef struct MlcSpelling MlcSpelling;
 

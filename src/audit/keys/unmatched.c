@@ -25,6 +25,7 @@
 #include "redis/cursor.h"
 #include "rule/hint.h"
 #include "rule/match.h"
+#include "rule/placeholder.h"
 #include "rule/rule.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
@@ -37,7 +38,7 @@
 #define LEAST_TIMEOUT 10		/* ms */
 #define PATIENCE 1000			/* ms for an answer of Redis */
 
-#define PLACEHOLDER_ADVICE "Retype the template, with each column's name in bare braces, as in 'product:{id}'. Attach that template, and detach this one."
+#define PLACEHOLDER_ADVICE MLC_PLACEHOLDER_ADVICE " Attach that template, and detach this one."
 #define DATABASE_ADVICE "If those keys are your application's cache, end the server's url with that database's number. If the application uses both databases, create a second server instead."
 #define CLUSTER_ADVICE "mlcache can use only database 0 of a cluster. If those keys are your application's cache, have it keep them in database 0."
 
@@ -241,12 +242,6 @@ unmatched(const MlcRule *rule, char *detail, char *advice)
 	return result;
 }
 
-static char *
-describe(const MlcPlaceholder *placeholder)
-{
-	return psprintf("In the template, \"%s\" looks like %s, but is literal text here.", placeholder->text, placeholder->kind);
-}
-
 /* Names cannot tell a forgotten prefix from counters such as views:product:7 beside an empty cache. */
 static MlcUnmatched *
 explain_spelling(const UnmatchedSearch *search, const UnmatchedRule *each, const char *server)
@@ -274,8 +269,8 @@ explain(const UnmatchedSearch *search, const UnmatchedRule *each)
 						 psprintf("Keys that match are in %s of server \"%s\", which its url does not name.",
 								  mlc_keyspace_shows_names(each->serverid) ? psprintf("the Redis database %d", each->database) : "another Redis database", server),
 						 pstrdup(each->in_cluster ? CLUSTER_ADVICE : DATABASE_ADVICE));
-	if (each->placeholder && (each->fits_placeholder || !search->is_poll))
-		return unmatched(rule, describe(each->placeholder), pstrdup(PLACEHOLDER_ADVICE));
+	if (each->fits_placeholder)
+		return unmatched(rule, each->placeholder->description, pstrdup(PLACEHOLDER_ADVICE));
 	return is_misspelled(search, each) ? explain_spelling(search, each, server) : NULL;
 }
 
@@ -319,11 +314,11 @@ find_unmatched(UnmatchedSearch *search, List *rules, List *reachable)
 	{
 		UnmatchedRule *each = palloc0(sizeof(UnmatchedRule));
 
-		if (!rule->template->verbatim || (search->is_poll && is_locked(rule)))
+		each->placeholder = mlc_placeholder_find(rule);
+		if ((!rule->template->verbatim && each->placeholder == NULL) || (search->is_poll && is_locked(rule)))
 			continue;
 		each->rule = rule;
 		each->database = -1;
-		each->placeholder = mlc_spelling_placeholder(rule);
 		candidates = lappend(candidates, each);
 	}
 	foreach(lc, servers)
@@ -383,17 +378,4 @@ mlc_unmatched_warn(List *unmatched)
 				 errmsg("no key was found that matches '%s'", each->rule->key),
 				 errdetail("%s", each->detail),
 				 errhint("%s", each->advice)));
-}
-
-void
-mlc_unmatched_warn_stored(const MlcRule *rule)
-{
-	MlcPlaceholder *placeholder = mlc_spelling_placeholder(rule);
-
-	if (placeholder)
-		ereport(WARNING,
-				(errcode(ERRCODE_WARNING),
-				 errmsg("key template '%s' might not match the keys that your application reads", rule->key),
-				 errdetail("%s", describe(placeholder)),
-				 errhint(PLACEHOLDER_ADVICE)));
 }

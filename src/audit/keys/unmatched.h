@@ -34,7 +34,4 @@ extern List *mlc_unmatched_poll(List *reachable);
 
 extern void mlc_unmatched_warn(List *unmatched);
 
-/* For a rule whose keys mlcache stores itself: warns if its template seems to have a placeholder. */
-extern void mlc_unmatched_warn_stored(const MlcRule *rule);
-
 #endif							/* MLC_AUDIT_UNMATCHED_H */
