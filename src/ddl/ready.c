@@ -165,7 +165,7 @@ check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 	MlcConn    *conn = mlc_ready_connect(server, options);
 	char	   *error = NULL;
 	MlcClaimVerdict claim;
-	const char *effect = "Meanwhile this database caches nothing in that Redis, and reads go to the tables.";
+	const char *effect = "Meanwhile this database caches nothing in that Redis, and reads go to the tables. Rules with the action \"delete\" still delete the keys of changed rows.";
 
 	if (!mlc_script_ensure(conn, &error))
 		ereport(ERROR,

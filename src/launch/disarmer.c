@@ -74,16 +74,30 @@ mlc_disarmer_wanted(MlcDemand *demand, bool failing)
 
 /* ---- the worker ---- */
 
+/* Reads what was applied.  False: the state is not of this system, or does not say. */
+static bool
+read_own_position(const MlcStateAnswer *state, MlcVersion *applied)
+{
+	return strtou64(state->sysid, NULL, 10) == GetSystemIdentifier() &&
+		mlc_version_parse(state->applied, strlen(state->applied), applied);
+}
+
 /* Can a relay that starts from its slot make up for what this state lacks? */
 static bool
 can_catch_up(const MlcStateAnswer *state, MlcOutage outage)
 {
 	MlcVersion	applied;
 
-	return outage == MLC_OUTAGE_PROMOTED &&
-		strtou64(state->sysid, NULL, 10) == GetSystemIdentifier() &&
-		mlc_version_parse(state->applied, strlen(state->applied), &applied) &&
-		applied.tli == GetWALInsertionTimeLine();
+	return outage == MLC_OUTAGE_PROMOTED && read_own_position(state, &applied) && applied.tli == GetWALInsertionTimeLine();
+}
+
+/* Was the state written by the server that this one was promoted from? */
+static bool
+is_of_old_primary(const MlcStateAnswer *state)
+{
+	MlcVersion	applied;
+
+	return read_own_position(state, &applied) && applied.tli < GetWALInsertionTimeLine();
 }
 
 /* Goes on as far as it can.  True: the target is known to do no harm. */
@@ -101,7 +115,12 @@ disarm_target(MlcDestination *destination, MlcTarget *target, MlcOutage outage)
 		(reply = mlc_target_call(target, mlc_call_state(target->server->ns))) == NULL)
 		return false;
 	state = mlc_call_read_state(reply);
-	if (!state->armed || can_catch_up(state, outage))
+
+	/*
+	 * The claim tells an old primary of the promotion, even if nothing is
+	 * armed.
+	 */
+	if ((!state->armed && !is_of_old_primary(state)) || can_catch_up(state, outage))
 		return true;
 	return mlc_tenure_claim(target) && mlc_target_call(target, mlc_call_close(target->server->ns, "unfed")) != NULL;
 }

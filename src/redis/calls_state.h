@@ -255,6 +255,12 @@ mlc_call_visited(const char *ns, int db, const char *visit)
 }
 
 static inline MlcCall *
+mlc_call_promoted(const char *ns, const char *promotion)
+{
+	return mlc_call("mlc_promoted", "+", "ss", ns, promotion);
+}
+
+static inline MlcCall *
 mlc_call_evict(const char *ns, int db, const char *heir)
 {
 	return mlc_call("mlc_evict", "+", "sds", ns, db, heir);

@@ -17,6 +17,12 @@
  * that, so that it does not take over when the original merely restarts.  Only a
  * later timeline of the same system may overlap with the holder for a minute and
  * still succeed it, since an old primary is often stopped after the promotion.
+ * If the failover is given up instead, Redis may hold rows that only the promoted
+ * server had.  So that server notes itself, and Redis has the holder purge when it
+ * falls silent.
+ *
+ * A guest (delivery/deliver/guest.c) claims keys only against other guests and its
+ * own copies, and takes none from a database that is no guest.
  *
  * A Redis process arms a namespace once for all its numbered databases.  So of two
  * servers of one database that meet there, the second is refused like a copy.
@@ -32,6 +38,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "access/timeline.h"
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "base/clock.h"
@@ -59,6 +66,8 @@
 #define HEAD_START 10000		/* ms that a copy leaves the original to claim
 								 * a Redis that has restarted */
 #define LOOK_AGAIN 100			/* ms */
+
+#define GUEST_PREFIX "guest."	/* 16 hex digits follow */
 
 /* A holder is system-database-disk-site, in hex.  Where each part begins: */
 #define DATABASE_AT 17
@@ -121,6 +130,42 @@ char *
 mlc_claim_visit(uint64 id)
 {
 	return psprintf("%016llx-%s", (unsigned long long) id, mlc_claim_holder() + DISK_AT);
+}
+
+const char *
+mlc_claim_promotion(void)
+{
+	static char name[32] = "";
+
+	if (name[0] == '\0')
+	{
+		TimeLineHistoryEntry *own = linitial(readTimeLineHistory(GetWALInsertionTimeLine()));
+
+		snprintf(name, sizeof(name), "%u-%llx", own->tli, (unsigned long long) own->begin);
+	}
+	return name;
+}
+
+char *
+mlc_claim_guest_namespace(uint64 number)
+{
+	return psprintf(GUEST_PREFIX "%016llx", (unsigned long long) number);
+}
+
+bool
+mlc_claim_is_guest(const char *ns)
+{
+	size_t		len = strlen(GUEST_PREFIX);
+
+	return strncmp(ns, GUEST_PREFIX, len) == 0 && strspn(ns + len, "0123456789abcdef") == 16;
+}
+
+bool
+mlc_claim_was_copy(const MlcServer *server)
+{
+	MlcVisit   *refusal = mlc_visit_find(server, MLC_VISIT_REFUSED);
+
+	return refusal && refusal->id == GetWALInsertionTimeLine();
 }
 
 /* Does the holder's name agree with ours between these offsets? */
@@ -221,6 +266,13 @@ mlc_claim_is_of_original(const MlcClaim *claim)
 	return !shares(claim, 0, DISK_AT) && mlc_lineage_includes(claim->holder);
 }
 
+/* The same, or may one of the two be a physical copy of the other? */
+static bool
+is_of_relative(const MlcClaim *claim)
+{
+	return shares(claim, 0, DISK_AT) || mlc_lineage_includes(claim->holder);
+}
+
 static bool
 are_of_shards(const char *a, const char *b)
 {
@@ -249,8 +301,8 @@ templates_overlap(const char *a, const char *b)
 	return overlap;
 }
 
-const char *
-mlc_claim_overlap(const MlcClaim *claim, const char *template)
+static const char *
+find_overlap(const MlcClaim *claim, const char *template, bool may_be_shard)
 {
 	ListCell   *lc;
 
@@ -259,10 +311,16 @@ mlc_claim_overlap(const MlcClaim *claim, const char *template)
 	{
 		if (!templates_overlap(lfirst(lc), template))
 			continue;
-		if (!are_of_shards(lfirst(lc), template) || mlc_claim_is_of_original(claim))
+		if (!may_be_shard || !are_of_shards(lfirst(lc), template))
 			return mlc_keytype_text(lfirst(lc));
 	}
 	return NULL;
+}
+
+const char *
+mlc_claim_overlap(const MlcClaim *claim, const char *template)
+{
+	return find_overlap(claim, template, !mlc_claim_is_of_original(claim));
 }
 
 List *
@@ -297,6 +355,13 @@ static char *
 conflict(const MlcClaim *claim, const MlcServer *server, List *templates)
 {
 	bool		same_namespace = strcmp(claim->ns, server->ns) == 0;
+	bool		as_guest = mlc_claim_is_guest(server->ns);
+
+	/*
+	 * A physical copy becomes a shard only by a namespace that a user gives
+	 * it.
+	 */
+	bool		may_be_shard = as_guest ? !is_of_relative(claim) : !mlc_claim_is_of_original(claim);
 	ListCell   *lc;
 
 	if (shares(claim, 0, HOLDER_LEN))
@@ -308,9 +373,11 @@ conflict(const MlcClaim *claim, const MlcServer *server, List *templates)
 						"Two databases keep taking the namespace \"%s\" from each other: a clone of this server uses it too.",
 						claim->ns);
 	}
+	if (mlc_claim_is_guest(claim->ns) && !as_guest && !mlc_claim_is_of_original(claim))
+		return NULL;
 	foreach(lc, templates)
 	{
-		const char *theirs = mlc_claim_overlap(claim, lfirst(lc));
+		const char *theirs = find_overlap(claim, lfirst(lc), may_be_shard);
 
 		if (theirs && claim->database == server->options.database)
 			return psprintf("The keys \"%s\" in this Redis belong to %s.", theirs,
@@ -427,8 +494,7 @@ mlc_claim_judge(const MlcClaims *claims, const MlcServer *server, List *template
 				MlcClaimWatch *watch)
 {
 	MlcClaimVerdict verdict = {.outcome = MLC_CLAIM_VACANT};
-	MlcVisit   *refusal = mlc_visit_find(server, MLC_VISIT_REFUSED);
-	bool		was_copy = refusal && refusal->id == GetWALInsertionTimeLine();
+	bool		was_copy = mlc_claim_was_copy(server);
 	ListCell   *lc;
 
 	if (IsTransactionState())
@@ -453,6 +519,14 @@ mlc_claim_judge(const MlcClaims *claims, const MlcServer *server, List *template
 			continue;
 		}
 		outcome = judge_rival(rival, claims->now, watch->since, was_copy);
+		if (mlc_claim_is_guest(server->ns) && !mlc_claim_is_guest(rival->ns))
+			outcome = MLC_CLAIM_TAKEN;
+		if (rival->database == server->options.database)
+		{
+			if (is_old_primary(rival))
+				verdict.old_primaries = lappend(verdict.old_primaries, rival);
+			verdict.lacks_templates |= rival->visit[0] == '\0' && is_of_relative(rival);
+		}
 		verdict.outcome = Max(verdict.outcome, outcome);
 		verdict.rivals = lappend(verdict.rivals, rival);
 		verdict.forget |= !history_tells(rival, server, claims->now);

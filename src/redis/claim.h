@@ -59,6 +59,10 @@ typedef struct MlcClaimVerdict
 {
 	MlcClaimOutcome outcome;
 	List	   *rivals;			/* of MlcClaim: all that are in the way */
+	List	   *old_primaries;	/* those of them that we were promoted from,
+								 * and whose numbered database we use */
+	bool		lacks_templates;	/* one may be our original, and Redis has
+									 * forgotten which keys it has */
 	bool		forget;			/* FREE: what is cached may be a rival's */
 	bool		is_copy;		/* TAKEN: and we are not its successor */
 	Oid			sibling;		/* TAKEN: by this server of our own database, */
@@ -91,6 +95,16 @@ extern char *mlc_claim_prefix(void);
 
 /* What Redis calls a visit (redis/visit.h) of this data directory. */
 extern char *mlc_claim_visit(uint64 id);
+
+/* The name of this server's timeline.  It begins with the number, and survives a new host. */
+extern const char *mlc_claim_promotion(void);
+
+/* The namespace of a guest (delivery/deliver/guest.c) with this number, and the test for one. */
+extern char *mlc_claim_guest_namespace(uint64 number);
+extern bool mlc_claim_is_guest(const char *ns);
+
+/* Has this database been refused there as a copy, since its last promotion? */
+extern bool mlc_claim_was_copy(const MlcServer *server);
 
 /* The claims that can concern a server; NULL with *error. */
 extern MlcClaims *mlc_claim_list(MlcConn *conn, const MlcServer *server,

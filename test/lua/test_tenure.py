@@ -1,4 +1,8 @@
 """Armings that run out, claims to keys, and a Redis that refuses INFO."""
+import time
+
+from redis import ResponseError
+
 from harness import LibraryTest, V
 
 
@@ -34,6 +38,52 @@ class Terms(LibraryTest):
         self.prolong(1)
         self.begin()
         self.assertEqual(self.get()[0], "lease")
+
+
+class Promotions(LibraryTest):
+    """These take as long as Redis waits for a promoted standby that has fallen silent."""
+
+    def claim(self, timeline: int = 1) -> None:
+        serial = self.fcall("mlc_claims", [], "db", 0)[0]
+        self.fcall("mlc_claim", [], "db", 0, serial, "a-1", "label", timeline, "v1", 0, "")
+
+    def purges(self) -> bool:
+        """Gives the holder's heartbeat."""
+        try:
+            self.fcall("mlc_publish", [], "db", "n1", *[V(100)] * 3)
+        except ResponseError:
+            return self.fcall("mlc_state", [], "db")[1] == ""
+        return False
+
+    def await_purge(self) -> None:
+        deadline = self.now() + 60000
+        while not self.purges():
+            self.assertLess(self.now(), deadline)
+            time.sleep(0.1)
+
+    def owed(self) -> str:
+        return bytes(self.r.hget("mlc:state:db", "promoted")).decode()
+
+    def test_one_that_returns_must_be_silent_for_longer(self) -> None:
+        self.claim()
+        self.fcall("mlc_promoted", [], "db", "2-a")
+        self.assertFalse(self.purges())
+        self.await_purge()
+        self.assertEqual((self.get(), self.owed()), (["unarmed"], ""))
+        self.claim()
+        self.begin()
+        for name in "2-a", "2-b":
+            self.fcall("mlc_promoted", [], "db", name)
+        self.await_purge()
+        self.assertEqual(self.owed(), "2-a")
+
+    def test_a_successor_owes_no_purge_for_itself(self) -> None:
+        self.claim()
+        for name in "2-a", "3-b":
+            self.fcall("mlc_promoted", [], "db", name)
+        self.load(self.r)
+        self.claim(timeline=2)
+        self.assertEqual(self.owed(), "3-b")
 
 
 class Claims(LibraryTest):

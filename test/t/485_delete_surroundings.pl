@@ -58,7 +58,7 @@ for my $option ('--no-owner', '--schema-only')
 	$t->put('user:1');
 	$t->sql('CREATE DATABASE other');
 	in_other($dump =~ s/namespace '/namespace 'copy/r);
-	$t->is_soon(sub { in_other($refused) . $t->present('user:1') }, '1user:1', "a copy deletes nothing: $option");
+	$t->is_soon(sub { in_other($refused) . $t->present('user:1') }, '1user:1', "a copy purges nothing: $option");
 	$t->sql('DROP DATABASE other');
 }
 

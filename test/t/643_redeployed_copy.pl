@@ -1,4 +1,4 @@
-# A copy of a database deletes no key of its original, whichever of the two attaches its rules anew.
+# A copy of a database purges no key of its original, whichever of the two attaches its rules anew.
 use strict;
 use warnings;
 use FindBin;
@@ -36,10 +36,11 @@ sub restore
 
 sub stays_out
 {
-	my ($name, $key) = @_;
+	my ($name, $key, $change) = @_;
 
+	$change //= 'TRUNCATE users';
 	$t->put($key);
-	in_copy('SET mlcache.synchronous_apply = on; DELETE FROM users; INSERT INTO users VALUES (1)');
+	in_copy("SET mlcache.synchronous_apply = on; $change");
 	$t->is_soon(sub { in_copy($refused) }, 1, "$name: the copy is refused");
 	is($t->present($key), $key, '...and deletes nothing');
 	$t->apply('UPDATE users SET id = id');
@@ -68,8 +69,8 @@ stays_out('the original gets those keys too', 'v2:1');
 in_copy("ALTER SERVER redis OPTIONS (ADD namespace 'shard'); SELECT mlcache.detach_query('v2:{n}'); $deploy");
 $t->is_soon(sub { in_copy('SELECT state FROM mlcache.stat_servers') }, 'armed', 'a namespace and new rules make a shard');
 $t->put('v2:1');
-in_copy('DELETE FROM users');
-$t->is_soon(sub { $t->present('v2:1') }, '', '...which deletes');
+in_copy('TRUNCATE users');
+$t->is_soon(sub { $t->present('v2:1') }, '', '...which purges');
 
 # ---------- the guide's template for CI ----------
 
@@ -88,14 +89,14 @@ $t->node->safe_psql('prepared', "$prepare; CREATE SERVER redis FOREIGN DATA WRAP
 $t->put('v2:1');
 clone_template();
 $t->is_soon(sub { in_copy($refused) . $t->present('v2:1') }, '1v2:1', 'a deploy for CI purges nothing');
-stays_out('a database for CI', 'v2:1');
+stays_out('a database for CI', 'v2:1', 'INSERT INTO users VALUES (1)');
 
 $t->sql("SELECT mlcache.apply_rules('[]', true)");
 $t->is_soon('SELECT count(*) FROM pg_replication_slots WHERE database = current_database()', 0, 'the original leaves');
 clone_template();
 $t->is_soon(sub { in_copy('SELECT state FROM mlcache.stat_servers') }, 'armed', 'alone it has the keys');
 $t->apply($deploy);
-stays_out('the original comes later', 'v2:1');
+stays_out('the original comes later', 'v2:1', 'INSERT INTO users VALUES (1)');
 
 $t->stop;
 done_testing();

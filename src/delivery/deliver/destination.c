@@ -11,6 +11,7 @@
 #include "delivery/deliver/arming.h"
 #include "delivery/deliver/destination.h"
 #include "delivery/deliver/frontier.h"
+#include "delivery/deliver/guest.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/reopen.h"
 #include "delivery/deliver/spare.h"
@@ -61,7 +62,13 @@ mlc_destination_add_target(MlcDestination *destination)
 	target->arming = mlc_arming_create();
 	target->reopen = mlc_reopen_create();
 	if (destination->targets != NIL)
-		target->sibling = ((MlcTarget *) linitial(destination->targets))->sibling;
+	{
+		MlcTarget  *first = linitial(destination->targets);
+
+		target->sibling = first->sibling;
+		if (first->guest)
+			mlc_guest_attach(target, first->guest->declared);
+	}
 	MemoryContextSwitchTo(destination->context);
 	destination->targets = lappend(destination->targets, target);
 	MemoryContextSwitchTo(old);

@@ -138,7 +138,7 @@ read_publication(MlcTarget *target, MlcReply *reply, void *arg)
 		frontier->known = frontier->published;
 	if (reply->integer == 2)
 		mlc_holds_want(target->server->serverid);
-	else if (reply->integer != 1 && target->state == MLC_TARGET_ARMED)
+	else if (reply->integer != 1 && target->state == MLC_TARGET_ARMED && !target->guest)
 	{
 		mlc_size_answered(target->conn);
 		mlc_target_fail(target, "This Redis was restarted or promoted, and serves no hits until the relay has checked it.");

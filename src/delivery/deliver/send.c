@@ -13,6 +13,7 @@
 #include "delivery/deliver/arming.h"
 #include "delivery/deliver/dialect.h"
 #include "delivery/deliver/frontier.h"
+#include "delivery/deliver/guest.h"
 #include "delivery/deliver/incomplete.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/send.h"
@@ -32,7 +33,9 @@ static int64 waited[MLC_MAX_TARGETS];
 List *
 mlc_send_select(MlcTarget *target, const MlcBatch *batch)
 {
-	return mlc_plan_select(batch, target->server->serverid, target->frontier->applied);
+	List	   *events = mlc_plan_select(batch, target->server->serverid, target->frontier->applied);
+
+	return target->guest ? mlc_guest_select(target, events) : events;
 }
 
 /* A time to live runs from the commit, however late or often that is delivered. */

@@ -151,9 +151,13 @@ append_all(MlcTarget *target)
 bool
 mlc_shape_tell(MlcTarget *target, int32 id)
 {
-	bool		entered = mlc_catalogs_enter();
+	bool		entered;
 	bool		good;
 
+	/* Other namespaces would leave the keys of a guest's rules alone. */
+	if (target->guest)
+		return true;
+	entered = mlc_catalogs_enter();
 	if (id == ALL_RULES)
 		append_all(target);
 	else

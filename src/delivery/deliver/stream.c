@@ -210,6 +210,8 @@ mlc_stream_resume(MlcTarget *target)
 	List	   *ids = NIL;
 	MlcCall    *call;
 
+	if (target->guest)
+		return true;
 	foreach_ptr(MlcRelayRule, rule, streamed_rules(server))
 		ids = lappend(ids, psprintf("%d", rule->id));
 	call = mlc_call_stream(server->ns, (int) server->stream, mlc_stream_is_at(target), target->frontier->applied, ids);

@@ -133,6 +133,10 @@ void
 mlc_target_set_state(MlcTarget *target, MlcTargetState state)
 {
 	target->state = state;
+
+	/* Sessions must not use the Redis of another database. */
+	if (target->guest && mlc_target_is_live(target))
+		state = MLC_TARGET_DOWN;
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	target->stat->state = state;
 	target->stat->served |= state == MLC_TARGET_ARMED;
@@ -304,8 +308,13 @@ mlc_target_put_off(MlcTarget *target, int pause, const char *reason)
 	target->retry_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), pause);
 	if (target->state != MLC_TARGET_GIVEN_UP)
 		mlc_target_set_state(target, MLC_TARGET_DOWN);
-	if (reason == NULL)
-		return;
+	if (reason)
+		mlc_target_show_reason(target, reason);
+}
+
+void
+mlc_target_show_reason(MlcTarget *target, const char *reason)
+{
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	strlcpy(target->stat->error, reason,
 			pg_mbcliplen(reason, strlen(reason), MLC_ERROR_LEN - 1) + 1);

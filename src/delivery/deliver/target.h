@@ -68,6 +68,7 @@ typedef struct MlcTarget
 	struct MlcReopen *reopen;
 	struct MlcStreamLog *stream_log;	/* NULL until it is live with a stream */
 	struct MlcSibling *sibling; /* NULL: it has its declared namespace */
+	struct MlcGuest *guest;		/* NULL: the Redis is not another database's */
 	struct MlcProbe *probe;		/* NULL until a plain server is reached */
 	uint64		sentinel_process;	/* the master last reached; 0: none */
 } MlcTarget;
@@ -145,6 +146,9 @@ extern void mlc_target_fail(MlcTarget *target, const char *reason);
 
 /* The same for a failure that its connection does not know of. */
 extern void mlc_target_fail_as(MlcTarget *target, MlcRedisError kind, const char *reason);
+
+/* Shows a reason as its last error, though nothing has failed. */
+extern void mlc_target_show_reason(MlcTarget *target, const char *reason);
 
 /* Closes it for so many ms though nothing has failed.  reason may be NULL. */
 extern void mlc_target_put_off(MlcTarget *target, int pause, const char *reason);

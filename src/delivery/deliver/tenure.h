@@ -28,6 +28,13 @@ typedef struct MlcTenure
 	bool		emptied;		/* and has been */
 } MlcTenure;
 
+/* Does the Redis belong to another database? */
+static inline bool
+mlc_tenure_is_foreign(const MlcTarget *target)
+{
+	return target->tenure->refused || target->guest != NULL;
+}
+
 /* The relay has read these rules (MlcRule) and its servers.  In a transaction. */
 extern void mlc_tenure_loaded(List *rules);
 
@@ -43,7 +50,10 @@ extern bool mlc_tenure_claim(MlcTarget *target);
  */
 extern List *mlc_tenure_unclaimed(MlcTarget *target, List *purges);
 
-/* Gives up a reached, idle target if another database holds keys of these templates.  Waits. */
+/*
+ * Gives up a reached, idle target if another database holds keys of these templates.  A guest
+ * only stops purging.  Waits.
+ */
 extern void mlc_tenure_yield(MlcTarget *target, List *templates);
 
 /* Have the rules of a live target changed, so that it must be claimed again? */

@@ -16,6 +16,7 @@
 #include "delivery/decode/intake.h"
 #include "delivery/deliver/destination.h"
 #include "delivery/deliver/frontier.h"
+#include "delivery/deliver/guest.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/tenure.h"
 #include "l1/l1.h"
@@ -148,7 +149,7 @@ mlc_readers_vouch(int64 time)
 	mlc_atomic_raise(&mlc_relay->caught_up_at, time);
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
-		if (!target->tenure->refused)
+		if (!mlc_tenure_is_foreign(target))
 			time = Min(time, target->frontier->current_at);
 	}
 	pg_atomic_write_u64(&mlc_relay->vouched_at, time);
@@ -207,7 +208,7 @@ measure_progress(MlcDestination *destination, MlcServerProgress *progress)
 	progress->vouched_at = PG_INT64_MAX;
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
-		if (!mlc_target_is_live(target))
+		if (!mlc_target_is_live(target) || target->guest)
 			return false;
 		progress->passed_lsn = Min(progress->passed_lsn, target->frontier->applied.lsn);
 		progress->vouched_at = Min(progress->vouched_at, target->frontier->current_at);
@@ -234,6 +235,13 @@ show_each_server(void)
 	LWLockRelease(mlc_shared->lock);
 }
 
+/* Does its position count?  The entries of an old primary stay until its successor takes over. */
+static bool
+has_progress(MlcTarget *target)
+{
+	return mlc_target_is_live(target) && !(target->guest && target->guest->may_succeed);
+}
+
 /*
  * Tells readers what every server has applied: unlike applied_lsn, of servers
  * that were given up, too, since readers may still reach them.
@@ -247,8 +255,8 @@ show_safe(void)
 
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
-		refused |= target->tenure->refused;
-		if (mlc_target_is_live(target))
+		refused |= mlc_tenure_is_foreign(target);
+		if (has_progress(target))
 			lowest = Min(lowest, target->frontier->applied.lsn);
 		else if (target->tenure->is_copy)
 			lowest = Min(lowest, closed_up_to);
@@ -285,7 +293,7 @@ show_applied(void)
 		/* The Redis of a copy's original holds nothing that could be old. */
 		if (target->tenure->is_copy)
 			lowest = Min(lowest, closed_up_to);
-		else if (mlc_target_is_live(target))
+		else if (has_progress(target))
 			lowest = Min(lowest, mlc_frontier_shown(target));
 		else
 			return;

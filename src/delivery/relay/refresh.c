@@ -259,7 +259,7 @@ list_servers(MlcReloads *mailbox)
 		bool		answers = false;
 
 		foreach_ptr(MlcTarget, target, destination->targets)
-			answers |= target->state == MLC_TARGET_ARMED && !target->aside;
+			answers |= target->state == MLC_TARGET_ARMED && !target->aside && !target->guest;
 		if (answers)
 			mailbox->servers[mailbox->nservers++] = destination->server->serverid;
 	}

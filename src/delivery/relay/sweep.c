@@ -234,6 +234,9 @@ continue_scan(TimestampTz now)
 
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
+		/* The marks that a guest would find are another database's. */
+		if (target->guest && !MLC_FAULT_SKIP("guest-sweep"))
+			sweep.cursor[target->number].done = true;
 		if (sweep.cursor[target->number].done)
 			continue;
 		if (!mlc_target_is_live(target) || target->aside)

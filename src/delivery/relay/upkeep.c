@@ -19,6 +19,7 @@
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/arming.h"
 #include "delivery/deliver/frontier.h"
+#include "delivery/deliver/guest.h"
 #include "delivery/deliver/login.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/probe.h"
@@ -62,6 +63,20 @@ mlc_upkeep_kind_of(const MlcServer *server)
 	return server->options.nseeds > 0 ? &mlc_group_kind : &mlc_single_kind;
 }
 
+/*
+ * Returns the server as the relay is to use it, or NULL if that is gone.  *declared is NULL
+ * unless the relay is a guest there.
+ */
+static MlcServer *
+find_server(Oid serverid, MlcSibling **sibling, MlcServer **declared)
+{
+	MlcServer  *server = mlc_sibling_find_server(serverid, sibling);
+	MlcServer  *as_guest = server ? mlc_guest_find_server(server) : NULL;
+
+	*declared = as_guest ? server : NULL;
+	return as_guest ? as_guest : server;
+}
+
 static void
 add_destination(Oid serverid)
 {
@@ -69,7 +84,8 @@ add_destination(Oid serverid)
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
 	MlcSibling *sibling;
-	MlcServer  *server = mlc_sibling_find_server(serverid, &sibling);
+	MlcServer  *declared;
+	MlcServer  *server = find_server(serverid, &sibling, &declared);
 
 	MemoryContextSwitchTo(old);
 	if (server && mlc_target_has_room())
@@ -77,6 +93,8 @@ add_destination(Oid serverid)
 		MlcDestination *destination = mlc_destination_create(mlc_upkeep_kind_of(server), server, context);
 
 		((MlcTarget *) linitial(destination->targets))->sibling = sibling;
+		if (declared)
+			mlc_guest_attach(linitial(destination->targets), declared);
 	}
 	else
 		MemoryContextDelete(context);
@@ -88,7 +106,8 @@ update_destination(MlcDestination *destination)
 {
 	MlcServer  *was = destination->server;
 	MlcSibling *sibling;
-	MlcServer  *is = mlc_sibling_find_server(was->serverid, &sibling);
+	MlcServer  *declared;
+	MlcServer  *is = find_server(was->serverid, &sibling, &declared);
 	bool		same = is && (strcmp(is->fingerprint, was->fingerprint) == 0 || mlc_login_renew(destination, is));
 
 	foreach_ptr(MlcTarget, target, destination->targets)
@@ -103,7 +122,7 @@ update_destination(MlcDestination *destination)
 	if (same && strcmp(is->name, was->name) != 0)
 	{
 		/* The finding about a private namespace has the name in its texts. */
-		same = sibling == NULL;
+		same = sibling == NULL && declared == NULL;
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_NAMESPACE_SHARED, was->name);
 		mlc_destination_rename(destination, is->name);
 	}

@@ -795,6 +795,9 @@ local function mlc_publish(keys, args)
 	announced[ns] = args[5]
 	if claims[ns] and not claims[ns].heir then
 		claims[ns].heard = now_ms()
+		if claims[ns].review and claims[ns].review(ns) then
+			return redis.error_reply('MLCNONCE a promoted standby has fallen silent, and may have left its rows here')
+		end
 	end
 	return armed[ns] == nonce and (near.is_wanted(ns) and 2 or 1) or 0
 end

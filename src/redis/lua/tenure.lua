@@ -10,6 +10,7 @@
 -- ======================================================================
 do
 	local SILENCE_MS = 5000
+	local PATIENCE_GROWTH = 12	-- with each purge that one promoted server causes
 	local SITE_AT = 26			-- in the name of a visit
 
 	local serial = 0			-- counts changes of claims
@@ -17,6 +18,7 @@ do
 	local born					-- when claims were first asked for
 	local leaving = {}			-- by namespace: when its removal last made a step
 	local visits = {}			-- all that have made a claim on this process
+	local promotions = {}		-- by namespace and name: {heard or nil, patience}
 
 	local function stored(ns, ...)
 		local fields = redis.pcall('HMGET', state_key(ns), ...)
@@ -42,6 +44,7 @@ do
 	-- Frees what memory holds of a namespace, unless that has moved to another numbered database.
 	local function forget_unclaimed(ns)
 		if not claims[ns] then
+			promotions[ns] = nil
 			keyspace.forget(ns)
 			listing.open[ns] = nil
 			read_sets.purged(ns, '')
@@ -55,6 +58,82 @@ do
 		return claims[ns] or was[1] and {holder = was[1], label = was[2] or '', db = db,
 			timeline = was[3] or '0', heard = born, templates = {}}
 	end
+
+	-- ---------- standbys that were promoted beside the holder ----------
+
+	-- The state lists the promotions that are owed a purge, so that they outlive this process.
+	local function promotions_of(ns)
+		if not promotions[ns] then
+			promotions[ns] = {}
+			for name in gmatch(stored(ns, 'promoted')[1] or '', '%S+') do
+				promotions[ns][name] = {heard = now_ms(), patience = SILENCE_MS}
+			end
+		end
+		return promotions[ns]
+	end
+
+	local store_promotions
+
+	-- The holder's heartbeat calls this.  Returns true if it has made the holder purge.  A
+	-- clone for staging may come and go, so each time it must be silent for longer.
+	local function review_promotions(ns)
+		local now, any = claims[ns].heard, false
+		for _, promotion in pairs(promotions[ns]) do
+			if promotion.heard and now - promotion.heard >= promotion.patience then
+				promotion.heard, promotion.patience = nil, promotion.patience * PATIENCE_GROWTH
+				any = true
+			end
+		end
+		if any then
+			armed[ns] = nil
+			break_history(ns, true)
+			store_promotions(ns)
+		end
+		return any
+	end
+
+	-- Writes that list, and has the holder's heartbeat review it unless it is empty.
+	function store_promotions(ns)
+		local owed = {}
+		for name, promotion in pairs(promotions[ns]) do
+			owed[#owed + 1] = promotion.heard and name
+		end
+		if claims[ns] then
+			claims[ns].review = owed[1] and review_promotions
+		end
+		local was = stored(ns, 'holder', 'promoted')
+		if was[1] and (was[2] or '') ~= concat(owed, ' ') then
+			redis.call('HSET', state_key(ns), 'promoted', concat(owed, ' '))
+		end
+	end
+
+	-- 0 keys; ns, name: a server that was promoted from the holder lives, and its application may
+	-- cache its rows here.  The name begins with the number of its timeline.
+	local function mlc_promoted(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 2, 2)
+		local ns, name = need_name('namespace', args[1]), args[2]
+		if not find(name, '^%d+%-%x+$') then
+			arg_error('a promotion is a timeline, "-" and a position')
+		end
+		local known = promotions_of(ns)
+		known[name] = known[name] or {patience = SILENCE_MS}
+		known[name].heard = now_ms()
+		store_promotions(ns)
+		return redis.status_reply('OK')
+	end
+
+	-- A holder of that timeline or a later one has purged for its own promotion.
+	local function forget_promotions(ns, timeline)
+		for name in pairs(promotions_of(ns)) do
+			if tonumber(match(name, '^%d+')) <= (tonumber(timeline) or 0) then
+				promotions[ns][name] = nil
+			end
+		end
+		store_promotions(ns)
+	end
+
+	-- ---------- claims ----------
 
 	-- A sidecar has a new namespace at each start, and cannot leave without a purge.
 	-- So each removes the states of those that are silent.  One that lives purges.
@@ -136,6 +215,7 @@ do
 		redis.call('HSET', state_key(ns), 'holder', claim.holder, 'label', claim.label,
 			'timeline', claim.timeline, 'visit', claim.visit)
 		claims[ns] = claim
+		forget_promotions(ns, claim.timeline)
 		visits[claim.visit] = claim.db .. ' ' .. ns
 		forget_sidecars(ns, claim.db)
 		serial = serial + 1
@@ -286,6 +366,7 @@ do
 	register('mlc_claim', mlc_claim, 'allow-oom')
 	register('mlc_holds', mlc_holds, 'no-writes')
 	register('mlc_visited', mlc_visited, 'no-writes')
+	register('mlc_promoted', mlc_promoted, 'allow-oom')
 	register('mlc_evict', mlc_evict, 'allow-oom')
 	register('mlc_leave', mlc_leave, 'allow-oom')
 	register('mlc_prolong', mlc_prolong, 'allow-oom')
