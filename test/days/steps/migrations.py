@@ -44,11 +44,11 @@ def swap_table(world: World, table: str) -> None:
     world.sql("DROP TABLE old")
 
 
-@step("Dropping the view", calm=True)
-def drop_view_of_query(world: World, _: str) -> None:
+@step("Dropping the view", ["draft"], calm=True)
+def drop_view_of_query(world: World, table: str) -> None:
     """The alert must begin although nobody calls health().  Each time has a key of its own."""
-    table = "draft" + str(world.sql("SELECT nextval('tick')")[0])
-    key = table + ":{id}"
+    number, = world.sql("SELECT nextval('tick')")
+    key = f"{table}:{number}:{{id}}"
     world.sql(f"CREATE TABLE {table} (id int PRIMARY KEY)")
     world.sql("SELECT mlcache.attach_query(%s, %s, action => 'delete')",
               key, f"SELECT id FROM {table} WHERE id = {{id}}")
