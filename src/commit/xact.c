@@ -43,6 +43,7 @@
 
 static MlcDirtySet *dirty = NULL;
 static List *closing = NIL;		/* ids of rules whose servers are to be closed */
+static List *disabling = NIL;	/* and of those whose keys are */
 static List *purged = NIL;		/* ids of rules and documents that lose all
 								 * entries */
 static bool wake_wanted = false;
@@ -132,6 +133,15 @@ mlc_xact_close_servers(int32 rule)
 	MemoryContext old = MemoryContextSwitchTo(need_set()->context);
 
 	closing = lappend_int(closing, rule);
+	MemoryContextSwitchTo(old);
+}
+
+void
+mlc_xact_close_keys(int32 rule)
+{
+	MemoryContext old = MemoryContextSwitchTo(need_set()->context);
+
+	disabling = lappend_int(disabling, rule);
 	MemoryContextSwitchTo(old);
 }
 
@@ -294,17 +304,20 @@ collect_strong(MlcDirtySet *set, int ruleno, MlcStrongRule *strong)
 	}
 }
 
-/* For mlc_xact_close_servers(); false if there is no need any more. */
+/* For mlc_xact_close_servers(), or else mlc_xact_close_keys(); false if there is no need any more. */
 static bool
-collect_closing(int32 id, MlcStrongRule *strong)
+collect_closing(int32 id, bool servers_too, MlcStrongRule *strong)
 {
-	MlcRule    *rule = mlc_disabled_spares(id) ? NULL : mlc_rule_by_id(id);
+	MlcRule    *rule = servers_too && mlc_disabled_spares(id) ? NULL : mlc_rule_by_id(id);
 
+	mlc_concern_note_rule(id, MLC_CONCERN_RELAY);
 	if (rule == NULL)
 		return false;
 	memset(strong, 0, sizeof(*strong));
 	strong->id = id;
-	strong->all = strong->servers_too = true;
+	strong->all = true;
+	strong->servers_too = servers_too;
+	strong->degrade = !servers_too;
 	strong->nservers = rule->nservers;
 	strong->servers = MemoryContextAlloc(dirty->context, sizeof(char *) * rule->nservers);
 	for (int i = 0; i < rule->nservers; i++)
@@ -322,12 +335,11 @@ quarantine(bool prepare)
 	if (dirty == NULL)
 		return;
 	strong = MemoryContextAlloc(dirty->context, sizeof(MlcStrongRule) *
-								(dirty->nrules + list_length(closing)));
+								(dirty->nrules + list_length(closing) + list_length(disabling)));
 	foreach(lc, closing)
-	{
-		mlc_concern_note_rule(lfirst_int(lc), MLC_CONCERN_RELAY);
-		n += collect_closing(lfirst_int(lc), &strong[n]);
-	}
+		n += collect_closing(lfirst_int(lc), true, &strong[n]);
+	foreach(lc, disabling)
+		n += collect_closing(lfirst_int(lc), false, &strong[n]);
 	for (int i = 0; i < dirty->nrules; i++)
 	{
 		if (!dirty->rules[i].strong || mlc_disabled_spares(dirty->rules[i].id))
@@ -451,7 +463,7 @@ mlc_xact_end(XactEvent event)
 		pg_atomic_fetch_sub_u32(&held->holds, 1);
 	held = NULL;
 	dirty = NULL;
-	closing = purged = NIL;
+	closing = disabling = purged = NIL;
 	wake_wanted = false;
 	mlc_rule_busy = 0;
 }

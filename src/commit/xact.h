@@ -61,6 +61,9 @@ extern bool mlc_xact_last_op(const MlcRule *rule, const char *key, uint32 keylen
  */
 extern void mlc_xact_close_servers(int32 rule);
 
+/* The same for the keys of one rule, even a disabled one.  The commit only warns if it cannot. */
+extern void mlc_xact_close_keys(int32 rule);
+
 /*
  * Adds what was called for a key of no rule, a tag or a pattern.  body: of ops
  * that carry one, else NULL.  Copies.  ERROR 54000 past

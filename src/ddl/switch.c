@@ -5,8 +5,10 @@
  *
  * While a rule is disabled, sessions read its rows and commit without a
  * quarantine.  Its changes still go into WAL, and the relay still delivers
- * them.  Disabling only writes a row, so it needs neither Redis nor the relay,
- * nor a lock on the user's table.
+ * them.  Disabling writes a row, and needs neither Redis nor the relay, nor a
+ * lock on the user's table.  Its commit closes the keys of strong rules in each
+ * Redis that it reaches, until the relay has blocked them there
+ * (delivery/deliver/blocked.c).
  *
  * Enabling must not expose copies that the relay has yet to remove.  It waits
  * for the commits that go without a quarantine, and its own commit closes the
@@ -115,6 +117,8 @@ mlc_switch_off(Oid relid, const char *key)
 			continue;
 		if (OidIsValid(relid))
 			store(table, rule->id);
+		if (rule->consistency == MLC_STRONG && !mlc_rule_is_source(rule))
+			mlc_xact_close_keys(rule->id);
 		switched++;
 	}
 	publish(table);

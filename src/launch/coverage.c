@@ -230,6 +230,17 @@ feeds_cache(Oid relid, bool (*is_cached) (Oid))
 	return false;
 }
 
+bool
+mlc_coverage_feeds_guarded_reads(Oid subscription)
+{
+	foreach_ptr(MlcSubscribedTable, table, mlc_subscription_tables())
+	{
+		if (table->subscription == subscription && feeds_cache(table->relid, mlc_subscription_is_cached))
+			return true;
+	}
+	return false;
+}
+
 /* One that is published, or was subscribed, is not the subscriber's own while it is cached. */
 static bool
 has_gap(const TableCoverage *table, bool (*is_cached) (Oid))

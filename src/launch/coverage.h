@@ -34,4 +34,7 @@ extern MlcCoverage mlc_coverage_look(const Subscription *subscription, WalReceiv
 /* The cached tables that the publisher has too, but that no subscription writes. */
 extern List *mlc_coverage_unsubscribed(WalReceiverConn *conn);
 
+/* Does the subscription write a table that has a rule or is watched? */
+extern bool mlc_coverage_feeds_guarded_reads(Oid subscription);
+
 #endif							/* MLC_LAUNCH_COVERAGE_H */

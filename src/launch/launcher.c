@@ -24,6 +24,7 @@
 #include "miscadmin.h"
 #include "near/grace.h"
 #include "queries/audit/sampler.h"
+#include "shm/grants.h"
 #include "shm/segment.h"
 #include "storage/ipc.h"
 #include "utils/memutils.h"
@@ -141,6 +142,7 @@ mlc_launcher_main(Datum arg)
 	LWLockRelease(mlc_shared->lock);
 	on_shmem_exit(forget_me, (Datum) 0);
 
+	(void) mlc_grants_begin();
 	remember_heat();
 	if (!XLogLogicalInfoActive())
 		ereport(LOG,

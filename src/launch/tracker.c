@@ -12,6 +12,9 @@
  * other could hold those reads up.  Otherwise it asks those of all enabled subscriptions, for
  * the findings alone.  Of the rest it reports only whether they have stopped.
  *
+ * A subscription that has stopped fails the guarded reads of its tables (read/publisher.c), and
+ * has the relay block them in Redis (delivery/deliver/blocked.c), until it has caught up again.
+ *
  * It logs in as the subscription does, and calls only built-in functions.  A publisher that
  * fails is a finding, and the others are still asked.
  *
@@ -20,7 +23,9 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "base/compat.h"
+#include "base/deadline.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "base/timelimit.h"
@@ -78,6 +83,7 @@ typedef struct Publisher
 	List	   *gaps;			/* Oids of the tables that it has left out */
 	bool		streams;		/* the slot is being read where conn leads */
 	TimestampTz failed_at;		/* 0: it has answered, or is not to be asked */
+	int64		worked_at;		/* mlc_clock_ms() when changes last arrived */
 	int			abandoned;		/* attempts to connect that have timed out */
 } Publisher;
 
@@ -467,12 +473,43 @@ report(Publisher *publisher, MlcArrival arrival, long lag)
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_LAGS, name);
 }
 
+/*
+ * Must reads no longer trust the subscription's tables?  An apply worker that keeps failing runs
+ * for a moment now and then, so only the publisher's position shows that it works again.
+ */
+static bool
+has_stopped(Publisher *publisher, MlcArrival arrival)
+{
+	Subscription *subscription = GetSubscription(publisher->subscription.oid, true);
+	bool		cannot_arrive = publisher->failed_at != 0 || publisher->subscription.copying;
+	bool		works = arrival == MLC_ARRIVED || (arrival == MLC_ARRIVAL_PENDING && cannot_arrive);
+
+	if (works || publisher->worked_at == 0)
+		publisher->worked_at = mlc_clock_ms();
+	if (subscription == NULL || !subscription->enabled)
+		return true;
+	if (mlc_subscription_stopped() & mlc_subscription_bit(subscription->oid))
+		return !works;
+
+	/* PostgreSQL may wait so long before it starts another apply worker. */
+	return arrival == MLC_ARRIVAL_STOPPED &&
+		mlc_deadline_passed("apply-worker", publisher->worked_at + wal_retrieve_retry_interval + RESTARTING);
+}
+
+static void
+announce_stopped(uint64 stopped)
+{
+	if (pg_atomic_exchange_u64(&relay->stopped, stopped) != stopped)
+		mlc_segment_wake(relay);
+}
+
 /* Returns whether an answer is still on its way. */
 static bool
 turn(void)
 {
 	bool		all = publishers != NIL;
 	bool		pending = false;
+	uint64		stopped = 0;
 
 	if (asked_at == 0)
 		ask_all(true);
@@ -483,9 +520,12 @@ turn(void)
 
 		if (publisher->failed_at == 0 && (vouches || feeds_cache(publisher->subscription.oid)))
 			report(publisher, arrival, TimestampDifferenceMilliseconds(publisher->asked_at, GetCurrentTimestamp()));
+		if (has_stopped(publisher, arrival) && mlc_coverage_feeds_guarded_reads(publisher->subscription.oid))
+			stopped |= mlc_subscription_bit(publisher->subscription.oid);
 		all &= stands && arrival == MLC_ARRIVED;
 		pending |= stands && arrival != MLC_ARRIVED;
 	}
+	announce_stopped(stopped);
 	if (all && pg_atomic_read_u64(&relay->covered_lsn) != InvalidXLogRecPtr)
 	{
 		pg_atomic_write_u64(&relay->arrived_at, GetCurrentTimestamp());
@@ -652,6 +692,10 @@ run(void)
 	}
 	pg_atomic_write_u64(&relay->published_at, 0);
 	pg_atomic_write_u64(&relay->covered_lsn, InvalidXLogRecPtr);
+
+	/* Otherwise a successor goes on from there. */
+	if (!vouches || !mlc_relay_enabled)
+		announce_stopped(0);
 	forget_findings();
 	AbortOutOfAnyTransaction();
 	StartTransactionCommand();

@@ -47,6 +47,7 @@
 #include "read/free.h"
 #include "read/get.h"
 #include "read/lease.h"
+#include "read/publisher.h"
 #include "read/respell.h"
 #include "read/rewrite.h"
 #include "read/standby.h"
@@ -640,6 +641,8 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
 
+	if (relay && unlikely(pg_atomic_read_u64(&relay->stopped) != 0))
+		mlc_publisher_require_running(reads, n, bound);
 	if (likely(!server_matters(relay, bound)))
 		get_from(MLC_ALL_SERVERS, reads, n, bound);
 	else if (n > 1 && pg_atomic_read_u64(&relay->away_since) != 0)

@@ -19,10 +19,14 @@
 #include "base/list.h"
 #include "base/process.h"
 #include "catalog/pg_subscription.h"
+#include "postmaster/bgworker.h"
 #include "read/publisher.h"
+#include "rule/disabled.h"
+#include "rule/match.h"
 #include "rule/subscription.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
+#include "utils/lsyscache.h"
 #include "utils/timestamp.h"
 
 #define LONGEST_PAUSE 8			/* ms between two looks */
@@ -187,5 +191,52 @@ mlc_publisher_bind(MlcBound *bound, XLogRecPtr position)
 			refuse("min_version");
 		bound->has_age = true;
 		bound->age = 0;
+	}
+}
+
+/* The bits of the subscriptions that write the rows behind a key. */
+static uint64
+writers_of(const MlcRead *read)
+{
+	MlcRule    *rule = read->key ? mlc_match_key(read->key, read->keylen) : NULL;
+	uint64		writers = 0;
+
+	if (rule == NULL)
+		return 0;
+	foreach_ptr(MlcRule, member, mlc_disabled_family(list_make1_int(rule->id)))
+		writers |= mlc_subscription_writers(member->relid);
+	return writers;
+}
+
+void
+mlc_publisher_require_running(const MlcRead *reads, int n, const MlcBound *bound)
+{
+	uint64		stopped = mlc_subscription_stopped();
+	uint64		writers = reads ? 0 : PG_UINT64_MAX;
+
+	if (likely(stopped == 0))
+		return;
+
+	/* mlc_publisher_bind() has seen to it that the rows are new enough. */
+	if (bound && bound->has_age)
+		return;
+
+	/* An apply worker whose trigger reads a key could never catch up. */
+	if (MyBgworkerEntry != NULL)
+		return;
+	for (int i = 0; i < n; i++)
+		writers |= writers_of(&reads[i]);
+	foreach_ptr(MlcSubscription, subscription, mlc_subscriptions())
+	{
+		const char *name;
+
+		if ((stopped & writers & mlc_subscription_bit(subscription->oid)) == 0)
+			continue;
+		name = get_subscription_name(subscription->oid, false);
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("subscription \"%s\" has stopped", name),
+				 errdetail("Its tables lack the publisher's later commits, so this read could give old rows."),
+				 errhint("Read from the publisher, or allow for old rows with max_age. mlcache.health() tells how to start the subscription. Drop it if it is no longer needed.")));
 	}
 }

@@ -29,4 +29,10 @@ extern bool mlc_publisher_await(XLogRecPtr position, TimestampTz end);
  */
 extern void mlc_publisher_bind(MlcBound *bound, XLogRecPtr position);
 
+/*
+ * Raises 55000 if a subscription has stopped that writes the rows behind one of these keys.  Without
+ * reads, as for a query, any cached table counts.  The bound may be NULL.
+ */
+extern void mlc_publisher_require_running(const MlcRead *reads, int n, const MlcBound *bound);
+
 #endif							/* MLC_READ_PUBLISHER_H */

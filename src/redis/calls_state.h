@@ -188,6 +188,13 @@ mlc_call_unfed(const char *ns, const MlcArgs *templates)
 	return mlc_call("mlc_unfed", "+", "sA", ns, templates);
 }
 
+/* rules are the texts of their ids. */
+static inline MlcCall *
+mlc_call_block(const char *ns, const char *nonce, bool all, const List *rules)
+{
+	return mlc_call("mlc_block", "+", "ssdL", ns, nonce, all, rules);
+}
+
 static inline MlcCall *
 mlc_call_utf8(const char *ns, bool set)
 {

@@ -32,7 +32,7 @@
 #include "utils/rel.h"
 #include "utils/syscache.h"
 
-#define DEFAULT_TERM 3000		/* ms, where masters replace each other */
+#define DEFAULT_TERM 3000		/* ms */
 #define MIN_TERM 1000			/* ms; an idle relay wakes five times in that */
 
 typedef struct Option
@@ -335,8 +335,7 @@ mlc_server_make(Oid dbid, Oid serverid, char *name, List *settings)
 	server->serverid = serverid;
 	server->name = name;
 	server->settings = settings;
-	if (is_cluster(settings) || mlc_server_option(settings, "sentinel"))
-		server->term = DEFAULT_TERM;
+	server->term = DEFAULT_TERM;
 	initStringInfo(&fingerprint);
 	foreach(lc, settings)
 	{

@@ -28,7 +28,9 @@ typedef struct MlcServer
 	char	   *fingerprint;	/* of all options, to see changes */
 	uint64		place;			/* a hash of where its keys are: of url and
 								 * namespace, and of this database */
-	int			term;			/* ms after which an arming runs out; 0: never */
+	int			term;			/* ms after which an arming runs out; 0:
+								 * never.  See mlc_term_choose(). */
+	bool		has_strong;		/* in the relay: a strong rule goes there */
 	List	   *settings;		/* of DefElem: its options and the mapping's */
 } MlcServer;
 

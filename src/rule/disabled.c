@@ -14,6 +14,7 @@
 #include "postgres.h"
 
 #include "base/catalog.h"
+#include "base/list.h"
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "rule/disabled.h"
@@ -117,6 +118,21 @@ bool
 mlc_disabled_rule(int32 id)
 {
 	return all || (disabled != NIL && list_member_int(disabled, id));
+}
+
+List *
+mlc_disabled_strong_rules(void)
+{
+	List	   *rules = NIL;
+
+	if (!mlc_disabled_refresh() && disabled == NIL)
+		return NIL;
+	foreach_ptr(MlcRule, rule, mlc_rule_all())
+	{
+		if (rule->consistency == MLC_STRONG && mlc_disabled_rule(rule->id))
+			rules = lappend(rules, rule);
+	}
+	return rules;
 }
 
 bool

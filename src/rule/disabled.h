@@ -29,6 +29,9 @@ extern bool mlc_disabled_refresh(void);
 /* Was the rule disabled at the last refresh? */
 extern bool mlc_disabled_rule(int32 id);
 
+/* Refreshes, and returns the strong rules (MlcRule) with keys that are disabled. */
+extern List *mlc_disabled_strong_rules(void);
+
 /*
  * Returns the rules (MlcRule) with these ids and all that share keys with
  * them, directly or through others.  They are switched together, since a copy

@@ -236,18 +236,37 @@ mlc_subscription_end(void)
 	mlc_segment_wake_launcher();
 }
 
-bool
-mlc_subscription_writes(Oid relid)
+uint64
+mlc_subscription_stopped(void)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+
+	return relay ? pg_atomic_read_u64(&relay->stopped) : 0;
+}
+
+uint64
+mlc_subscription_writers(Oid relid)
 {
 	List	   *tree = find_all_inheritors(relid, NoLock, NULL);
-	bool		found = false;
+	uint64		writers = 0;
 
 	if (get_rel_relispartition(relid))
 		tree = list_concat(tree, get_partition_ancestors(relid));
-	for (int i = 0; i < list_length(tree) && !found; i++)
-		found = mlc_catalog_rows(mlc_catalog_begin(SubscriptionRelRelationId, SubscriptionRelSrrelidSrsubidIndexId, NULL,
-												   Anum_pg_subscription_rel_srrelid, list_nth_oid(tree, i))) != NIL;
-	return found;
+	for (int i = 0; i < list_length(tree); i++)
+	{
+		SysScanDesc scan = mlc_catalog_begin(SubscriptionRelRelationId, SubscriptionRelSrrelidSrsubidIndexId, NULL,
+											 Anum_pg_subscription_rel_srrelid, list_nth_oid(tree, i));
+
+		foreach_ptr(FormData_pg_subscription_rel, row, mlc_catalog_forms(scan))
+			writers |= mlc_subscription_bit(row->srsubid);
+	}
+	return writers;
+}
+
+bool
+mlc_subscription_writes(Oid relid)
+{
+	return mlc_subscription_writers(relid) != 0;
 }
 
 void
@@ -284,7 +303,7 @@ mlc_subscription_arrival(const MlcSubscription *subscription, XLogRecPtr positio
 
 	SPI_connect();
 	plan = mlc_spi_plan("SELECT received_lsn, latest_end_lsn"
-						" FROM pg_catalog.pg_stat_get_subscription($1) WHERE relid IS NULL", 1, &type);
+						" FROM pg_catalog.pg_stat_get_subscription($1) WHERE relid IS NULL AND received_lsn IS NOT NULL", 1, &type);
 	if (SPI_execute_plan(plan, &oid, NULL, true, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read the state of subscription %u", subscription->oid);
 	for (uint64 row = 0; row < SPI_processed && arrival != MLC_ARRIVED; row++)

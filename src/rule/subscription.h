@@ -33,7 +33,7 @@ typedef enum MlcArrival
 {
 	MLC_ARRIVED,
 	MLC_ARRIVAL_PENDING,
-	MLC_ARRIVAL_STOPPED			/* no apply worker runs */
+	MLC_ARRIVAL_STOPPED			/* no apply worker has a stream */
 } MlcArrival;
 
 /* Of MlcSubscription, without those of sites.  Needs a transaction; good until the next call. */
@@ -68,6 +68,21 @@ extern bool mlc_subscription_is_cached(Oid relid);
 
 /* Does a subscription write the table, one of its partitions, or an ancestor? */
 extern bool mlc_subscription_writes(Oid relid);
+
+/*
+ * The subscriptions that write cached tables and have stopped, as the tracker says.  Each has the
+ * bit mlc_subscription_bit(), so one may be taken for stopped beside another that is.
+ */
+extern uint64 mlc_subscription_stopped(void);
+
+static inline uint64
+mlc_subscription_bit(Oid subscription)
+{
+	return UINT64CONST(1) << (subscription % 64);
+}
+
+/* The bits of the subscriptions that write the table, one of its partitions, or an ancestor. */
+extern uint64 mlc_subscription_writers(Oid relid);
 
 /* For a table that gets a strong rule: warns if a subscription writes it. */
 extern void mlc_subscription_warn_strong(Oid relid);

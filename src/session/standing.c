@@ -159,8 +159,8 @@ mlc_standing_outwait_others(MlcLink *link)
 		node += announce_process(link);
 	if (whole->term == 0)
 		return;
-	while (mlc_grants_others_serve(whole->serverid, node, mlc_clock_ms() >= patience,
-								   &current) > 0)
+	while (mlc_grants_others_serve(whole->serverid, node, mlc_clock_ms() >= patience, &current) > 0 ||
+		   mlc_grants_forgotten_may_serve(whole->term))
 		mlc_process_nap(LOOK_AGAIN);
 	if (!current)
 		mlc_link_moved(link);

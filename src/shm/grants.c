@@ -4,7 +4,8 @@
  *	  Until when each Redis may serve, and until when it is this database's.
  *
  * A grant outlives the relay that gave it, as the arming does.  Its entry is free
- * once it is neither current nor in force.
+ * once it is neither current nor in force.  A restart of PostgreSQL forgets all grants,
+ * and a standby never knew them, so any master may serve for one term afterwards.
  *
  * Locks: one of its own, a leaf.
  *
@@ -14,6 +15,7 @@
 
 #include "base/area.h"
 #include "base/clock.h"
+#include "base/deadline.h"
 #include "miscadmin.h"
 #include "port/atomics.h"
 #include "shm/grants.h"
@@ -21,12 +23,14 @@
 #define MAX_GRANTS 1024
 #define MAX_CLAIMS 4096
 #define MAX_MAPS 256
+#define MAX_FORGOTTEN 10000		/* ms that are waited for a forgotten grant */
 #define TIME_MASK ((UINT64CONST(1) << 40) - 1)
 
 static struct
 {
 	int			used;			/* no entry behind these has been; lock */
 	MlcGrant	grants[MAX_GRANTS];
+	pg_atomic_uint64 began_at;	/* all grants since then are here; set once */
 
 	/* the high bits of a claim's hash above a time; anybody writes them */
 	pg_atomic_uint64 ours[MAX_CLAIMS];
@@ -48,6 +52,23 @@ mlc_grants_init(void)
 	};
 
 	mlc_area_want(&area);
+}
+
+int64
+mlc_grants_begin(void)
+{
+	uint64		began_at = 0;
+	int64		now = mlc_clock_ms();
+
+	return pg_atomic_compare_exchange_u64(&table->began_at, &began_at, now) ? now : (int64) began_at;
+}
+
+bool
+mlc_grants_forgotten_may_serve(int term)
+{
+	int64		until = mlc_grants_begin() + Min(mlc_grants_with_drift(term), MAX_FORGOTTEN);
+
+	return mlc_clock_ms() < until && mlc_deadline_applies("default-term");
 }
 
 /* The server's next entry after this one, or its first after NULL. */

@@ -29,6 +29,19 @@ typedef struct MlcGrant
 /* From _PG_init. */
 extern void mlc_grants_init(void);
 
+/* How long a term may last by our clock, if that of Redis is slower. */
+static inline int
+mlc_grants_with_drift(int term)
+{
+	return term + term / 20;
+}
+
+/* The launcher calls it when recovery is over.  Returns the time of the first call. */
+extern int64 mlc_grants_begin(void);
+
+/* May a master still serve under a term of this length that it got before that time? */
+extern bool mlc_grants_forgotten_may_serve(int term);
+
 /* ---- for the relay ---- */
 
 /* Calls a node current.  Returns its entry, or NULL if the table is full. */

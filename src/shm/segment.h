@@ -182,6 +182,7 @@ typedef struct MlcRelayShared
 	pg_atomic_uint64 arrived_at;	/* was visible here at that one */
 	pg_atomic_uint64 covered_lsn;	/* tracker: up to here the publisher sent
 									 * all changes of cached tables */
+	pg_atomic_uint64 stopped;	/* tracker: see mlc_subscription_stopped() */
 	pg_atomic_uint32 generation;	/* bumped to make the relay reload */
 	pg_atomic_uint32 hurry;		/* waiters want all changes now */
 	pg_atomic_uint32 quiescing; /* the pid of a session in sql/quiesce.c */

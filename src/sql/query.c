@@ -14,6 +14,7 @@
 #include "queries/read/recorded.h"
 #include "queries/shared/directory.h"
 #include "queries/shared/queries.h"
+#include "read/publisher.h"
 #include "sql/arguments.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -30,13 +31,16 @@ Datum
 mlc_sql_query(PG_FUNCTION_ARGS)
 {
 	MlcQueryCall call = {0};
-	MlcBound	bound;
+	MlcBound	space;
+	MlcBound   *bound;
 
 	mlc_segment_require();
 	call.text = text_to_cstring(mlc_arg_text(fcinfo, 0, "query"));
 	call.nparams = mlc_arg_params(fcinfo, 1, &call.params);
 	call.ttl = mlc_arg_call_ttl(fcinfo, 2);
-	PG_RETURN_TEXT_P(mlc_recorded_query(&call, mlc_arg_bound(fcinfo, 3, 4, &bound)));
+	bound = mlc_arg_bound(fcinfo, 3, 4, &space);
+	mlc_publisher_require_running(NULL, 0, bound);
+	PG_RETURN_TEXT_P(mlc_recorded_query(&call, bound));
 }
 
 static void

@@ -529,11 +529,11 @@ check_redis(ReturnSetInfo *rsinfo, Oid serverid)
 	char	   *cure;
 	char	   *error;
 
-	/* Only advice, since a server without the limit works as it always has. */
+	/* Only advice, since the user has asked for it. */
 	if (server->term == 0 && mlc_claim_templates(server) != NIL)
 		report(rsinfo, psprintf("arming_timeout of %s", server->name), true,
-			   psprintf("There is none, so entries of rules grow stale without limit while the relay is away. To bound that: ALTER SERVER %s OPTIONS (%s arming_timeout '5000');",
-						quote_identifier(server->name), mlc_server_option(server->settings, "arming_timeout") ? "SET" : "ADD"),
+			   psprintf("It is 0, so a master that has been replaced can serve old values of strong rules. To prevent that: ALTER SERVER %s OPTIONS (DROP arming_timeout);",
+						quote_identifier(server->name)),
 			   NULL);
 	if (server->options.nseeds == 0)
 	{

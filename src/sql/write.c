@@ -12,6 +12,7 @@
 #include "commit/write.h"
 #include "fmgr.h"
 #include "queries/read/fetch.h"
+#include "read/publisher.h"
 #include "shm/segment.h"
 #include "sql/arguments.h"
 #include "utils/builtins.h"
@@ -73,6 +74,7 @@ mlc_sql_fetch(PG_FUNCTION_ARGS)
 	fetch.nparams = mlc_arg_params(fcinfo, 2, &fetch.params);
 	fetch.ttl = mlc_arg_call_ttl(fcinfo, 3);
 	fetch.ntags = tags_arg(fcinfo, 4, &fetch.tags, &fetch.lens);
+	mlc_publisher_require_running(NULL, 0, NULL);
 	PG_RETURN_TEXT_P(mlc_fetch(&fetch));
 }
 

@@ -71,6 +71,7 @@ def choose_kind(seed: int, main: str, dice: random.Random) -> list[str]:
     elif main != "sidecar":
         chances = {"standby": 0.5, "least": 0.25, "locks": 0.25}
         kind += [word for word, p in chances.items() if dice.random() < p and word != main]
+        kind += ["terms"] if main == "plain" and dice.random() < 0.5 else []
     return kind
 
 

@@ -103,12 +103,16 @@ class Sentinel(Redis):
         old, new = self.masters[0], self.others[0]
         new.catch_up(old)
         old.stop("kill")
+        self.promote()
+        old.start()
+        old.follow(new)
+
+    def promote(self) -> None:
+        old, new = self.masters[0], self.others[0]
         until("Sentinel begins a failover", lambda: self.sentinel("SENTINEL", "FAILOVER", "main"))
         until("Sentinel has a new master",
               lambda: self.sentinel.client.sentinel_master("main")["port"] == new.port)
         self.masters[0], self.others[0] = new, old
-        old.start()
-        old.follow(new)
 
 
 class Cluster(Redis):

@@ -11,6 +11,9 @@ from postgres import BIN, Postgres, Session
 from topologies import Cluster, Redis, Sentinel, Single
 from waiting import until
 
+# The profile's deadlines, and the default arming_timeout of a single Redis.
+TERMS = "mlctest.deadlines=unseen-loader,silent-master,missing-master,default-term"
+
 
 def least_rights() -> str:
     """Returns the manual's ACL for PostgreSQL, with the keys of a day in place of its example."""
@@ -56,7 +59,8 @@ class World:
     def settings(self) -> list[str]:
         """The word "without:NAME" takes a safeguard out."""
         skips = [word.removeprefix("without:") + "=skip" for word in self.kind if ":" in word]
-        return ["mlcache.fault_points=" + ",".join(skips)]
+        terms = [TERMS] if "terms" in self.kind else []
+        return ["mlcache.fault_points=" + ",".join(skips), *terms]
 
     def set_up_mlcache(self) -> None:
         self.admin(f"""CREATE EXTENSION mlcache;

@@ -8,6 +8,7 @@
 # A test of a deadline sets that deadline itself, or names it in mlctest.deadlines.
 # The profile names only those that also end the wait for somebody who has died.
 # The exception is mlcache.read_set_timeout, which keeps its default.
+# A single Redis has no default arming_timeout here, unless a test names default-term.
 
 . "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 . "$MLC_TOP/test/lib/servers.sh"

@@ -54,7 +54,9 @@ $admin->ask('BEGIN; SELECT mlcache.disable(); ROLLBACK');
 like(change('s'), $fails, 'a rollback switches nothing');
 
 $writer->ask('BEGIN; UPDATE s SET n = n + 1; LOCK s');
-is($admin->ask("SELECT mlcache.disable('s', 's:{id}')"), 2, 'it waits for no writer, and takes both rules of the key');
+like($admin->ask("SELECT mlcache.disable('s', 's:{id}')"), qr/^2\D.*may be stale/s,
+	'it waits for no writer, takes both rules of the key, and warns that Redis was not told');
+$admin->ask('SET client_min_messages = error');
 is($writer->ask('COMMIT'), '', 'a transaction that was open commits');
 is($writer->ask('TRUNCATE part'), '', 'so does TRUNCATE');
 like(change('other'), $fails, 'other rules stay strong');
@@ -93,7 +95,7 @@ for my $case ([ 's', "'part'" ], [ 'e', "'e'" ], [ 's', '' ])
 	get($key);
 	$admin->ask("SELECT mlcache.disable($what)");
 	change($table);
-	like($t->look_up($key), qr/^\{/, "disable($what): Redis still has the old copy");
+	like($t->look_up($key), $table eq 's' ? qr/^quarantined$/ : qr/^\{/, "disable($what): programs get an old copy of no strong key");
 	is(get($key), $t->row($key), "disable($what): an open transaction reads the row");
 	like(source('other:1'), $what ? qr/^L[12]$/ : qr/^row$/, "disable($what): other rules");
 	if (!$what)
@@ -110,6 +112,34 @@ for my $case ([ 's', "'part'" ], [ 'e', "'e'" ], [ 's', '' ])
 	cache($key);
 	is(get($key), $t->row($key), "enable($what): cached again");
 }
+
+# ---------- programs that read Redis, while the relay runs ----------
+
+sub peeks { return join ' ', map { $redis->command('FCALL', 'mlc_peek', 1, $_, $t->ns)->[0] } qw(s:1 e:1 free) }
+sub fill_all { $t->quiesce; cache($_) for qw(s:1 e:1); return }
+
+$t->sql("SELECT mlcache.set('free', 'value')");
+fill_all();
+$admin->ask("SELECT mlcache.disable('s')");
+$t->quiesce;
+is(peeks(), 'unarmed hit hit', 'the keys of a disabled strong rule stay closed to programs');
+$admin->ask('SELECT mlcache.disable()');
+$t->is_soon(\&peeks, 'unarmed unarmed hit', 'disable() closes those of all rules, but no free key');
+$redis->command('SAVE');
+$redis->kill9;
+$redis->start;
+$t->quiesce;
+like(peeks(), qr/^unarmed unarmed/, 'also after a restart of Redis');
+$admin->ask('SELECT mlcache.enable()');
+fill_all();
+like(peeks(), qr/^hit hit/, 'enable() opens them');
+
+$t->set_relay_fault('relay-block=skip');
+$admin->ask("SELECT mlcache.disable('s')");
+$t->quiesce;
+like(peeks(), qr/^(hit|miss)/, 'without the safeguard they are opened again');
+$admin->ask('SELECT mlcache.enable()');
+$t->clear_fault;
 
 # ---------- a commit without a quarantine is still under way ----------
 

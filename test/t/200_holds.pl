@@ -155,17 +155,24 @@ $x->leave;
 for (
 	[ "SELECT mlcache.invalidate('a:1')", 'drop a:1' ],
 	[ "SELECT mlcache.invalidate_pattern('a:*')", 'all' ],
-	[ "SET mlcache.fault_points = 'strong-quarantine=skip,strong-release=skip'; UPDATE a SET n = 7", 'drop a:1' ],
-	[ "SELECT mlcache.disable('a')", 'all' ])
+	[ "SET mlcache.fault_points = 'strong-quarantine=skip,strong-release=skip'; UPDATE a SET n = 7", 'drop a:1' ])
 {
 	$x = MlcNear->new($t, 'x')->hold('a:1');
-	$t->redis->command('UNLINK', 'a:1', 'mlc:{a:1}') unless $_->[0] =~ /disable/;
+	$t->redis->command('UNLINK', 'a:1', 'mlc:{a:1}');
 	$t->sql($_->[0]);
 	is($x->told, $_->[1], "told afterwards, even where Redis has lost the entry: $_->[0]");
 	is($x->peek('a:1')->[0], 'no', 'and keeps nothing');
 	$x->leave;
 	$t->wait_applied;
 }
+
+$x = MlcNear->new($t, 'x')->hold('a:1');
+$writer->begin("SELECT FROM mlcache.disable('a')");
+is($x->told, 'all', 'disable() closes its rule');
+ok(waits($writer), 'and waits for its holders');
+$x->leave;
+$writer->ask('');
+$t->quiesce;
 
 $x = MlcNear->new($t, 'x')->hold('count:0');
 $writer->begin("SELECT FROM mlcache.enable('a')");

@@ -50,6 +50,9 @@ $primary->safe_psql('postgres', "CREATE TABLE archive (n int); CREATE PUBLICATIO
 $t->sql("CREATE TABLE archive (n int); SELECT mlcache.watch('fence');"
 	  . " CREATE SUBSCRIPTION kept CONNECTION '$connection' PUBLICATION kept WITH (copy_data = false)");
 $t->is_soon(sub { get("max_age => '0'", '1 s') }, 4, 'a table that nothing caches need not be published whole');
+$t->sql('ALTER SUBSCRIPTION kept DISABLE');
+$t->is_soon(\&findings, 'subscription stopped', 'its subscription stops');
+is(price("get('product:1')") . price("query('SELECT 5 AS price')"), 45, 'which fails no read');
 $t->sql("DROP SUBSCRIPTION kept; SELECT mlcache.unwatch('fence')");
 $t->is_soon(sub { get("max_age => '0'", '1 s') }, 4, 'nor is it missed');
 is(get("max_age => '1 ms'"), 4, 'an idle publisher is not taken for one that is behind');
@@ -124,7 +127,7 @@ import sys, psycopg2, mlcache
 database = psycopg2.connect(sys.argv[1])
 database.autocommit = True
 with mlcache.Cache("unix://" + sys.argv[2], database) as cache:
-    print(cache.get("product:1", min_version=sys.argv[3]), cache.get_many(["product:1"], min_version=sys.argv[3]))
+    print(cache.get("product:1", min_version=sys.argv[3] or None), cache.get_many(["product:1"], min_version=sys.argv[3]))
 PYTHON
 
 sub client
@@ -142,7 +145,18 @@ $t->sql("ALTER DATABASE postgres SET mlcache.synchronous_apply_timeout = '1 s'")
 
 # ---------- it is stopped ----------
 
+my $stopped = 'subscription "cached" has stopped';
+
+sub peek { return $t->redis->command('FCALL', 'mlc_peek', 1, 'product:1', $t->ns)->[0] }
+
+$t->is_soon(sub { price("get('product:1')") . peek() }, '8hit', 'programs get hits');
 $t->sql('ALTER SUBSCRIPTION cached DISABLE');
+$t->is_soon(\&peek, 'unarmed', 'until the subscription is disabled');
+is(price($_), $stopped, "$_ fails")
+  for "get('product:1')", "mget('{other:1,product:1}')", "query('SELECT price FROM product')", "fetch('f', 'SELECT price FROM product')";
+like(client(''), qr/$stopped/, 'and so does a client');
+is(get("max_age => '1 h'"), 8, 'max_age can allow for old rows');
+is(price("exists('other:1')"), 'f', 'a table of the subscriber alone is read as before');
 $t->is_soon(\&findings, 'subscription stopped', 'health() tells of a disabled subscription');
 $t->is_soon('SELECT count(pid) FROM pg_stat_subscription', 0, 'whose worker leaves');
 $position = write_price(9);
@@ -151,6 +165,16 @@ like(client($position), qr/$behind min_version/, 'a client is not given the old 
 $t->sql($t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'subscription stopped'"));
 is(get("min_version => '$position'"), 9, 'it is enabled again');
 $t->is_soon(\&findings, '', 'and the finding ends');
+$t->is_soon(sub { price("get('product:1')") . peek() }, '9hit', 'and all reads go on');
+
+$t->set_conf("mlctest.deadlines = 'apply-worker'");
+$t->sql('ALTER TABLE product ADD CONSTRAINT cheap CHECK (price < 10)');
+write_price(10);
+$t->is_soon(sub { price("get('product:1')") . peek() }, "${stopped}unarmed", 'an apply worker that keeps failing stops them too');
+$t->set_conf('');
+$t->sql('ALTER TABLE product DROP CONSTRAINT cheap');
+write_price(9);
+$t->is_soon(sub { price("get('product:1')") . peek() }, '9hit', 'until it gets on');
 
 $primary->stop;
 $t->ok_soon(sub { findings() =~ /publisher not reached/ }, 'health() tells of a publisher that is away');

@@ -162,8 +162,6 @@ my ($key) = @{ $t->redis->command('KEYS', '#r:*') };
 
 cmp_ok($t->redis->command('PTTL', $_), '>', 0, 'entry and guard expire without a ttl') for $key, "mlc:{$key}";
 cmp_ok($t->redis->command('TTL', 'ruled:1'), '>', 3600, "a rule's entry lasts longer");
-like($t->sql("SELECT detail FROM mlcache.check_setup() WHERE item = 'arming_timeout of redis'"),
-	qr/ADD arming_timeout '5000'/, 'check_setup() advises a bound for rules');
 
 # ---------- a relay that does not get on ----------
 

@@ -57,7 +57,7 @@
 #define ENOUGH_SEEDS 2			/* nodes that may not both go at once */
 #define FIRST_TRY 5000			/* ms until a server is reached, or is down */
 #define REPEAT_GRACE 2000		/* ms that a repeated deletion may be late */
-#define DISABLED_DETAIL "mlcache.disable() has been called, so sessions read the tables and commit without waiting for Redis. Programs that read Redis directly can get old values, even under a strong rule."
+#define DISABLED_DETAIL "mlcache.disable() has been called, so sessions read the tables and commit without waiting for Redis. A plain GET can return old values, even under a strong rule."
 #define MB ((double) (1024 * 1024))
 
 /* ---- one check under way ---- */

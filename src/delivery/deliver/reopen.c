@@ -19,6 +19,7 @@
 #include "access/xlog.h"
 #include "base/wal.h"
 #include "delivery/decode/catalogs.h"
+#include "delivery/deliver/blocked.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/pipeline.h"
 #include "delivery/deliver/reopen.h"
@@ -111,7 +112,7 @@ mlc_reopen_run(MlcTarget *target)
 	if (target->reopen->closers == NIL)
 		ask_for_closers(target);
 	if (target->reopen->closers != NIL && target->frontier->applied.lsn >= target->reopen->until &&
-		reopen(target))
+		mlc_blocked_refresh(target) && reopen(target))
 		ask_for_closers(target);
 }
 

@@ -7,6 +7,9 @@
  * a new password, then cannot be told anything, and goes on serving those who are connected.
  * Only PING is sent over this connection, against Redis' idle timeout, so no write can block it.
  *
+ * It also ends the arming of a master that another one has replaced behind the same address,
+ * since that master refuses all else once it is a replica.
+ *
  * The call names the arming that it ends, so it does no harm if it arrives late.  A target
  * with a term needs none of this, since its arming runs out.  Never waits.
  *
@@ -32,6 +35,7 @@ struct MlcSpare
 	MemoryContext context;		/* of conn and nonce */
 	MlcConn    *conn;			/* NULL: none */
 	char	   *nonce;			/* of the arming that it was opened under */
+	uint64		process;		/* that had this arming */
 	bool		usable;			/* it is logged in */
 	bool		asked;			/* to disarm */
 	int64		look_at;
@@ -89,6 +93,7 @@ keep_open(MlcTarget *target, int64 now)
 	if (spare->conn == NULL)
 	{
 		spare->nonce = MemoryContextStrdup(spare->context, target->frontier->nonce);
+		spare->process = target->stat->process;
 		spare->conn = mlc_conn_create(spare->context, &target->options);
 		mlc_conn_set_role(spare->conn, "spare");
 	}
@@ -128,8 +133,18 @@ mlc_spare_run(MlcTarget *target)
 	MlcSpare   *spare = target->spare;
 	int64		now = mlc_clock_ms();
 
+	if (spare->usable && spare->process != target->stat->process)
+	{
+		if (!spare->asked)
+			spare->look_at = now + LOOK_AGAIN;
+		if (now < spare->look_at)
+			return disarm(target);
+		hang_up(spare);
+	}
 	if (target->state == MLC_TARGET_ARMED && target->server->term == 0)
 		keep_open(target, now);
+	else if (target->state == MLC_TARGET_ARMED && spare->conn)
+		hang_up(spare);
 	if (mlc_target_is_live(target) || target->server->paused)
 		spare->live_at = now;
 	return spare->usable && now - spare->live_at >= MLC_REFUSAL_GRACE && !MLC_FAULT_SKIP("relay-suspend") && disarm(target);

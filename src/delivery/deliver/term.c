@@ -10,6 +10,9 @@
  * before the old one has confirmed that it is disarmed or its term is over, and
  * strong commits wait for the same (session/standing.c).
  *
+ * Any address may lead to another master one day.  But a term delays delivery after each
+ * restart of Redis, so a plain server has one by default only while it has a strong rule.
+ *
  * A deadline is a time on the clock of Redis, counted from a reading of that clock
  * that the relay has received.  The two clocks need not agree; they only have to
  * run at about the same rate.
@@ -24,6 +27,7 @@
 #include "postgres.h"
 
 #include "base/clock.h"
+#include "base/deadline.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "delivery/deliver/frontier.h"
@@ -31,6 +35,7 @@
 #include "miscadmin.h"
 #include "redis/calls_state.h"
 #include "redis/calls_strong.h"
+#include "redis/claim.h"
 #include "redis/endpoint.h"
 #include "shm/grants.h"
 #include "shm/trouble.h"
@@ -38,7 +43,6 @@
 #include "utils/memutils.h"
 
 #define RENEWALS 6				/* in one term */
-#define MARGIN 20				/* one part in so many is added for drift */
 #define LOOK_AGAIN 50			/* ms, while a deposed master may serve */
 #define DISMISS_AGAIN 1000		/* ms between attempts to tell it */
 #define DISMISS_TIMEOUT 200		/* ms that it is given to answer */
@@ -59,6 +63,17 @@ MlcTerm *
 mlc_term_create(void)
 {
 	return palloc0(sizeof(MlcTerm));
+}
+
+void
+mlc_term_choose(MlcServer *server, List *rules)
+{
+	foreach_ptr(MlcRule, rule, rules)
+		server->has_strong |= rule->consistency == MLC_STRONG && mlc_rule_names(rule->servers, rule->nservers, server->name);
+	if (!mlc_endpoint_is_plain(&server->options) || mlc_server_option(server->settings, "arming_timeout"))
+		return;
+	if (!server->has_strong || !mlc_deadline_applies("default-term"))
+		server->term = 0;
 }
 
 static void
@@ -141,10 +156,12 @@ dismiss(MlcTarget *target, MlcGrant *deposed)
 	conn = mlc_conn_create(CurrentMemoryContext, &options);
 	if (mlc_conn_open(conn))
 		reply = mlc_call_ask(conn, mlc_call_close(target->server->ns, "deposed"));
-	mlc_conn_close(conn);
 
-	/* a replica serves nobody, and in a cluster it is one by now */
-	if (reply && (reply->type == MLC_REPLY_STATUS || reply->error == MLC_REDIS_READONLY))
+	/* A replica refuses that call, but would go on answering mlc_peek. */
+	if (reply && reply->error == MLC_REDIS_READONLY)
+		reply = mlc_call_ask(conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), NULL, false));
+	mlc_conn_close(conn);
+	if (reply && reply->type != MLC_REPLY_ERROR)
 		mlc_grants_end(deposed);
 }
 
@@ -162,7 +179,10 @@ mlc_term_may_connect(MlcTarget *target)
 	MlcGrant	deposed;
 
 	if (target->server->term == 0)
+	{
+		mlc_term_depose(target);
 		return true;
+	}
 	foreach_ptr(MlcTarget, other, mlc_targets)
 	{
 		if (other->server == target->server)
@@ -192,6 +212,12 @@ mlc_term_may_adopt(MlcTarget *target)
 	return target->term->grant == NULL || !mlc_grants_is_revoked(target->term->grant);
 }
 
+bool
+mlc_term_may_arm(MlcTarget *target)
+{
+	return !target->server->has_strong || !mlc_grants_forgotten_may_serve(target->server->term);
+}
+
 void
 mlc_term_disarmed(MlcTarget *target)
 {
@@ -212,7 +238,7 @@ append_prolong(MlcTarget *target, MlcConn *conn)
 	term->asked_at = mlc_clock_ms();
 	if (length > 0)
 	{
-		if (!mlc_grants_prolong(term->grant, term->asked_at + length + length / MARGIN))
+		if (!mlc_grants_prolong(term->grant, term->asked_at + mlc_grants_with_drift(length)))
 			return false;
 		deadline = term->asked_at + term->offset + length;
 	}
@@ -237,6 +263,22 @@ mlc_term_begin(MlcTarget *target)
 		return mlc_target_good(target, mlc_conn_reply(target->conn), "term of arming");
 	mlc_target_put_off(target, 0, NULL);
 	return false;
+}
+
+bool
+mlc_term_is_outdated(MlcTarget *target)
+{
+	return mlc_target_is_live(target) && (target->server->term > 0) != (target->term->grant != NULL);
+}
+
+void
+mlc_term_update(MlcTarget *target)
+{
+	/* A term ends under a new nonce, or a late call could bring it back. */
+	if (target->server->term == 0)
+		mlc_target_put_off(target, 0, NULL);
+	else if (mlc_term_may_connect(target))
+		(void) mlc_term_begin(target);
 }
 
 /* Takes the answer to the last call, if it is there.  False: failed. */

@@ -17,6 +17,16 @@ typedef struct MlcTerm MlcTerm;
 extern MlcTerm *mlc_term_create(void);
 
 /*
+ * Fits a server that has just been loaded to these rules (MlcRule): it loses the default term
+ * if it needs none.  Sessions keep that default, since only strong commits go by it.
+ */
+extern void mlc_term_choose(MlcServer *server, List *rules);
+
+/* Has the server of a live target gained or lost its term?  The second call tells an idle target. */
+extern bool mlc_term_is_outdated(MlcTarget *target);
+extern void mlc_term_update(MlcTarget *target);
+
+/*
  * May a target whose connection has just opened be delivered to?  If not, it is
  * tried again later.
  */
@@ -24,6 +34,9 @@ extern bool mlc_term_may_connect(MlcTarget *target);
 
 /* May it stay armed as it is, or has a strong commit passed it by? */
 extern bool mlc_term_may_adopt(MlcTarget *target);
+
+/* False while a master that was armed before PostgreSQL started may still serve strong keys. */
+extern bool mlc_term_may_arm(MlcTarget *target);
 
 /* It has been disarmed, and the commits under way are about to be noted. */
 extern void mlc_term_disarmed(MlcTarget *target);

@@ -18,6 +18,7 @@
 #include "delivery/decode/intake.h"
 #include "delivery/decode/slot.h"
 #include "delivery/deliver/arming.h"
+#include "delivery/deliver/blocked.h"
 #include "delivery/deliver/frontier.h"
 #include "delivery/deliver/guest.h"
 #include "delivery/deliver/login.h"
@@ -78,7 +79,7 @@ find_server(Oid serverid, MlcSibling **sibling, MlcServer **declared)
 }
 
 static void
-add_destination(Oid serverid)
+add_destination(Oid serverid, List *rules)
 {
 	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "mlcache destination",
 												  ALLOCSET_DEFAULT_SIZES);
@@ -95,6 +96,7 @@ add_destination(Oid serverid)
 		((MlcTarget *) linitial(destination->targets))->sibling = sibling;
 		if (declared)
 			mlc_guest_attach(linitial(destination->targets), declared);
+		mlc_term_choose(server, declared ? NIL : rules);
 	}
 	else
 		MemoryContextDelete(context);
@@ -102,7 +104,7 @@ add_destination(Oid serverid)
 
 /* False: its server is gone or has other options, and it has been destroyed. */
 static bool
-update_destination(MlcDestination *destination)
+update_destination(MlcDestination *destination, List *rules)
 {
 	MlcServer  *was = destination->server;
 	MlcSibling *sibling;
@@ -127,7 +129,12 @@ update_destination(MlcDestination *destination)
 		mlc_destination_rename(destination, is->name);
 	}
 	if (same)
+	{
+		mlc_term_choose(is, declared ? NIL : rules);
+		was->term = is->term;
+		was->has_strong = is->has_strong;
 		was->paused = is->paused;
+	}
 	else
 		mlc_destination_destroy(destination);
 	return same;
@@ -154,7 +161,7 @@ notice_server_order(List *servers)
 }
 
 static void
-load_destinations(void)
+load_destinations(List *rules)
 {
 	List	   *missing = list_copy(mlc_server_all());
 	ListCell   *lc;
@@ -162,11 +169,11 @@ load_destinations(void)
 	notice_server_order(missing);
 	foreach_ptr(MlcDestination, destination, list_copy(mlc_destinations))
 	{
-		if (update_destination(destination))
+		if (update_destination(destination, rules))
 			missing = list_delete_oid(missing, destination->server->serverid);
 	}
 	foreach(lc, missing)
-		add_destination(lfirst_oid(lc));
+		add_destination(lfirst_oid(lc), rules);
 	mlc_target_clear_unused();
 }
 
@@ -248,9 +255,10 @@ mlc_upkeep_load(void)
 		 mlc_slot_usage(MyDatabaseId, NULL, NULL) >= 0 && !MLC_FAULT_SKIP("relay-last-rule")))
 	{
 		(void) mlc_rulebook_enter(&free_rule);
-		load_destinations();
+		load_destinations(rules);
 		send_tags_to_first_server(rules);
 		mlc_unfed_load(rules);
+		mlc_blocked_load();
 		mlc_edge_load(rules);
 		mlc_tenure_loaded(rules);
 	}
@@ -274,7 +282,7 @@ mlc_upkeep_load_rules(void)
 	rules = OidIsValid(mlc_rule_relid()) ? mlc_rule_every() : NIL;
 	mlc_rulebook_load(rules);
 	if (rules != NIL)
-		load_destinations();
+		load_destinations(rules);
 	send_tags_to_first_server(rules);
 	mlc_unfed_load(rules);
 	mlc_catalogs_end();
@@ -285,7 +293,7 @@ void
 mlc_upkeep_load_servers(void)
 {
 	mlc_catalogs_begin();
-	load_destinations();
+	load_destinations(mlc_rule_every());
 	mlc_tenure_loaded(mlc_rule_every());
 	mlc_catalogs_end();
 }
@@ -320,6 +328,13 @@ check_target(MlcTarget *target)
 		mlc_flow_finish();
 		if (mlc_target_is_reached(target) && mlc_pipeline_drain(target))
 			(void) mlc_tenure_claim(target);
+	}
+
+	if (mlc_term_is_outdated(target))
+	{
+		mlc_flow_finish();
+		if (mlc_target_is_reached(target) && mlc_pipeline_drain(target))
+			mlc_term_update(target);
 	}
 
 	if (mlc_probe_run(target))

@@ -442,6 +442,7 @@ do
 	-- For a namespace that has lost its claim.  Its shapes would slow down the hits of all others.
 	function keyspace.forget(ns)
 		known[ns], unfed[ns] = nil, nil
+		blocked[ns] = nil
 	end
 
 	-- 0 keys; ns, rule...: forgets the shapes of all other rules.
@@ -514,6 +515,33 @@ do
 		return redis.status_reply('OK')
 	end
 
+	-- For a namespace that has blocked some keys.  Free keys are never among them, since a
+	-- value of set() has no row to fall back on.
+	function keyspace.is_blocked(ns, key)
+		if blocked[ns].all then
+			return byte(key) == HASH or is_given(known[ns], key)
+		end
+		local shape = keyspace.strong_shape(ns, key)
+		return shape and blocked[ns].rules[shape.rule]
+	end
+
+	-- 0 keys; ns, nonce, all (0/1), strong rule...: from now on programs get 'unarmed' for the keys of
+	-- these rules.  With all, that holds for every rule and every cached query.  PostgreSQL's own
+	-- loaders are served as before.
+	local function mlc_block(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 3, 1000000)
+		local of = {all = need_flag('all', args[3]), rules = {}}
+		if get_state(args[1]) ~= args[2] then
+			return wrong_nonce(args[1])
+		end
+		for i = 4, #args do
+			of.rules[args[i]] = true
+		end
+		blocked[args[1]] = (of.all or #args > 3) and of or nil
+		return redis.status_reply('OK')
+	end
+
 	-- 0 keys; ns, set (0/1) -> 1 where the state says that all entries are UTF-8.
 	local function mlc_utf8(keys, args)
 		need_keys(keys, 0, 0)
@@ -526,6 +554,7 @@ do
 
 	register('mlc_shape', mlc_shape, 'allow-oom')
 	register('mlc_unfed', mlc_unfed, 'allow-oom')
+	register('mlc_block', mlc_block, 'no-writes')
 	register('mlc_keep_shapes', mlc_keep_shapes, 'allow-oom')
 	register('mlc_utf8', mlc_utf8, 'allow-oom')
 end

@@ -66,6 +66,7 @@ local taking_ns				-- see takes_changes() in merge_open.lua
 local reading = {ns = false, epoch = 0, leases = {}, deadlines = {}}		-- see hit.lua, lease.lua and tenure.lua
 local keyspace = {}			-- functions of keys.lua and overwrite.lua
 local near = {directories = {}}		-- and of near.lua
+local blocked = {}			-- by namespace, what programs must not read (keys.lua)
 
 -- The entries of read sets: their prefix, and their longest life without a ttl.
 -- since.lua logs their removals.
@@ -603,6 +604,7 @@ local function mlc_state(keys, args)
 	local serves = is_armed(args[1], state[4]) and state[2]
 	if args[3] then
 		serves = serves and not barriers.stands(args[1], state[2]) and not reading.is_late(args[1])
+		serves = serves and not (blocked[args[1]] and blocked[args[1]].all)
 		barriers.follow(args[1], need_name('follower', args[2]), args[3], serves)
 	end
 	for i = 1, 4 do
@@ -731,7 +733,8 @@ local function mlc_armed(keys, args)
 		return 'in part'		-- no nonce, so the caller has to ask mlc_get
 	end
 	local barred = barriers.versions[args[1]] and barriers.stands(args[1], (select(2, get_state(args[1]))))
-	if (barred or voids.floors[args[1]] or reading.is_late(args[1])) and is_armed(args[1], armed[args[1]]) then
+	if (barred or voids.floors[args[1]] or blocked[args[1]] or reading.is_late(args[1])) and
+		is_armed(args[1], armed[args[1]]) then
 		return 'in part ' .. armed[args[1]]
 	end
 	if terms[args[1]] and has_run_out(args[1]) then
@@ -1077,6 +1080,9 @@ end
 -- lease, its guard says of tags what tags() returns.  If that is false, there is no lease.
 local function look(ns, key, name, payload, text, token, lease_ms, nonce, applied, applying, stale,
 	tags, committed)
+	if blocked[ns] and not keyspace.is_loader(token) and keyspace.is_blocked(ns, key) then
+		return {'unarmed'}
+	end
 	if buffers[ns] and not committed and not keyspace.is_loader(token) and buffers[ns].gives(key) then
 		local counts = (not voids.floors[ns] or voids.judge(ns, key, text)) and text
 		return buffers[ns].look(key, counts, applied, function()

@@ -93,6 +93,9 @@ do
 			barriers.stands(ns, applied) or not claim or not is_held_by(claim, holder) then
 			return {'unarmed'}
 		end
+		if blocked[ns] and blocked[ns].all then
+			return {'unarmed'}
+		end
 		local log, gone = log_of(ns, nonce), {}
 		local cursor = format('%s/%.0f', log.name, log.to)
 		local name, at = match(args[3], '^([^/]*)/(%d+)$')

@@ -254,6 +254,9 @@ local function mlc_peek(keys, args)
 	if reading.has_lapsed(args[1], key, found[2]) and (found[1] or not keyspace.stamp(args[1], key)) then
 		return {'unarmed'}
 	end
+	if blocked[args[1]] and keyspace.is_blocked(args[1], key) then
+		return {'unarmed'}
+	end
 	local guard = found[1] and not keyspace.is_foreign(args[1], key, found[2]) and
 		parse_guard(found[2])
 	if not guard or guard.lo == '' or guard.absent then

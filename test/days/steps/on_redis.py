@@ -2,10 +2,12 @@
 
 Where a step sleeps, the application goes on writing, so that Redis misses or loses changes.
 """
+import json
 import time
 
 import redis
 
+from machine import HOST
 from redis_node import Node
 from schema import CANARIES, STEP, TABLES, WAITING, keys
 from step import step
@@ -83,6 +85,53 @@ def promote_replica(world: World, _: str) -> None:
     time.sleep(0.5)
     old.stop("kill")
     single(world).switch_to(new)
+
+
+def write_and_peek(world: World, node: Node) -> None:
+    """After a commit under the strong rule, a program must not get the old row from this node."""
+    namespace, = world.admin("SELECT 'db' || oid FROM pg_database WHERE datname = 'postgres'")
+    until("a commit gets through", lambda: world.sql(
+        f"UPDATE account SET n = DEFAULT WHERE id = {WAITING}; SELECT true"))
+    written = world.sql(f"SELECT n FROM account WHERE id = {WAITING}")
+    answer = node("FCALL_RO", "mlc_peek", 1, f"account:{WAITING}", namespace)
+    is_strong = world.rules["account"].get("consistency") == "strong"
+    if is_strong and answer[0] == "hit" and [json.loads(answer[1])["n"]] != written:
+        world.note("1 strong read", f"{answer[1]} after the commit of {written}")
+
+
+@step(LOSES_WRITES, needs="terms", calm=True)
+def abandon_master(world: World, _: str) -> None:
+    """The old master goes on answering programs, but PostgreSQL can no longer reach it."""
+    old, new = world.redis.masters[0], world.redis.new_node()
+    new.follow(old)
+    new("REPLICAOF", "NO", "ONE")
+    single(world).switch_to(new)
+    old("CLIENT", "KILL", "USER", "mlcache")
+    write_and_peek(world, old)
+    old.stop("kill")
+
+
+@step("disable()", ["account"], needs="unsharded", calm=True)
+def disable_caching(world: World, _: str) -> None:
+    world.admin("SELECT mlcache.disable()")
+    try:
+        write_and_peek(world, world.redis.masters[0])
+    finally:
+        world.admin("SELECT mlcache.enable()")
+
+
+@step(LOSES_WRITES, needs="sentinel")
+def demote_master(world: World, _: str) -> None:
+    """A planned failover, in which the old master becomes a replica without a link at first."""
+    assert isinstance(world.redis, Sentinel)
+    old, new = world.redis.masters[0], world.redis.others[0]
+    new.catch_up(old)
+    new("ACL", "SETUSER", "default", "-psync", "-sync")
+    world.redis.promote()
+    old("REPLICAOF", HOST, new.port)
+    write_and_peek(world, old)
+    new("ACL", "SETUSER", "default", "+psync", "+sync")
+    old.catch_up(new)
 
 
 @step(LOSES_WRITES, needs="sentinel")
