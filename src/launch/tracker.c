@@ -473,6 +473,15 @@ report(Publisher *publisher, MlcArrival arrival, long lag)
 		mlc_trouble_clear(MyDatabaseId, MLC_FINDING_SUBSCRIPTION_LAGS, name);
 }
 
+/* False also for an apply worker that is still trying to connect. */
+static bool
+has_received(Oid oid)
+{
+	MlcSubscription subscription = {.oid = oid};
+
+	return mlc_subscription_arrival(&subscription, InvalidXLogRecPtr + 1) == MLC_ARRIVED;
+}
+
 /*
  * Must reads no longer trust the subscription's tables?  An apply worker that keeps failing runs
  * for a moment now and then, so only the publisher's position shows that it works again.
@@ -481,9 +490,12 @@ static bool
 has_stopped(Publisher *publisher, MlcArrival arrival)
 {
 	Subscription *subscription = GetSubscription(publisher->subscription.oid, true);
-	bool		cannot_arrive = publisher->failed_at != 0 || publisher->subscription.copying;
-	bool		works = arrival == MLC_ARRIVED || (arrival == MLC_ARRIVAL_PENDING && cannot_arrive);
+	bool		works;
 
+	/* Without that position, a worker must at least have heard from it. */
+	if (publisher->failed_at != 0)
+		arrival = has_received(publisher->subscription.oid) ? MLC_ARRIVED : MLC_ARRIVAL_STOPPED;
+	works = arrival == MLC_ARRIVED || (arrival == MLC_ARRIVAL_PENDING && publisher->subscription.copying);
 	if (works || publisher->worked_at == 0)
 		publisher->worked_at = mlc_clock_ms();
 	if (subscription == NULL || !subscription->enabled)

@@ -303,7 +303,7 @@ mlc_subscription_arrival(const MlcSubscription *subscription, XLogRecPtr positio
 
 	SPI_connect();
 	plan = mlc_spi_plan("SELECT received_lsn, latest_end_lsn"
-						" FROM pg_catalog.pg_stat_get_subscription($1) WHERE relid IS NULL AND received_lsn IS NOT NULL", 1, &type);
+						" FROM pg_catalog.pg_stat_get_subscription($1) WHERE relid IS NULL", 1, &type);
 	if (SPI_execute_plan(plan, &oid, NULL, true, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read the state of subscription %u", subscription->oid);
 	for (uint64 row = 0; row < SPI_processed && arrival != MLC_ARRIVED; row++)

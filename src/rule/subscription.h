@@ -33,7 +33,7 @@ typedef enum MlcArrival
 {
 	MLC_ARRIVED,
 	MLC_ARRIVAL_PENDING,
-	MLC_ARRIVAL_STOPPED			/* no apply worker has a stream */
+	MLC_ARRIVAL_STOPPED			/* no apply worker runs */
 } MlcArrival;
 
 /* Of MlcSubscription, without those of sites.  Needs a transaction; good until the next call. */

@@ -178,6 +178,9 @@ $t->is_soon(sub { price("get('product:1')") . peek() }, '9hit', 'until it gets o
 
 $primary->stop;
 $t->ok_soon(sub { findings() =~ /publisher not reached/ }, 'health() tells of a publisher that is away');
+$t->set_conf("mlctest.deadlines = 'apply-worker'");
+$t->is_soon(sub { price("get('product:1')") }, $stopped, 'and reads fail');
+$t->set_conf('');
 $primary->start;
 is(get("max_age => '0'"), 9, 'until it is back');
 
