@@ -363,10 +363,10 @@ wait_for_server(void)
 
 		/*
 		 * A server that has stayed armed gives no leases until the relay has
-		 * caught up.
+		 * caught up.  Another one that is away is not waited for.
 		 */
 		if ((mlc_delivery_states(relay, MLC_ALL_SERVERS) & MLC_IN_STATE(MLC_TARGET_ARMED)) &&
-			mlc_delivery_is_vouched(mlc_link_default_server()))
+			(mlc_delivery_is_vouched(MLC_ALL_SERVERS) || pg_atomic_read_u64(&relay->away_since) != 0))
 			return true;
 		mlc_process_nap(LOOK_AGAIN);
 	}
