@@ -1277,6 +1277,7 @@ local function mlc_fill(keys, args)
 	if ttl == 0 then
 		ttl = keyspace.default_ttl(ns, key, token)
 	end
+	local reserved = byte(key) == HASH
 
 	-- A loaded value must not look like one of mlcache.set().  No commit ends this close behind another.
 	if stamp and not reserved and lo == hi then
@@ -1287,7 +1288,7 @@ local function mlc_fill(keys, args)
 	end
 
 	-- A stale copy must not come back when this answer has gone.
-	if byte(key) ~= HASH then
+	if not reserved then
 		call_if_here('UNLINK', kept_name(name))
 	end
 	store(key, not absent and payload, name, entry_text(lo, hi, absent, tagged, stamp), ttl)
