@@ -145,8 +145,6 @@ SQL
 
 	$t->clear_fault;
 	$t->sql(<<'SQL');
-ALTER SYSTEM SET mlcache.delete_delays = '50 s';
-SELECT pg_reload_conf();
 CREATE TABLE page AS SELECT 1 id, 0 n;
 CREATE TABLE slow AS SELECT 1 id, 0 n;
 CREATE TABLE price AS SELECT generate_series(1, 600) id, 0 n;
@@ -158,6 +156,9 @@ ALTER TABLE bulk ADD PRIMARY KEY (id);
 SELECT mlcache.attach('page', 'page:{id}', action => 'delete'), mlcache.attach('slow', 'slow:{id}', consistency => 'weak'),
 	mlcache.attach('price', 'price:{id}', action => 'update'), mlcache.attach('bulk', 'bulk:{id}');
 SQL
+	$t->quiesce;
+	$t->sql("ALTER SYSTEM SET mlcache.delete_delays = '50 s'");
+	$t->set_relay_fault;
 	my @all = news($t);
 
 	for my $case (@cases)
