@@ -79,7 +79,7 @@ SELECT key FROM mlcache.rules;
 DROP SCHEMA s CASCADE;
 SELECT * FROM events();
 SELECT key FROM mlcache.rules;
--- the same name again is another table
+-- a new table of the same name gets the rule
 CREATE TABLE i (id int PRIMARY KEY);
 INSERT INTO i VALUES (1);
 SELECT * FROM events();

@@ -24,12 +24,11 @@ SELECT mlcache.exists('gone:1');
 SELECT * FROM mlcache.mget('{free,gone:1}');
 SELECT mlcache.get('free') IS NULL;
 
--- A rule gives the key again; then the table is dropped and made anew.
+-- A rule gives the key again; then the table is dropped.
 SELECT (mlcache.attach('gone', key => 'gone:{id}')).key;
 SELECT (mlcache.attach('gone', key => 'dropped:{id}')).key;
 SELECT mlcache.get('gone:1');
 DROP TABLE gone;
-CREATE TABLE gone AS SELECT 1 AS id;
 SELECT mlcache.get('dropped:1');
 SELECT * FROM mlcache.detached ORDER BY 1;
 
@@ -44,5 +43,5 @@ SELECT mlcache.get('gone:1'), mlcache.get('gone:3') IS NULL;
 DELETE FROM mlcache.detached WHERE key = 'dropped:{id}';
 SELECT mlcache.get('dropped:1') IS NULL;
 
-DROP TABLE gone, stays;
+DROP TABLE stays;
 \i :end

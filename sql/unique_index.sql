@@ -119,6 +119,7 @@ DROP SCHEMA s CASCADE;
 -- by cascade, without its table
 CREATE OPERATOR CLASS my_ops FOR TYPE int USING btree AS OPERATOR 1 <, OPERATOR 2 <=,
 	OPERATOR 3 =, OPERATOR 4 >=, OPERATOR 5 >, FUNCTION 1 btint4cmp(int, int);
+DELETE FROM mlcache.attached_table;
 CREATE TABLE t (id int);
 CREATE UNIQUE INDEX t_id ON t (id my_ops);
 SELECT (mlcache.attach('t', key => 'u:{id}', action => 'update')).action;

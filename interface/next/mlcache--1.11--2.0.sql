@@ -5,6 +5,20 @@
 
 DROP FUNCTION mlcache.after_ddl(oid, boolean);
 
+ALTER TABLE mlcache.attached_table ADD definition jsonb;
+COMMENT ON TABLE mlcache.attached_table
+IS 'the names that the tables of rules have had, and the definitions of dropped rules; by them a rule follows a name, or health() reports it as lost';
+
+CREATE TABLE mlcache.followed_rule (
+	rule int,						-- a rule that has only followed, or else
+	former_table oid,				-- a table that a rule has left
+	key text						-- and that rule's key or tag
+);
+COMMENT ON TABLE mlcache.followed_rule
+IS 'internal: the rules that have followed the name of their table, and the tables that they have left';
+ALTER TABLE mlcache.followed_rule REPLICA IDENTITY FULL;
+REVOKE ALL ON mlcache.followed_rule FROM PUBLIC;
+
 CREATE FUNCTION mlcache.is_confirmed_broad(rule int) RETURNS boolean
 AS 'MODULE_PATHNAME', 'mlc_sql_is_confirmed_broad'
 LANGUAGE C STRICT STABLE PARALLEL RESTRICTED;

@@ -48,11 +48,13 @@
 #include "redis/server.h"
 #include "rule/detached.h"
 #include "rule/ended.h"
+#include "rule/kept.h"
 #include "rule/objects.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
 #include "rule/subscription.h"
 #include "rule/succession.h"
+#include "rule/template.h"
 #include "storage/lmgr.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -185,7 +187,7 @@ stored_row(Relation catalog, const MlcRule *rule)
 	elog(ERROR, "could not find cache rule %d", rule->id);
 }
 
-/* Also sets *row to the rule as a row of the view. */
+/* Also sets *row to the rule as a row of the view, unless that is NULL. */
 static MlcRule *
 store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 {
@@ -201,7 +203,10 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 		elog(ERROR, "mlcache.rule has %d columns, expected %d",
 			 RelationGetNumberOfAttributes(catalog), MLC_RULE_NATTS);
 
-	id = former ? attach->former->id : mlc_attach_new_id();
+	if (former)
+		id = attach->former->id;
+	else
+		id = attach->kept ? attach->kept->id : mlc_attach_new_id();
 #define SET(attnum, value) values[(attnum) - 1] = (value)
 #define NULLS(attnum) &nulls[(attnum) - 1]
 	SET(MLC_RULE_ID, Int32GetDatum(id));
@@ -222,7 +227,7 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 	SET(MLC_RULE_SERVERS, names_datum(attach->nservers, attach->servers,
 									  NULLS(MLC_RULE_SERVERS)));
 	SET(MLC_RULE_SECRET, former ? heap_getattr(former, MLC_RULE_SECRET, RelationGetDescr(catalog), NULLS(MLC_RULE_SECRET)) :
-		Int64GetDatum(random_secret()));
+		Int64GetDatum(attach->kept ? attach->kept->secret : random_secret()));
 	SET(MLC_RULE_STALE, Int64GetDatum(attach->stale));
 	*NULLS(MLC_RULE_STALE) = attach->stale == 0;
 	SET(MLC_RULE_TAG, text_datum(attach->tag, NULLS(MLC_RULE_TAG)));
@@ -248,7 +253,8 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 	mlc_succession_rule_stored(rule);
 	if (former == NULL)
 		mlc_listing_attach(rule);
-	*row = as_seen(tuple, RelationGetDescr(catalog), view);
+	if (view)
+		*row = as_seen(tuple, RelationGetDescr(catalog), view);
 	table_close(catalog, NoLock);
 	return rule;
 }
@@ -419,6 +425,41 @@ mlc_attach_await_slot(const MlcAttach *attach)
 			 errhint("To wait for the slot, commit and then run: SELECT mlcache.wait_applied();")));
 }
 
+bool
+mlc_attach_replaces(const MlcAttach *attach, const MlcRule *rule)
+{
+	MlcKeyError error;
+	MlcTemplate *template;
+
+	if (attach->key == NULL || rule->tag)
+		return attach->tag && rule->tag && strcmp(attach->tag, rule->tag) == 0;
+
+	/* Rules that only delete are each right beside the others. */
+	if (mlc_template_is_verbatim(attach->action) && rule->template->verbatim)
+		return OidIsValid(attach->relid) && strcmp(attach->key, rule->key) == 0;
+	template = mlc_key_parse_any(attach->key, &error);
+	return template && mlc_keytype_same_literals(template, rule->template);
+}
+
+void
+mlc_attach_remove_followers(const MlcAttach *attach)
+{
+	Bitmapset  *followers = mlc_kept_followers();
+
+	for (int id = -1; (id = bms_next_member(followers, id)) >= 0;)
+	{
+		MlcRule    *rule = mlc_rule_read(id);
+
+		if (rule == NULL || (OidIsValid(attach->relid) && rule->relid != attach->relid))
+			continue;
+		if (!mlc_is_table_owner(rule->relid, GetUserId()) || !mlc_attach_replaces(attach, rule))
+			continue;
+		ereport(NOTICE, (errmsg("replacing cache rule '%s', which had followed the name of \"%s\"", rule->key, get_rel_name(rule->relid))));
+		mlc_attach_remove_rule(rule);
+		mlc_ended_detached(list_make1(rule));
+	}
+}
+
 typedef struct AttachCall
 {
 	const MlcAttach *attach;
@@ -441,6 +482,8 @@ attach_rule(void *arg)
 
 	/* one at a time, so that each sees the rules that are there */
 	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
+	if (attach->former == NULL && attach->kept == NULL)
+		mlc_attach_remove_followers(attach);
 	capture = mlc_check_attach(attach, relation);
 	if (attach->former && attach->loader && mlc_extras_rule_merges(attach->former->id))
 		ereport(ERROR,
@@ -455,7 +498,7 @@ attach_rule(void *arg)
 		(void) mlc_firing_mend(attach->relid, MLC_FIRING_ALL);
 	else if (attach->former && attach->former->capture == MLC_CAPTURE_TRIGGER)
 		mlc_firing_fit(attach->relid);
-	if (attach->former)
+	if (attach->former || attach->kept)
 	{
 		mlc_bound_close_gate(rule);
 		mlc_ddl_purge(mlc_rule_read(rule->id));
@@ -498,7 +541,7 @@ mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 	if (attach->former == NULL)
 		mlc_attach_await_slot(attach);
 	require_owner(attach->relid);
-	if (attach->former == NULL)
+	if (attach->former == NULL && attach->kept == NULL)
 		mlc_check_servers(attach);
 	mlc_locks_run(attach_rule, &call);
 	return call.row;
@@ -594,6 +637,7 @@ delete_rules(Oid relid, const char *key, const char *tag)
 		{
 			mlc_listing_detach(rule);
 			mlc_ended_removed(rule);
+			mlc_kept_set_follower(rule->id, false);
 			mlc_detached_add(rule);
 			mlc_consumers_announce(catalog);
 			CatalogTupleDelete(catalog, &tuple->t_self);
@@ -694,7 +738,7 @@ mlc_attach_table_gone(Oid relid)
 		MlcRule    *rule = mlc_rule_from_tuple(tuple, RelationGetDescr(catalog));
 
 		mlc_ended_table(rule);
-		mlc_ended_removed(rule);
+		mlc_kept_set_follower(rule->id, false);
 		mlc_detached_add(rule);
 		mlc_consumers_announce(catalog);
 		CatalogTupleDelete(catalog, &tuple->t_self);

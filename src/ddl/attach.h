@@ -15,10 +15,16 @@
 /*
  * Checks everything, stores the rule, makes the trigger where the capture
  * needs one, and has the relay started.  Returns the rule as a row of
- * mlcache.rules, which view describes.  Raises what sql_api calls bad input;
+ * mlcache.rules, which view describes unless it is NULL.  Raises what sql_api calls bad input;
  * changes nothing then.
  */
 extern Datum mlc_attach_rule(const MlcAttach *attach, TupleDesc view);
+
+/* Would this new rule, or without a table this new query, stand for the same thing as that rule? */
+extern bool mlc_attach_replaces(const MlcAttach *attach, const MlcRule *rule);
+
+/* Removes the current role's rules that it replaces, if they have only followed their table's name. */
+extern void mlc_attach_remove_followers(const MlcAttach *attach);
 
 /* An id that no rule has had. */
 extern int32 mlc_attach_new_id(void);

@@ -223,12 +223,17 @@ mlc_carrier_drop(const MlcRule *rule)
 }
 
 bool
+mlc_carrier_has_name(const List *function)
+{
+	return list_length(function) == 2 && strcmp(strVal(linitial(function)), "mlcache") == 0 &&
+		strncmp(strVal(lsecond(function)), "rule_", 5) == 0;
+}
+
+bool
 mlc_carrier_is_dropped(const DropStmt * stmt)
 {
-	List	   *name = stmt->removeType == OBJECT_FUNCTION ? linitial_node(ObjectWithArgs, stmt->objects)->objname : NIL;
-
-	return list_length(stmt->objects) == 1 && list_length(name) == 2 &&
-		strcmp(strVal(linitial(name)), "mlcache") == 0 && strncmp(strVal(lsecond(name)), "rule_", 5) == 0;
+	return stmt->removeType == OBJECT_FUNCTION && list_length(stmt->objects) == 1 &&
+		mlc_carrier_has_name(linitial_node(ObjectWithArgs, stmt->objects)->objname);
 }
 
 /* ---- from carriers to rows ---- */
@@ -313,6 +318,22 @@ mlc_carrier_restore(void)
 	return restored;
 }
 
+static bool
+restores_own_table(const CopyStmt *copy)
+{
+	return copy->is_from && copy->whereClause == NULL && copy->relation->schemaname &&
+		strcmp(copy->relation->schemaname, "mlcache") == 0 && superuser() && mlc_objects_are_current();
+}
+
+bool
+mlc_carrier_brings_rules(const Node *statement)
+{
+	if (IsA(statement, CopyStmt))
+		return restores_own_table((const CopyStmt *) statement) && strcmp(((const CopyStmt *) statement)->relation->relname, "rule") == 0;
+	return IsA(statement, CreateEventTrigStmt) && strcmp(((const CreateEventTrigStmt *) statement)->trigname, MARK) == 0 &&
+		superuser() && !IsBinaryUpgrade && mlc_carrier_any_waits();
+}
+
 /* A dump of the data alone may follow that of the schema. */
 PlannedStmt *
 mlc_carrier_before_copy(PlannedStmt *pstmt)
@@ -322,8 +343,7 @@ mlc_carrier_before_copy(PlannedStmt *pstmt)
 	char	   *present;
 	Relation	table;
 
-	if (!copy->is_from || copy->whereClause || copy->relation->schemaname == NULL ||
-		strcmp(copy->relation->schemaname, "mlcache") != 0 || !superuser() || !mlc_objects_are_current())
+	if (!restores_own_table(copy))
 		return pstmt;
 	table = table_openrv(copy->relation, RowExclusiveLock);
 	mlc_consumers_announce(table);

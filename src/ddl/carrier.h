@@ -42,4 +42,10 @@ extern void mlc_carrier_after_trigger(const CreateEventTrigStmt * stmt);
 /* Returns the COPY to run, which passes over rows that carriers have brought. */
 extern PlannedStmt *mlc_carrier_before_copy(PlannedStmt *pstmt);
 
+/* Is this the qualified name of a carrier? */
+extern bool mlc_carrier_has_name(const List *function);
+
+/* Is this statement of a dump about to restore rules, from their rows or from their carriers? */
+extern bool mlc_carrier_brings_rules(const Node *statement);
+
 #endif							/* MLC_DDL_CARRIER_H */

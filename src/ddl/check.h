@@ -34,6 +34,8 @@ typedef struct MlcAttach
 	char	  **servers;
 	Jsonb	   *merge;
 	const MlcRule *former;		/* the rule that is altered, or NULL */
+	const MlcRule *kept;		/* the removed rule that returns with its id
+								 * and its masked secret, or NULL */
 	bool		is_preview;		/* {rest} need not be a column */
 } MlcAttach;
 

@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "base/list.h"
+#include "ddl/attach.h"
 #include "ddl/check.h"
 #include "ddl/deploy_extra.h"
 #include "ddl/deploy_plan.h"
@@ -21,6 +22,7 @@
 #include "ddl/renamed.h"
 #include "model/keytype.h"
 #include "rule/ended.h"
+#include "rule/kept.h"
 #include "rule/spi.h"
 #include "rule/template.h"
 #include "utils/lsyscache.h"
@@ -182,6 +184,25 @@ is_superseded(const MlcFileEntry *stored, const char *new_key, List *ended, List
 	return false;
 }
 
+/* Does the file replace a rule that has only followed, in a way that no alteration can?  step is the rule's own, or NULL. */
+static bool
+replaces_follower(const MlcFileEntry *stored, const MlcDeployStep *step, List *listed)
+{
+	MlcRule    *rule = mlc_rule_read(stored->rule);
+
+	if (step)
+		return step->entry->values[MLC_ENTRY_MERGE] != NULL;
+	foreach_ptr(MlcDeployStep, other, listed)
+	{
+		const MlcFileEntry *entry = other->entry;
+		MlcAttach	attach = {.relid = entry->relid,.key = entry->values[MLC_ENTRY_KEY],.action = entry->values[MLC_ENTRY_ACTION]};
+
+		if (rule && (entry->relid == stored->relid || entry->values[MLC_ENTRY_QUERY]) && mlc_attach_replaces(&attach, rule))
+			return true;
+	}
+	return false;
+}
+
 /* ---- rules that share their keys ---- */
 
 static bool
@@ -337,6 +358,7 @@ match_stored(List *listed, bool prune, bool moves_keys)
 	List	   *sorted = sort_steps(listed);
 	Bitmapset  *renamed = mlc_renamed_rules();
 	Bitmapset  *moved = mlc_ended_with_former_names();
+	Bitmapset  *followers = mlc_kept_followers();
 	List	   *ended = mlc_ended_rules();
 	List	   *unlisted = NIL;
 	int			age = 0;
@@ -344,16 +366,18 @@ match_stored(List *listed, bool prune, bool moves_keys)
 	foreach_ptr(MlcFileEntry, stored, stored_entries())
 	{
 		MlcDeployStep *step = find_step(sorted, stored->identity);
+		bool		has_followed = bms_is_member(stored->rule, followers);
+		bool		is_replaced = has_followed && replaces_follower(stored, step, listed);
 
 		age++;
-		if (step)
+		if (step && !is_replaced)
 		{
 			compare_with_stored(step, stored, age);
-			step->has_former_names = bms_is_member(stored->rule, renamed) || bms_is_member(stored->rule, moved);
+			step->has_former_names = bms_is_member(stored->rule, renamed) || bms_is_member(stored->rule, moved) || has_followed;
 			continue;
 		}
 		step = new_step(MLC_DEPLOY_EXTRA, stored);
-		if (prune || (moves_keys && is_superseded(stored, replaced_key(stored, renamed), ended, sorted)))
+		if (prune || is_replaced || (moves_keys && is_superseded(stored, replaced_key(stored, renamed), ended, sorted)))
 			step->change = MLC_DEPLOY_DETACH;
 		step->age = age;
 		unlisted = lappend(unlisted, step);

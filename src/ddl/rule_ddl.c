@@ -39,6 +39,7 @@
 #include "ddl/depend.h"
 #include "ddl/document_ddl.h"
 #include "ddl/firing.h"
+#include "ddl/follow.h"
 #include "ddl/holder.h"
 #include "ddl/obstacles.h"
 #include "ddl/rule_ddl.h"
@@ -93,7 +94,8 @@ before_attach(const MlcStatement *statement)
 static void
 before_rename(MlcStatement *statement, ObjectType type, RangeVar *relation)
 {
-	if (type != OBJECT_TABLE && type != OBJECT_VIEW && type != OBJECT_MATVIEW)
+	/* ALTER INDEX can rename a table, too. */
+	if (type != OBJECT_TABLE && type != OBJECT_FOREIGN_TABLE && type != OBJECT_VIEW && type != OBJECT_MATVIEW && type != OBJECT_INDEX)
 		return;
 	statement->renamed = RangeVarGetRelid(relation, NoLock, true);
 	statement->old_schema = get_namespace_name(get_rel_namespace(statement->renamed));
@@ -102,13 +104,15 @@ before_rename(MlcStatement *statement, ObjectType type, RangeVar *relation)
 
 /*
  * A dump has a loader that relies on a primary key after the data, when its rule
- * has been bound from the text already.  The dump's version is the right one.
+ * has been bound from the text already.  And a rule that has followed its name to a
+ * restored table has a carrier already.  The dump's version is the right one.
  */
 static bool
-is_restored_holder(CreateFunctionStmt *stmt)
+is_restored_function(CreateFunctionStmt *stmt)
 {
-	return stmt->sql_body && list_length(stmt->funcname) == 2 &&
-		strcmp(strVal(linitial(stmt->funcname)), "mlcache") == 0 && !creating_extension;
+	if (list_length(stmt->funcname) != 2 || strcmp(strVal(linitial(stmt->funcname)), "mlcache") != 0 || creating_extension)
+		return false;
+	return stmt->sql_body || mlc_carrier_has_name(stmt->funcname);
 }
 
 static bool
@@ -145,7 +149,7 @@ mlc_rule_ddl_before(MlcStatement *statement, PlannedStmt *pstmt)
 					  ((AlterObjectSchemaStmt *) node)->relation);
 	else if (IsA(node, CreateEventTrigStmt))
 		mlc_carrier_before_trigger((CreateEventTrigStmt *) node);
-	else if (IsA(node, CreateFunctionStmt) && is_restored_holder((CreateFunctionStmt *) node))
+	else if (IsA(node, CreateFunctionStmt) && is_restored_function((CreateFunctionStmt *) node))
 	{
 		mlc_holder_lock();
 		pstmt = copyObject(pstmt);
@@ -270,7 +274,7 @@ detach_bereft(const MlcHolder *holder)
 	mlc_attach_remove_rule(rule);
 }
 
-/* Whoever swaps tables by renaming may expect the rules to stay with the name. */
+/* Merge rules and other tables' loaders would not follow the old name to another table. */
 static void
 warn_renamed(Oid relid, const char *old_name)
 {
@@ -296,6 +300,8 @@ warn_renamed(Oid relid, const char *old_name)
 
 		/* Such a document goes with the name, and has had its own warning. */
 		if (written && written->parser != NIL)
+			continue;
+		if (rule->relid == relid && !rule->document && !mlc_extras_rule_merges(rule->id))
 			continue;
 		merges |= mlc_extras_rule_merges(rule->id);
 		appendStringInfo(&keys, "%s'%s'", keys.len > 0 ? ", " : "", (document ? document : rule)->key);
@@ -380,11 +386,12 @@ mlc_rule_ddl_after(const MlcStatement *statement, bool toplevel, bool outermost)
 	if (IsBinaryUpgrade)
 		return;
 	follow_triggers(statement);
+	mlc_follow_note(false);
 	if (OidIsValid(statement->renamed))
 	{
 		warn_renamed(statement->renamed, statement->old_name);
-		foreach_ptr(MlcRule, rule, mlc_rule_of_table(statement->renamed))
-			mlc_ended_left_name(rule, statement->old_schema, statement->old_name);
+		if (mlc_rule_of_table(statement->renamed) != NIL)
+			mlc_ended_left_name(statement->renamed, statement->old_schema, statement->old_name);
 	}
 	if (IsA(node, RenameStmt) && ((RenameStmt *) node)->renameType == OBJECT_SCHEMA && mlc_rule_any())
 		mlc_ended_left_schema(((RenameStmt *) node)->subname, ((RenameStmt *) node)->newname);

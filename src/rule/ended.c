@@ -9,13 +9,11 @@
  *
  * For the rules of tables, mlcache.attached_table has every name that the table has had.  Only
  * detach(), a deploy and a successor remove those rows.  So however DDL takes a rule away, they are
- * left without their rule, or with a name that another table has now.
+ * left without their rule, or with a name that another relation has now.  Mostly the rule then
+ * follows the name (ddl/follow.c), and health() reports the rest.
  *
- * A rule with another action gets a row only when its table leaves a name, and takes its rows
- * along when it goes.  If another table gets that name, reads would show the old one in silence.
- * Dropping the old one then leaves the row.  So does all DDL that drops the rule of a tag or a shared
- * key, since their reads do not fail.  That row counts once a table has its name, or while another
- * rule loads the keys in its place.
+ * A rule with another action gets a row only when its table leaves a name, or when DDL drops it.
+ * That row counts once a relation has its name, or while another rule loads the keys in its place.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,6 +23,7 @@
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "rule/ended.h"
+#include "rule/kept.h"
 #include "rule/match.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
@@ -34,8 +33,15 @@
 
 /* Conditions on a row "a" of mlcache.attached_table, and the table "c" that has its name now. */
 #define IS_GONE "NOT EXISTS (SELECT FROM mlcache.rule WHERE id = a.rule)"
-#define WITH_NAMESAKE " LEFT JOIN (pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace)" \
-	" ON (n.nspname, c.relname) = (a.schema_name, a.table_name) AND c.relkind IN ('r', 'p', 'f')"
+#define WITH_RELATION " LEFT JOIN (pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace)" \
+	" ON (n.nspname, c.relname) = (a.schema_name, a.table_name)"
+#define WITH_NAMESAKE WITH_RELATION " AND c.relkind IN ('r', 'p', 'f')"
+
+/* "c" is a view that reads the table of the rule of "a", perhaps through other views. */
+#define IS_VIEW_OF_TABLE "EXISTS (WITH RECURSIVE reads (oid) AS (SELECT c.oid UNION SELECT d.refobjid FROM reads" \
+	" JOIN pg_class v ON v.oid = reads.oid AND v.relkind = 'v' JOIN pg_rewrite w ON w.ev_class = v.oid AND w.ev_type = '1'" \
+	" JOIN pg_depend d ON (d.classid, d.objid, d.refclassid) = ('pg_rewrite'::regclass, w.oid, 'pg_class'::regclass))" \
+	" SELECT FROM reads JOIN mlcache.rule r ON r.relation = reads.oid WHERE r.id = a.rule)"
 
 /* The rule of the row "a" exists, and its table has another name now. */
 #define IS_FORMER_NAME "EXISTS (SELECT FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation" \
@@ -103,27 +109,81 @@ record_owner(const MlcRule *rule, const char *table, const char *condition)
 								table, rule->relid, GetUserId(), condition));
 }
 
-/* Marks the rows of a rule with another action whose table is dropped after a swap. */
+/*
+ * Notes the names that the tables "c" of the rules "r" have left.  schema and table are expressions.
+ *
+ * A table may have got a name that its rule's keys wait for, as when it is renamed back, or was
+ * attached under a temporary name.  That is its true name then, and its others are forgotten.
+ */
 static void
-keep_if_swapped(const MlcRule *rule)
+leave_names(const char *rules, const char *schema, const char *table)
 {
-	if (mlc_spi_run(psprintf("UPDATE mlcache.attached_table SET deletes = false, key = %s WHERE ctid IN"
-							 " (SELECT a.ctid FROM mlcache.attached_table a" WITH_NAMESAKE " WHERE a.rule = %d AND c.oid IS NOT NULL"
-							 "  AND NOT EXISTS (SELECT FROM mlcache.rule r WHERE r.relation = c.oid AND coalesce(r.key, r.tag) IN (a.key, %s)))"
-							 " RETURNING 1", mlc_spi_text(rule->key), rule->id, mlc_spi_text(rule->key))) == NIL)
-		return;
+	(void) mlc_spi_run(psprintf("WITH moved AS (SELECT r.id, coalesce(r.key, r.tag) AS key, was.*, pg_get_userbyid(c.relowner) AS owner,"
+								"   EXISTS (SELECT FROM mlcache.attached_table a"
+								"    WHERE (a.key, a.schema_name, a.table_name) = (coalesce(r.key, r.tag), n.nspname, c.relname) AND a.owner IS NOT NULL) AS is_home"
+								"  FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation JOIN pg_namespace n ON n.oid = c.relnamespace,"
+								"   LATERAL (VALUES (%s::name, %s::name)) was (nspname, relname)"
+								"  WHERE coalesce(r.loader, '') !~ '^" MLC_RULE_DOCUMENT "[0-9]+$' AND %s),"
+								" forgotten AS (DELETE FROM mlcache.attached_table a USING moved m"
+								"  WHERE a.rule = m.id AND (is_home OR (a.schema_name, a.table_name) = (m.nspname, m.relname)))"
+								" INSERT INTO mlcache.attached_table SELECT id, key, nspname, relname, owner FROM moved WHERE NOT is_home",
+								schema, table, rules));
+	add_names(rules);
+}
+
+/* Gives a rule that is about to be removed a row with the name and owner of this table. */
+static void
+add_owned_name(const MlcRule *rule, Oid relid)
+{
+	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT %d, %s, n.nspname, c.relname, pg_get_userbyid(c.relowner), false"
+								" FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = %u::oid",
+								rule->id, mlc_spi_text(rule->key), relid));
+}
+
+/* The rule is about to be removed, and its rows are to outlast it. */
+static void
+keep_rule(const MlcRule *rule)
+{
+	(void) mlc_spi_run(psprintf("UPDATE mlcache.attached_table SET key = %s, deletes = %d::bool WHERE rule = %d",
+								mlc_spi_text(rule->key), rule->template->verbatim, rule->id));
+	if (get_rel_name(rule->relid))
+		mlc_kept_store(rule);
 	record_owner(rule, "attached_table", psprintf("rule = %d", rule->id));
-	ereport(WARNING,
-			(errmsg("cache rule '%s' is dropped with its table", rule->key),
-			 errdetail("Another table now has the dropped table's former name, but does not have this rule."),
-			 errhint("Deploy your rules again, or attach that table.")));
+}
+
+/* No row is needed for a rule that does not delete if the table that has taken its name is attached. */
+static void
+forget_if_attached(const MlcRule *rule)
+{
+	if (mlc_spi_run(psprintf("SELECT FROM mlcache.attached_table a" WITH_NAMESAKE " JOIN mlcache.rule r ON r.relation = c.oid"
+							 " WHERE a.rule = %d AND r.id <> a.rule AND r.%s = %s",
+							 rule->id, rule->tag ? "tag" : "key", mlc_spi_text(rule->key))) != NIL)
+		mlc_ended_forget(rule->id);
+}
+
+void
+mlc_ended_forget(int32 id)
+{
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %d", id));
+}
+
+void
+mlc_ended_wait_for(const MlcRule *rule, Oid relid)
+{
+	mlc_ended_forget(rule->id);
+	add_owned_name(rule, relid);
+	keep_rule(rule);
+}
+
+void
+mlc_ended_stay(const MlcRule *rule)
+{
+	(void) mlc_spi_run(psprintf("UPDATE mlcache.attached_table SET owner = NULL WHERE rule = %d", rule->id));
 }
 
 void
 mlc_ended_dropped(const MlcRule *rule)
 {
-	const char *key = mlc_spi_text(rule->key);
-
 	if (rule->document || rule->template->verbatim)
 		return;
 
@@ -131,12 +191,8 @@ mlc_ended_dropped(const MlcRule *rule)
 	if (rule->tag == NULL && list_length(mlc_match_sharers(rule->key, rule->template)) < 2)
 		return;
 
-	/* No row is needed if the table that has taken its name is attached. */
-	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT %d, %s, s.nspname, t.relname, pg_get_userbyid(t.relowner), false"
-								" FROM pg_class t JOIN pg_namespace s ON s.oid = t.relnamespace WHERE t.oid = %u::oid"
-								" AND NOT EXISTS (SELECT FROM mlcache.attached_table a" WITH_NAMESAKE " JOIN mlcache.rule r ON r.relation = c.oid"
-								"  WHERE a.rule = %d AND r.id <> a.rule AND coalesce(r.key, r.tag) = %s)",
-								rule->id, key, rule->relid, rule->id, key));
+	add_owned_name(rule, rule->relid);
+	forget_if_attached(rule);
 }
 
 static bool
@@ -162,64 +218,45 @@ mlc_ended_replaced(Oid relid, const char *key)
 		bool		has_moved = row[3][0] == 't' && have_same_literals(row[1], key);
 
 		if (is_on_namesake || has_moved)
-			(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule = %s", row[0]));
+			mlc_ended_forget(pg_strtoint32(row[0]));
 	}
 }
 
 void
 mlc_ended_table(const MlcRule *rule)
 {
-	if (!rule->document && !rule->template->verbatim)
-		keep_if_swapped(rule);
-	mlc_ended_dropped(rule);
+	if (!rule->document)
+	{
+		add_owned_name(rule, rule->relid);
+		keep_rule(rule);
+		if (rule->template->verbatim)
+			forget_succeeded(psprintf("a.rule = %d OR (b.rule = %d AND " IS_GONE ")", rule->id, rule->id));
+		else
+			forget_if_attached(rule);
+	}
 	if (mlc_rule_is_source(rule))
 		rule = mlc_rule_read(rule->document);
 
 	/* A query that has gone along has a warning of its own. */
 	if (rule == NULL || !rule->template->verbatim || (rule->document && !get_rel_name(rule->relid)))
 		return;
-	if (!rule->document)
-	{
-		record_table(rule->relid);
-		record_owner(rule, "attached_table", psprintf("rule = %d", rule->id));
-		forget_succeeded(psprintf("a.rule = %d OR (b.rule = %d AND " IS_GONE ")", rule->id, rule->id));
-	}
 	ereport(WARNING,
 			(errmsg("dropping a table on which the keys '%s' depend", rule->key),
 			 rule->document ? errhint("Create a table with the same name, and the attached query will use that table.") :
-			 errhint("If another table takes its place, attach that one, or the keys go stale.")));
+			 errhint("If a table with another name or owner takes its place, attach that one, or the keys go stale.")));
 }
 
 void
-mlc_ended_name(const MlcRule *rule)
+mlc_ended_left_name(Oid relid, const char *schema, const char *table)
 {
-	if (!rule->template->verbatim || rule->document)
-		return;
-	ereport(WARNING,
-			(errmsg("cache rule '%s' stays with the table that is now \"%s.%s\"", rule->key,
-					get_namespace_name(get_rel_namespace(rule->relid)), get_rel_name(rule->relid)),
-			 errhint("If another table takes its place, attach that one.")));
-	record_table(rule->relid);
-}
-
-void
-mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table)
-{
-	if (!rule->document)
-		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT %d, %s, %s::name, %s::name"
-									" EXCEPT SELECT rule, key, schema_name, table_name FROM mlcache.attached_table",
-									rule->id, mlc_spi_text(rule->key), mlc_spi_text(schema), mlc_spi_text(table)));
+	record_table(relid);
+	leave_names(psprintf("r.relation = %u::oid", relid), mlc_spi_text(schema), mlc_spi_text(table));
 }
 
 void
 mlc_ended_left_schema(const char *was, const char *present)
 {
-	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.attached_table SELECT r.id, coalesce(r.key, r.tag), %s::name, c.relname"
-								" FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation JOIN pg_namespace n ON n.oid = c.relnamespace"
-								" WHERE n.nspname = %s AND coalesce(r.loader, '') !~ '^" MLC_RULE_DOCUMENT "[0-9]+$'"
-								" EXCEPT SELECT rule, key, schema_name, table_name FROM mlcache.attached_table",
-								mlc_spi_text(was), mlc_spi_text(present)));
-	add_names("true");
+	leave_names(psprintf("n.nspname = %s", mlc_spi_text(present)), mlc_spi_text(was), "c.relname");
 }
 
 Bitmapset *
@@ -346,10 +383,11 @@ List *
 mlc_ended_rules(void)
 {
 	const char *query = "SELECT DISTINCT ON (a.rule) a.rule, a.key, a.schema_name, a.table_name, c.oid, " IS_GONE ", a.deletes"
-	" FROM mlcache.attached_table a" WITH_NAMESAKE
+	" FROM mlcache.attached_table a" WITH_RELATION " AND c.relkind IN ('r', 'p', 'f', 'v', 'm')"
 	" WHERE NOT EXISTS (SELECT FROM mlcache.rule r WHERE r.relation = c.oid "
 	"  AND coalesce(r.key, r.tag) IN (a.key, (SELECT coalesce(key, tag) FROM mlcache.rule WHERE id = a.rule)))"
-	" AND CASE WHEN " IS_GONE " THEN a.rule NOT IN (SELECT a.rule FROM " SUCCESSIONS ") ELSE c.oid IS NOT NULL END"
+	" AND CASE WHEN " IS_GONE " THEN a.rule NOT IN (SELECT a.rule FROM " SUCCESSIONS ") "
+	"  WHEN c.relkind = 'v' THEN NOT " IS_VIEW_OF_TABLE " ELSE c.oid IS NOT NULL END"
 	" ORDER BY a.rule, c.oid, a.table_name";
 	List	   *rules = NIL;
 	ListCell   *lc;

@@ -19,16 +19,15 @@
 /* Redis takes such fills, and the document's sources may no longer be what the program reads. */
 #define MLC_ENDED_OWN_LOADS "If a program fills these keys by running its own SQL, their values can go stale."
 
-/* The rule's table is dropped, or has a new name, or the view of its query has been dropped. */
+/* The rule's table is about to be dropped, or the view of its query has been dropped. */
 extern void mlc_ended_table(const MlcRule *rule);
-extern void mlc_ended_name(const MlcRule *rule);
 extern void mlc_ended_query(const MlcRule *rule);
 
-/* DDL is about to drop this rule, with its table, its loader or its filter. */
+/* DDL is about to drop this rule, with its loader or its filter. */
 extern void mlc_ended_dropped(const MlcRule *rule);
 
-/* The table of a rule with any action has had this name until now. */
-extern void mlc_ended_left_name(const MlcRule *rule, const char *schema, const char *table);
+/* A table with rules has had this name until now. */
+extern void mlc_ended_left_name(Oid relid, const char *schema, const char *table);
 
 /* The same for all tables of a schema that has been renamed. */
 extern void mlc_ended_left_schema(const char *was, const char *present);
@@ -37,10 +36,19 @@ extern void mlc_ended_left_schema(const char *was, const char *present);
 extern Bitmapset *mlc_ended_with_former_names(void);
 extern void mlc_ended_forget_former_names(const MlcRule *rule);
 
+/* The rule is about to be removed.  Its definition is to wait for the name of this table alone. */
+extern void mlc_ended_wait_for(const MlcRule *rule, Oid relid);
+
+/* The rule is not to follow the names that its table has left. */
+extern void mlc_ended_stay(const MlcRule *rule);
+
+/* Forgets all names of a rule's table, and its kept definition. */
+extern void mlc_ended_forget(int32 id);
+
 /* The row of a rule is deleted, for whatever reason. */
 extern void mlc_ended_removed(const MlcRule *rule);
 
-/* Records the current name of a restored rule's table, if the rule deletes. */
+/* Records the current name of a new rule's table, if the rule deletes. */
 extern void mlc_ended_record(const MlcRule *rule);
 
 /* A user has attached this template or altered its rule, or has detached these rules. */
@@ -62,7 +70,8 @@ typedef struct MlcEndedRule
 	int32		id;
 	const char *key;
 	const char *table;			/* the name that it had, quoted */
-	Oid			namesake;		/* the table that has that name now, if any */
+	Oid			namesake;		/* the table or view that has that name now,
+								 * if any */
 	bool		is_gone;		/* or else it is still on the former table */
 	bool		deletes;		/* if it is gone: was its action "delete"? */
 } MlcEndedRule;

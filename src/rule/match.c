@@ -28,6 +28,7 @@
 #include "rule/access.h"
 #include "rule/hint.h"
 #include "rule/inval.h"
+#include "rule/kept.h"
 #include "rule/match.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
@@ -380,6 +381,7 @@ mlc_match_check(int32 id)
 	else
 		check_rights(rule);
 	mlc_access_check(rule);
+	mlc_kept_check_reader(rule);
 
 	/* A rule that was detached meanwhile may have shown no query to check. */
 	if (!mlc_rule_exists(id))

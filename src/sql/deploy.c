@@ -31,6 +31,7 @@
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "rule/ended.h"
+#include "rule/kept.h"
 #include "rule/placeholder.h"
 #include "rule/spi.h"
 #include "rule/template.h"
@@ -149,6 +150,7 @@ forget_former_names(const MlcDeployStep *step)
 		return;
 	mlc_renamed_forget_all(rule);
 	mlc_ended_forget_former_names(rule);
+	mlc_kept_set_follower(rule->id, false);
 }
 
 static void

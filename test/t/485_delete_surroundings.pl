@@ -170,8 +170,7 @@ BEGIN; CREATE FUNCTION is_sold(int) RETURNS bool IMMUTABLE RETURN $1 > 0;
 SELECT mlcache.attach('product', 'sold:{id}', action => 'delete', filter => 'is_sold(cat)');
 DROP FUNCTION is_sold CASCADE
 SQL
-like($t->messages('ALTER TABLE users RENAME TO users_old'), qr/WARNING: .*stays with/, 'a table makes room for its copy');
-like($t->messages('DROP TABLE users_old'), qr/WARNING: .*dropping a table on which the keys/, '...and is dropped');
+like($t->messages('DROP TABLE users'), qr/WARNING: .*dropping a table on which the keys/, 'dropping a table warns');
 
 $t->stop;
 

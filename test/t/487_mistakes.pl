@@ -39,7 +39,7 @@ my ($dump) = PostgreSQL::Test::Utils::run_command([ 'pg_dump', '--exclude-table-
 $t->sql('CREATE DATABASE restored');
 $t->node->safe_psql('restored', $dump);
 is($t->node->safe_psql('restored', <<'SQL'), 'shop:product/{id}', 'a swap is found after the restore of an older dump');
-ALTER TABLE product RENAME TO old; CREATE TABLE product (id int);
+ALTER TABLE product RENAME TO old; CREATE TABLE product (sku int);
 SELECT subject FROM mlcache.health() WHERE finding = 'rule lost in a migration'
 SQL
 $t->sql('DROP DATABASE restored');
@@ -187,7 +187,9 @@ for my $case (
 			  . " SELECT '<' || coalesce(string_agg(finding || ': ' || subject, ','), '') || '>' FROM mlcache.health() WHERE subject = 'm:{id}'; ROLLBACK"),
 		qr/^<\Q$expected\E>$/m, ($expected ? 'a finding after ' : 'none after ') . $migration);
 }
-$t->sql("ALTER TABLE m.t RENAME TO old; $create");
+
+# A rule does not follow to the table of another owner.
+$t->sql("BEGIN; ALTER TABLE m.t RENAME TO old; $create; ALTER TABLE m.t OWNER TO app; COMMIT");
 $t->advice_ends('rule lost in a migration', qr/(.*?;)/);
 $t->sql("DROP TABLE m.old; ALTER TABLE m.t RENAME TO goods; $create");
 $t->advice_ends('rule lost in a migration', qr/(DELETE .*)/);

@@ -265,13 +265,16 @@ my @file = (
 	{ relation => 'c', key => 'c:{id}' },
 	{ relation => 'c', tag => 'tag:{id}' });
 
+# The rules do not follow, as they did not under an older release, which noted no owner.
 sub swap
 {
 	my ($name, $n) = @_;
 
-	return "CREATE TABLE new (LIKE $name INCLUDING ALL); INSERT INTO new VALUES (1, $n); ALTER TABLE $name RENAME TO old_$name; ALTER TABLE new RENAME TO $name";
+	return "CREATE TABLE new (LIKE $name INCLUDING ALL); INSERT INTO new VALUES (1, $n); BEGIN; ALTER TABLE $name RENAME TO old_$name;"
+	  . " ALTER TABLE new RENAME TO $name; SELECT forget_owners(); COMMIT";
 }
 
+$t->sql(q{CREATE FUNCTION forget_owners() RETURNS void LANGUAGE sql SECURITY DEFINER AS 'UPDATE mlcache.attached_table SET owner = NULL'});
 $app->run('CREATE FUNCTION f(int) RETURNS int IMMUTABLE RETURN $1; CREATE TABLE c (id int PRIMARY KEY, n int)');
 $app->run(deploy(\@file, 'prune'));
 $app->run('ALTER TABLE a ALTER name TYPE varchar(20), ALTER n TYPE int');
@@ -298,7 +301,7 @@ is($t->sql($drifted), '', "nor is a column's");
 $app->run('ALTER TABLE b RENAME m TO n; ALTER TABLE b RENAME TO away');
 is($t->sql($drifted), '', "...or a table's");
 $app->run('CREATE TABLE b (id int)');
-is($t->sql($drifted), 'l:{id} l:{id}', '...until one that does not fit takes its name');
+is($t->sql($drifted), 'l:{id}', '...until one that does not fit the loader takes its name');
 $app->run('DROP TABLE b; ALTER TABLE away RENAME TO b');
 
 @file = ({ relation => 'a', key => 'now:{id}', loader => "SELECT \$1, (SELECT timestamptz 'now')" });
@@ -328,8 +331,8 @@ my $lost = "SELECT string_agg(subject, ' ' ORDER BY subject) FROM mlcache.health
 $app->run($_) for deploy(\@file, 'prune'), 'DROP TABLE old_c; ' . swap('c', 5);
 is($t->sql("SELECT change FROM mlcache.apply_rules('" . encode_json([ $file[2] ]) . "', dry_run => true) WHERE relation = 'old_c'::regclass"),
 	"extra\nextra", 'apply_rules detaches nothing without prune');
-like($t->messages('DROP TABLE old_c'), qr/WARNING:  cache rule 'tag:\{id\}' is dropped/, 'dropping a table that was swapped out warns');
-is($t->sql($lost), 'l:{id} tag:{id}', '...and leaves a finding');
+$app->run('DROP TABLE old_c');
+is($t->sql($lost), 'l:{id} tag:{id}', 'dropping a table that was swapped out leaves a finding');
 $app->run($_) for deploy(\@file), "SELECT mlcache.detach('c')";
 is($t->sql($lost), '', '...which the same file ends for good');
 
@@ -343,9 +346,7 @@ my $shown = 'CREATE FUNCTION shown(int) RETURNS int RETURN $1';
 $app->run($_) for "$member; $shown", deploy(\@file, 'prune'), 'DROP TABLE member';
 is($t->sql($lost), 'member:{id}', 'a dropped table is reported if another one would serve its key');
 $app->run($member);
-is($t->sql($lost), 'member:{id} members', '...and for its tag once the name is reused');
-$app->run(deploy(\@file));
-is($t->sql($lost) . read_key('member:1'), 1, '...until the same file is deployed');
+is($t->sql($lost) . read_key('member:1'), 1, '...until the table is made again');
 $app->run("DROP FUNCTION shown CASCADE; $shown");
 is($t->sql($lost), 'member:{id}', 'so is a loader that CASCADE drops');
 $app->run(deploy(\@file));
@@ -360,8 +361,8 @@ $app->run('CREATE SCHEMA live CREATE TABLE d (id int PRIMARY KEY, n int); CREATE
 $app->run($_) for deploy(\@file, 'prune'), 'INSERT INTO next.d VALUES (1, 8); ALTER SCHEMA live RENAME TO former';
 is($t->sql($drifted), '', 'a renamed schema is no finding');
 $app->run('ALTER SCHEMA next RENAME TO live');
-is($t->sql($drifted), 'd:{id} d:{id}', '...but a swapped one is');
-is($app->error_of(deploy(\@file)) . $t->sql($drifted) . read_key('d:1'), '{"id":1,"n":8}', '...and the same file mends it');
+is($t->sql($drifted) . read_key('d:1'), '{"id":1,"n":8}', '...and the rules follow a swapped one');
+is($t->messages(deploy(\@file)), '', '...so the same file changes nothing');
 
 # ---------- names that the file has given up ----------
 
@@ -521,8 +522,10 @@ like($t->messages("SET ROLE seller;\n" . deploy([], 'prune')), $only_warns, 'a f
 $buyer->run(deploy([], 'prune'));
 $seller->run(deploy([$item]));
 $buyer->run(deploy([$cost]));
-$seller->run("DROP TABLE item; $new_item");
-like($t->messages("SET ROLE seller;\n" . deploy([$item])), $only_warns, '...and so does one whose rule was dropped with its table');
+$seller->run('DROP TABLE item');
+$t->sql('UPDATE mlcache.attached_table SET definition = NULL');
+$seller->run($new_item);
+like($t->messages("SET ROLE seller;\n" . deploy([$item])), $only_warns, '...and so does one whose rule an older release dropped with its table');
 like($t->messages("SET ROLE buyer; SELECT mlcache.detach('cost')"), qr/WARNING:  the keys 'item:\{id\}' show the rows of "item"/,
 	'detach warns if it hands a key to another table');
 $buyer->run(deploy([$cost]));

@@ -44,6 +44,15 @@ def swap_table(world: World, table: str) -> None:
     world.sql("DROP TABLE old")
 
 
+@step("Swapping a table", PLAIN, calm=True)
+def swap_table_by_name(world: World, table: str) -> None:
+    """The migration does not mention mlcache."""
+    world.sql(f"""BEGIN; LOCK {table}; CREATE TABLE new (LIKE {table} INCLUDING ALL);
+        INSERT INTO new TABLE {table};
+        ALTER TABLE {table} RENAME TO old; ALTER TABLE new RENAME TO {table}; COMMIT""")
+    world.sql("DROP TABLE old")
+
+
 @step("Dropping the view", ["draft"], calm=True)
 def drop_view_of_query(world: World, table: str) -> None:
     """The alert must begin although nobody calls health().  Each time has a key of its own."""
