@@ -99,6 +99,7 @@ is($t->sql("SET mlcache.fault_points = 'outdated-objects=skip'; SELECT mlcache.g
 is($t->sql("SELECT severity, advice FROM mlcache.health() WHERE finding = 'extension not updated'"),
 	'critical|ALTER EXTENSION mlcache UPDATE;', 'health() names the update');
 $t->wait_log(qr/WARNING:  mlcache: the relay of database \d+ waits for ALTER EXTENSION mlcache UPDATE/);
+$t->ok_soon(sub { $t->count_log(qr/mlcache alert: \{"alert":"extension not updated","state":"begin"/) }, '...and an alert begins');
 
 is(said('UPDATE item SET n = 1 WHERE id = 1'), '', 'a writer goes on');
 $t->ok_soon(sub { !serves('item:1') && !serves('item:2') }, 'Redis stops serving');
