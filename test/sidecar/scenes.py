@@ -205,6 +205,14 @@ class Scenes(unittest.TestCase):
         )
         self.deletes(f"INSERT INTO {table} VALUES ('', true, 'NaN')", ["k::t:NaN"])
 
+    def test_spellings(self):
+        primary.sql("CREATE TABLE s.v (code char(3), b bool, x numeric(5, 2), parent int);"
+                    "ALTER TABLE s.v REPLICA IDENTITY FULL")
+        self.attach("s.v", "code bpchar, b bool, x numeric, parent int",
+                    "k:{code}:{b}:{x}:{parent}", confirmed=True)
+        self.deletes("INSERT INTO s.v VALUES ('a', false, 1.5, NULL)",
+                     ["k:a:False:1.5:None", "k:a  :f:1.50:"], ["k:a:True:1.5:None"])
+
     @rule("remote-formats")
     def test_formats(self):
         self.reconnect()

@@ -112,20 +112,21 @@ class Start(unittest.TestCase):
 
     def test_lines_as_people_type_them(self):
         lines = [
-            ("product a#{id}", "a#{id}", None),
+            ("product a#{id} confirmed", "a#{id}", None),
             ("product 'it's {id}'", "it's {id}", None),
             ('product "b # {id}" confirmed', "b # {id}", None),
             ("product c:{id};", "c:{id};", "the ; at the end"),
             ("product \u201cd:{id}\u201d", "\u201cd:{id}\u201d", "the quotes in"),
-            ("product e:{id}\u00a0", "e:{id}\u00a0", "invisible"),
+            ("product e:{id}\u00a0", None, "invisible"),
             ("\tProduct\tf:{id}\t# it's a note ", "f:{id}", None),
             ("product 'g {id}' Confirmed #note", "g {id}", None),
-            ('product "h#{id}" # was "h{id}"', "h#{id}", "ends at the quote"),
+            ('product "h#{id}" # was "h{id}"', None, "ends at the quote"),
             ("product f:{id}", None, "repeats line 7"),
             ("product # i:{id}", None, "a rule is a table"),
             ("product 'j # {id}", None, "straight quotes"),
             ("product \u201ck {id}\u201d", None, "straight quotes"),
             ("a-b l:{id}", None, "double quotes"),
+            ("product m:*", None, "a pattern.*Retype.*really have that text, end the rule's line"),
         ]
         sidecar = self.start(primary, "\r".join(line for line, _, _ in lines))
         until((sidecar.dir / "sidecar-data/started").exists, "the first round")
@@ -134,7 +135,9 @@ class Start(unittest.TestCase):
             [template for _, template, _ in lines if template],
         )
         self.assertEqual(
-            sidecar.sql("SELECT array_agg(number) FROM sidecar.line WHERE is_confirmed"), [3, 8]
+            sidecar.sql("SELECT array_agg(number ORDER BY number) FROM sidecar.line"
+                        " WHERE is_confirmed"),
+            [1, 3, 8],
         )
         log = sidecar.log.read_text()
         for number, (_, _, words) in enumerate(lines, 1):

@@ -76,5 +76,13 @@ $db->change("CREATE TABLE town AS SELECT 'Köln' || g AS name FROM generate_seri
 	  . "SELECT mlcache.attach('town', key => 'town:{name}')");
 is($db->sql("SELECT mlcache.warm('town')"), 20, 'in a cluster each key finds its master');
 
+my @digests = ("raw/\xff", "raw/\0\xff", "raw/\0\xc3\xb6");
+
+$db->change("SET client_min_messages = error; SET mlcache.confirm_template = 'raw/{rest}';"
+	  . "SELECT mlcache.attach_query('raw/{rest}', 'SELECT {rest}::text FROM town', 'delete')");
+$t->redis->command('SET', $_, 'old') for @digests;
+$db->change('DELETE FROM town');
+is(scalar(grep { $t->redis->command('EXISTS', $_) } @digests), 0, 'a purge sends back any bytes of a key');
+
 $t->stop;
 done_testing();
