@@ -164,9 +164,13 @@ mlc_kept_check_reader(const MlcRule *rule)
 	{
 		MlcKeyError error;
 		MlcTemplate *template = namesake->waits ? mlc_key_parse_any(namesake->key, &error) : NULL;
+		MlcRule    *older = NULL;
+		uint32		confirmed;
 
 		any_waits |= namesake->waits;
 		if (template && namesake->rule < rule->id && mlc_keytype_same_literals(template, rule->template))
+			older = mlc_kept_read(namesake->rule, &confirmed);
+		if (older && older->tag == NULL && !older->template->verbatim)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("cache rule '%s' does not fit the new table \"%s\"", namesake->key, get_rel_name(namesake->relid)),

@@ -96,7 +96,7 @@ for (1 .. (MlcTest::LONG ? 600 : 60))
 	my $findings = "SELECT count(*) FROM mlcache.health() WHERE finding ~ '^rule (drifted|not bound)'";
 	my $hint;
 
-	$app->run($table);
+	$app->run("SELECT mlcache.apply_rules('[]', prune => true); $table");
 	deploy($entry);
 	my $refused = first { defined($hint = refusal($transactions->[$_])) } 0 .. $#$transactions;
 

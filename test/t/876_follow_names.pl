@@ -120,6 +120,9 @@ like($t->messages("SELECT mlcache.get('t:1')"), qr/ERROR:  cache rule 't:\{id\}'
 $t->sql('ALTER TABLE m.t RENAME sku TO id');
 is(price(), 2, '...nor afterwards');
 
+start(q{SELECT mlcache.attach('m.t', tag => 't:{price}')}, $storing, 'ALTER TABLE m.new RENAME price TO cost', $swap);
+like($t->sql("SELECT mlcache.get('t:1')"), qr/"cost":2/, 'a tag that does not fit stops no read of a key that is spelled like it');
+
 # ---------- broad templates ----------
 
 my $widen = 'ALTER TABLE m.new ALTER id TYPE text';
