@@ -693,7 +693,7 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
      "if blocked[args[1]] and keyspace.is_blocked", "if false and keyspace.is_blocked",
      ["Block.test_a_rule"]),
     ("the usual hit passes a block",
-     " or blocked[ns] then", " then", ["Block.test_a_rule"]),
+     " or blocked[ns] or", " or", ["Block.test_a_rule"]),
     ("a look passes a block",
      " or blocked[args[1]] or", " or", ["Block.test_a_rule"]),
     ("a near cache passes a block",

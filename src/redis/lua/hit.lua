@@ -23,7 +23,7 @@ do
 	local state_name, nonce, term, deadline, buffer, shared, stamped
 
 	local function is_usual(ns)
-		if not armed[ns] or barriers.versions[ns] or voids.floors[ns] or closings.owners[ns] or blocked[ns] then
+		if not armed[ns] or blocked[ns] or barriers.versions[ns] or voids.floors[ns] or closings.owners[ns] then
 			return false
 		end
 		call, try = redis.call, redis.pcall
