@@ -635,7 +635,7 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
 
     # -- free keys and tags
     ("a key is not indexed with its lease",
-     "	if answer[1] == 'lease' then\n		enter_indexes(keys, now, ttl > 0 and lease_ms + ttl or 0)\n	end\n", "",
+     "enter_indexes(keys, now, ttl > 0 and lease_ms + ttl or 0)", "",
      ["Tag.test_a_key_is_indexed_with_its_lease", "Tag.test_an_invalidation_takes_the_lease"]),
     ("an index forgets while the lease lasts",
      "enter_indexes(keys, now, ttl > 0 and lease_ms + ttl or 0)", "enter_indexes(keys, now, ttl)",
