@@ -25,11 +25,24 @@ COMPARE = "SELECT key, class, field, equal, compared FROM mlcache.compare(%s, %s
 NO_KEYS = "No key matches. The template needs the prefix that keys have in Redis."
 
 
+def related(model: models.Model) -> dict[str, list[str]]:
+    """Names the rows that were pickled with a model, so that compare() sees that it ignores some.
+
+    They are not handed over, since they may lead back to the model.
+    """
+    columns = {field.attname for field in model._meta.concrete_fields}
+    names = [*model._state.fields_cache,
+             *(name for name, held in vars(model).items()
+               if name not in columns and isinstance(held, (models.Model, list, dict)))]
+    return {"(related)": names} if names else {}
+
+
 def plain(value: Any) -> Any:
     """What JSON has in place of an object.  A deferred field is not loaded."""
     if isinstance(value, models.Model):
         return {field.column: field.get_prep_value(vars(value)[field.attname])
-                for field in value._meta.concrete_fields if field.attname in vars(value)}
+                for field in value._meta.concrete_fields if field.attname in vars(value)
+                } | related(value)
     if isinstance(value, models.QuerySet):
         return list(value)  # It was pickled with its rows.
     return getattr(value, "__dict__", None) or str(value)

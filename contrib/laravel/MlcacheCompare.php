@@ -90,11 +90,13 @@ class MlcacheCompare extends Command
     }
 
     // A model gives its columns as it has loaded them, without casts and accessors.
+    // Its loaded relations are only named, so that compare() sees that it ignores some rows.
     private function plain(mixed $value, int $level = 0): mixed
     {
         return match (true) {
             $level > self::MOST_LEVELS => [],
-            $value instanceof Model => array_filter($value->getAttributes(), fn ($field) => !is_resource($field)),
+            $value instanceof Model => array_filter($value->getAttributes(), fn ($field) => !is_resource($field))
+                + array_filter(['(relations)' => array_keys($value->getRelations())]),
             $value instanceof DateTimeInterface => $value->format('Y-m-d\TH:i:s.uP'),
             $value instanceof Collection => $this->plain($value->all(), $level + 1),
             is_array($value) => array_map(fn ($inner) => $this->plain($inner, $level + 1), $value),

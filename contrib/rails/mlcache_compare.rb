@@ -88,11 +88,11 @@ class MlcacheCompare
 
   def plain(value)
     case value
-    when ActiveRecord::Base then columns_of(value)
+    when ActiveRecord::Base then columns_of(value).merge(associations_of(value))
     when ActiveRecord::ConnectionAdapters::PostgreSQL::OID::Array::Data then value.values
     when Time then value.iso8601(6)
     when Hash then value.transform_values { |inner| plain(inner) }
-    when Array then value.map { |inner| plain(inner) }
+    when Array, ActiveRecord::Relation then value.map { |inner| plain(inner) }
     else value
     end
   end
@@ -104,6 +104,14 @@ class MlcacheCompare
       attribute = attributes[name]
       [name, plain(attribute.changed? ? attribute.value_for_database : attribute.original_value_for_database)]
     end
+  end
+
+  # Names the associations that were cached with a record, so that compare() sees that it ignores some rows.
+  # They are not handed over, since they may lead back to the record.
+  def associations_of(record)
+    names = record.class.reflect_on_all_associations.map(&:name)
+    loaded = names.select { |name| record.association(name).loaded? }
+    loaded.empty? ? {} : { '(associations)' => loaded }
   end
 
   # @return [Hash, nil] the values of the placeholders, or nil if the key does not match the template

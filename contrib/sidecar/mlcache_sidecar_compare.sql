@@ -96,7 +96,7 @@ BEGIN
     changed := sidecar.total('changed');
     judged := sidecar.total('fresh') - empty + stale + sidecar.total('differs');
     unjudged := sidecar.total('not comparable');
-    status := CASE WHEN judged = 0 OR judged < unjudged + changed THEN 2 WHEN EXISTS (SELECT FROM sidecar.difference) THEN 1 ELSE 0 END;
+    status := CASE WHEN stale = 0 AND (judged = 0 OR judged < unjudged + changed) THEN 2 WHEN EXISTS (SELECT FROM sidecar.difference) THEN 1 ELSE 0 END;
     report := concat_ws(E'\n',
         concat_ws(', ', format('%s keys: %s fresh', sidecar.total('keys'), sidecar.total('fresh')),
                   concat(stale, ' stale', ' (' || CASE WHEN unjudged + changed > 0 THEN 'at least ' ELSE '' END ||

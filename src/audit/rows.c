@@ -8,7 +8,7 @@
  * The primary of a foreign table is asked over a connection of our own.
  *
  * This file opens and closes the rows.  rows_query.c writes their queries, rows_load.c
- * finds the rows of keys, and rows_scan.c reads the whole table.
+ * finds the rows of keys, rows_count.c counts them, and rows_scan.c reads the whole table.
  *
  *-------------------------------------------------------------------------
  */
@@ -131,7 +131,7 @@ mlc_rows_open_as_caller(MlcRule *rule)
 static void
 open_lookup(MlcRows *rows)
 {
-	if (rows->primary && rows->plan)
+	if (rows->primary && (rows->plan || rows->ncolumns == 0))
 		rows->lookup = mlc_remote_lookup_open(rows->primary, rows->rule, mlc_rows_payload_on_primary(rows), rows->exact);
 }
 
@@ -160,7 +160,6 @@ mlc_rows_open_by_id(MlcRows *parent, List *names)
 	/* Any spelling of an id will do. */
 	rows->exact = true;
 	mlc_rows_switch_role(&disguise, rows);
-	rows->hidden = mlc_access_hides_rows(rows->rule, GetUserId());
 	for (int i = 0; i < rows->ncolumns; i++)
 	{
 		can_look_up &= mlc_rows_may_read(rows, get_attnum(rows->rule->relid, template->columns[i]));

@@ -63,6 +63,13 @@ extern void mlc_rows_load_by_id(MlcRows *rows, char **const *ids, MlcCopy *copie
  */
 extern void mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n);
 
+/*
+ * Counts the rows of keys, with the active snapshot.  Each key is an array with the texts of the
+ * template's columns.  None may be NULL.  A count may stop at limit, and is 0 if a policy may
+ * hide rows.  Returns an array in the current context.
+ */
+extern int64 *mlc_rows_count(MlcRows *rows, const List *keys, int64 limit);
+
 /* Can anybody say what the keys of the rule should hold? */
 extern bool mlc_rows_are_comparable(MlcRows *rows);
 

@@ -22,6 +22,7 @@
 #include "miscadmin.h"
 #include "model/spellings.h"
 #include "read/load.h"
+#include "rule/access.h"
 #include "rule/hint.h"
 #include "shm/trouble.h"
 #include "utils/array.h"
@@ -338,6 +339,16 @@ look_up(KeyBatch *keys)
 		read_from_primary(rows, keys);
 	else if (rows->plan && keys->nkeys > 0)
 		join(rows, keys->wanted, keys->nkeys, keys->values);
+
+	/* A row that a policy hides is not known to be gone. */
+	if (rows->as_texts && mlc_access_hides_rows(rows->rule, GetUserId()))
+	{
+		for (int i = 0; i < keys->nkeys; i++)
+		{
+			if (keys->wanted[i]->row.state == MLC_ROW_NONE)
+				keys->wanted[i]->row.state = MLC_ROW_UNKNOWN;
+		}
+	}
 	mlc_disguise_take_off(&disguise);
 }
 
@@ -360,11 +371,6 @@ mlc_rows_load_by_id(MlcRows *rows, char **const *ids, MlcCopy *copies, int n)
 		keys.readings = lappend(keys.readings, reading);
 	}
 	look_up(&keys);
-	for (int i = 0; i < n && rows->hidden; i++)
-	{
-		if (copies[i].row.state == MLC_ROW_NONE)
-			copies[i].row.state = MLC_ROW_UNKNOWN;
-	}
 	MemoryContextSwitchTo(old);
 }
 

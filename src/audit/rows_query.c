@@ -152,6 +152,18 @@ append_text_targets(MlcRows *rows, StringInfo query)
 	appendStringInfo(query, ", ('" MLC_ROWS_LARGE "' OPERATOR(pg_catalog.=) ANY (%s)) IS TRUE", texts);
 }
 
+/* Appends the keys as k, with a column c1, c2 and so on for each parameter, and their number n. */
+static void
+append_from_keys(const MlcRows *rows, StringInfo query)
+{
+	/* In FROM, unnest() would spread a composite value over several columns. */
+	appendStringInfoString(query, " FROM (SELECT ");
+	for (int i = 0; i < rows->ncolumns; i++)
+		appendStringInfo(query, "pg_catalog.unnest($%d) AS c%d, ", i + 1, i + 1);
+	appendStringInfo(query, "pg_catalog.generate_series(1, %s::pg_catalog.int8) AS n) k",
+					 rows->ncolumns > 0 ? "pg_catalog.cardinality($1)" : "1");
+}
+
 static char *
 join_query(MlcRows *rows)
 {
@@ -179,12 +191,7 @@ join_query(MlcRows *rows)
 			appendStringInfo(&query, ", r.%s",
 							 quote_identifier(rule->template->columns[i]));
 	}
-
-	/* In FROM, unnest() would spread a composite value over several columns. */
-	appendStringInfoString(&query, " FROM (SELECT ");
-	for (int i = 0; i < rows->ncolumns; i++)
-		appendStringInfo(&query, "pg_catalog.unnest($%d) AS c%d, ", i + 1, i + 1);
-	appendStringInfoString(&query, "pg_catalog.generate_series(1, pg_catalog.cardinality($1)::pg_catalog.int8) AS n) k");
+	append_from_keys(rows, &query);
 	appendStringInfoString(&query, any_row ? " WHERE EXISTS (SELECT FROM " : " JOIN ");
 	mlc_load_table(rule, &query);
 	appendStringInfoString(&query, any_row ? " WHERE " : " ON (");
@@ -200,6 +207,28 @@ join_query(MlcRows *rows)
 	}
 	appendStringInfoString(&query, rows->as_texts ? ") GROUP BY k.n" : ")");
 	return query.data;
+}
+
+char *
+mlc_rows_count_query(MlcRows *rows, int64 limit)
+{
+	StringInfo	query = makeStringInfo();
+
+	appendStringInfoString(query, "SELECT k.n, pg_catalog.count(*)");
+	append_from_keys(rows, query);
+	appendStringInfoString(query, ", LATERAL (SELECT FROM ");
+	mlc_load_table(rows->rule, query);
+	for (int i = 0; i < rows->ncolumns; i++)
+	{
+		appendStringInfoString(query, i > 0 ? " AND " : " WHERE ");
+		mlc_equal_append(rows->rule, i, psprintf("k.c%d", i + 1), query);
+	}
+
+	/* Without an index, one scan must serve all keys. */
+	if (mlc_rows_are_indexed(rows))
+		appendStringInfo(query, " LIMIT " INT64_FORMAT, limit);
+	appendStringInfoString(query, ") found GROUP BY k.n");
+	return query->data;
 }
 
 SPIPlanPtr

@@ -83,6 +83,9 @@ extern char *mlc_rows_payload_on_primary(const struct MlcRows *rows);
 /* Returns the plan, and raises an error if there is none. */
 extern SPIPlanPtr mlc_rows_check_plan(struct MlcRows *rows, SPIPlanPtr plan);
 
+/* A query with the parameters of the join, which gives the number of each key and the count of its rows. */
+extern char *mlc_rows_count_query(struct MlcRows *rows, int64 limit);
+
 /* Sets rows->plan, unless a column of the key has no array type. */
 extern void mlc_rows_prepare_join(struct MlcRows *rows);
 

@@ -276,10 +276,13 @@ class Compare(unittest.TestCase):
         )
         store("hall:{hall}", "SELECT hall, json_agg(seat) AS seats FROM seat GROUP BY hall")
         store("seats", "SELECT json_agg(seat) AS data FROM seat")
+        self.assertEqual(compare("seat hall:{hall}\nseat seats")[0], 0)
+        primary.sql("INSERT INTO seat VALUES (101, 5, 'New', 1)")
         primary.sql("UPDATE seat SET price = 0, name = upper(name) WHERE id = 13")
         status, report = compare("seat hall:{hall}\nseat seats")
         self.assertEqual(status, 1)
-        self.assertRegex(report, r"(?s)9 fresh, 1 stale.*as hall:3\n.*0 fresh, 1 stale.*as seats\n")
+        self.assertRegex(report, r"(?s)8 fresh, 1 stale.*as hall:3\n.*0 fresh, 1 stale.*as seats\n")
+        self.assertRegex(report, r"(?s)1 not comparable\n.*may lack rows")
         self.assertRegex(report, r"stale in price: 1 .*\n  differs in name: 1 ")
 
     def test_empty_lists_prove_nothing(self):
@@ -354,7 +357,8 @@ class Compare(unittest.TestCase):
     def test_share_counts_values_that_were_not_compared(self):
         self.plant(count=20)
         cache.mset({f"shop:product/{n}": b"\x80" for n in range(21, 201)})
-        self.assertIn("2 stale (at least 1.00 %)", compare("product shop:product/{id}")[1])
+        status, report = compare("product shop:product/{id}")
+        self.assertEqual((status, "2 stale (at least 1.00 %)" in report), (1, True))
 
     def test_decoder_that_fails(self):
         self.assertEqual(self.decode("sys.exit(1)")[0], 2)

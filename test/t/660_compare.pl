@@ -44,6 +44,19 @@ for my $case (
 	[ 'text', '12', fresh => '12', 'not comparable' => '13' ],
 	[ 'bigint', '9007199254740993', fresh => '"9007199254740993"', differs => '9007199254740992', stale => '7' ],
 	[ 'numeric(8,2)', '2.00', differs => '1.999', differs => '"1.995"', stale => '1.99' ],
+	[ 'numeric(12,4)', '16.8067', (map { (differs => $_) } qw(16.81 16.80 16.8 17 17.0 "16.81" "17.0" "0.1681e2" "1.7E+1" 16.809999999999999 16.809999465942383)),
+		map { (stale => $_) } qw(16.79 16.82 16.8000 "16.810" 17.00 18 "1.6E+0" "0e99999999999") ],
+	[ 'numeric', '-2.999999999999999999999', differs => '-2.99', differs => '-3', stale => '-2.98', stale => '2.99' ],
+	[ 'float8', '12345.678', differs => '1.23e4', differs => '"1.2e+04"', stale => '12000', stale => '12340.5' ],
+	[ 'float8', '0.000012345', differs => '1.2e-5', differs => '0.00', stale => '1.1e-5' ],
+	[ 'int', '12345', differs => '"1.23e4"', stale => '12300' ],
+	[ 'money', '1.23', 'not comparable' => '1.2' ],
+	[ 'jsonb', '{"a": 1.234}', differs => '{"a": 1.23}' ],
+	[ 'text', 'null', differs => 'null', fresh => '"null"', stale => '"dark"' ],
+	[ 'varchar', '"a\\u00e9\\n"', differs => '"a\\u00e9\\n"', stale => '"b"', stale => 'null' ],
+	[ 'text', '{"b": 1.0, "a": 2}', differs => '"{\"a\":2,\"b\":1}"', stale => '"{\"a\":3,\"b\":1}"' ],
+	[ 'text', ' true', 'not comparable' => 'true' ],
+	[ 'time', '23:59:59.7', differs => '"00:00:00"', stale => '"00:00:01"' ],
 	[ 'int', '2', differs => '2.7', stale => '3' ],
 	[ 'timestamptz(0)', '2024-03-01 10:00:01Z', differs => '"2024-03-01T10:00:00.6Z"', stale => '"2024-03-01T10:00:00Z"' ],
 	[ 'char(5)', 'ab', fresh => '"ab"', stale => '"abc"' ],
@@ -59,6 +72,7 @@ for my $case (
 	[ 'bool', 'true', fresh => '1', fresh => '"True"', stale => 'false' ],
 	[ 'mood', 'glad', differs => '"Glad"', stale => '"sad"', 'not comparable' => '0' ],
 	[ 'text', 'A rather long line of text', differs => '"a rather long line of"', differs => '"A rath..."', stale => '"A"' ],
+	[ 'text', 'Tom & "Jo"', differs => '"Tom &amp; &#x22;Jo&quot;"', stale => '"Tom &amp; Al"' ],
 	[ 'uuid', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', fresh => '"A0EEBC999C0B4EF8BB6D6BB9BD380A11"' ],
 	[ 'date', '2024-03-01', fresh => '"2024-02-29T18:30:00.000Z"', differs => '"2024-02-29T11:00:00.000Z"', differs => '"2024-03-01T10:00:00.000Z"',
 		stale => '"2024-03-02"', 'not comparable' => '"1/3/2024"' ],
@@ -86,6 +100,18 @@ like($t->messages("BEGIN; CREATE TABLE one AS SELECT g AS id, timestamp '2024-03
 		  . " SELECT mlcache.compare('one', 'o:{id}', jsonb_object_agg('o:' || id, jsonb_build_object('id', id, 'x', x + '5:45'))) FROM one"),
 	qr/11 differs$/, 'times that may be in another zone are not fresh');
 
+# Every value is rounded or parsed, and the row of the first has changed.
+for my $case ([ 'g / 1.19', 'round(x, 2)', '99' ], [ 'g / 1.19', 'trunc(x, 1)::float8', '99' ], [ q{to_json('Say "' || g)::text}, 'x::jsonb', q{'"Hi"'} ],
+	[ q{'null'::text}, 'x::jsonb', q{'"Hi"'} ])
+{
+	my ($stored, $cached, $new) = @$case;
+
+	like($t->messages("BEGIN; CREATE TABLE one AS SELECT g AS id, $stored AS x FROM generate_series(1, 20) g;"
+			  . " CREATE TABLE old AS SELECT id, $cached AS x FROM one; UPDATE one SET x = $new WHERE id = 1;"
+			  . " SELECT mlcache.compare('one', 'o:{id}', jsonb_object_agg('o:' || id, old)) FROM old"),
+		qr/20 keys: 1 stale, 19 differs$/, "a real change is stale among values of $cached");
+}
+
 # JSON has no NaN and no infinity, so JavaScript writes a null.  Local midnight was once at any minute.
 for my $case ([ 'float8', '1', 'NaN', 'null' ], [ 'timestamptz', '2024-03-01', 'infinity', 'null' ], [ 'text', 'a', '', 'null' ],
 	[ 'date', '2024-03-01', '1930-01-02', '"1930-01-01T23:40:28.000Z"' ])
@@ -109,6 +135,14 @@ is($t->sql(given_as($_)), $stale, "the row is found in $_")
 like($t->messages(given_as($_)), qr/20 keys: 20 not comparable/, "but not in $_")
   for q{jsonb_build_array(v || '{"id": 0}')}, q{'{"id": 0, "seats": 4}'::jsonb}, "jsonb_build_array(v - 'id')", q{(repeat('[', 16) || v || repeat(']', 16))::jsonb}, q{repeat('[', 100000)},
   q{v || jsonb_build_object('pad', repeat('x', 1048576))}, q{'{"id": "\u0000"}'::text}, 'NULL::int';
+
+like($t->messages(given_as($_)), qr/20 keys: 19 fresh, 1 stale$/m, "nothing but scalars is ignored in $_")
+  for "jsonb_build_object('value', v, 'expires', 1)", "jsonb_build_array('Car', to_jsonb(v::text)::text, 1)", q{v || '{"url": "\"/\"", "note": "[1] Ann"}'},
+  "jsonb_build_object('data', jsonb_build_object('id', id::text, 'type', 'cars', 'attributes', v - 'id'))";
+like($t->messages(given_as($_)), qr/20 keys: 1 stale, 19 not comparable\n.*arrays that were not compared/, "an old row may hide in $_")
+  for (map { "v || '$_'" } '{"maker": {"name": "Old"}}', '{"maker": "{\"name\": 1}"}', '{"trips": []}', '{"drivers": [1]}'),
+  "jsonb_build_object('car', v, 'maker', '{\"name\": 1}'::jsonb)", "jsonb_build_object('id', 0, 'driver', 'Ann', 'car', v)",
+  "jsonb_build_array(v, '{\"name\": 1}'::jsonb)", q{(repeat('[', 15) || (v || '{"maker": {"name": 1}}') || repeat(']', 15))::jsonb};
 
 my $beside = "jsonb_build_object('dayRate', v -> 'dayRate', 'car', v - 'dayRate')";
 
@@ -155,7 +189,7 @@ for my $case (
 	[ '', given_as('v'), qr/permission denied for table car/ ],
 	[ 'GRANT SELECT (day_rate) ON car TO app', given_as('v'), qr/permission denied for table car/ ],
 	[ 'GRANT SELECT (id, seats) ON car TO app', given_as('v'), qr/20 not comparable\n.*day_rate, model/ ],
-	[ "GRANT SELECT ON car TO app; $policy", given_as('v'), qr/19 fresh, 1 orphan/ ],
+	[ "GRANT SELECT ON car TO app; $policy", given_as('v'), qr/19 fresh, 1 not comparable/ ],
 	[ 'GRANT SELECT ON car TO app; GRANT mlcache_admin TO app', $in_redis, qr/permission denied to compare/ ],
 	[ 'ALTER TABLE car OWNER TO app', $in_redis, qr/permission denied to compare/ ],
 	[ "ALTER TABLE car OWNER TO app; GRANT mlcache_admin TO app; $policy", $in_redis, qr/permission denied to compare/ ],
@@ -177,7 +211,11 @@ cmp_ok(($t->redis->command('INFO', 'stats') =~ /total_net_output_bytes:(\d+)/)[0
 like($t->messages("SELECT mlcache.compare('car', 'car:{id}', sample => 0)"), qr/: 0 keys$/, 'a sample leaves keys out');
 $t->redis->command(qw(ACL SETUSER default -strlen -hlen -memory));
 like($t->sql($in_redis), qr/^car:1 stale day_rate 15 16, .*car:2 differs seats 0 2, .*car:3 differs seats 0 2, car:77 orphan$/, 'an ACL may forbid asking for sizes');
+$t->redis->command('HSET', 'one:6', id => 6, seats => 4, dayRate => 0);
+like($t->messages("SELECT mlcache.compare('car', 'one:{id}')"), qr/1 not comparable/, '...and a hash that is read in part is not fresh');
 $t->redis->command(qw(ACL SETUSER default +@all));
+$t->redis->command('HSET', 'one:6', dayRate => 6.5, maker => "\x80\x04");
+like($t->messages("SELECT mlcache.compare('car', 'one:{id}')"), qr/1 not comparable/, 'nor is one with a field that is no text');
 
 my $session = MlcSession->new($t);
 my $hold = $t->hold('compare-second-look');
@@ -335,6 +373,11 @@ $t->redis->command('DEL', map { "car:$_" } 1 .. 20);
 $t->redis->command('MSET', 'car:2', '{"model": "MODEL 2"}', 'car:3', '{"model": "The Model 3"}', 'car:4', '{"model": "Model 4"}');
 $t->apply("SELECT mlcache.audit('car', repair => true)");
 is($t->present(qw(car:2 car:3 car:4)), 'car:4', 'a repair removes a text that may only be formatted');
+$t->redis->command('SET', 'car:4', '{"model": "Model 4", "maker": {"name": "Old"}}');
+like($t->messages("$_; $audit"), qr/compared: 1 not comparable$/, "an audit calls no value with a nested row fresh: $_") for 'RESET ROLE', 'SET ROLE app';
+$t->sql("SELECT mlcache.audit('car', repair => true)");
+$t->quiesce;
+is($t->present('car:4'), 'car:4', '...and a repair leaves it');
 
 # Two more tables share the template, one attached before car and one after.  Only car 77 has no row anywhere.
 $t->apply(<<"SQL");

@@ -56,7 +56,7 @@ sub findings
 $t->sql(<<'SQL');
 CREATE TABLE bookings (id int PRIMARY KEY, guest text, fare numeric(8, 2), paid bool, state int, code uuid, day date, made_at timestamptz, wish text,
 	extras jsonb DEFAULT '{"bed": [1, "é"]}', rooms int[] DEFAULT '{1,2}');
-INSERT INTO bookings SELECT g, 'Zoë ' || g, g * 1.1, g % 2 = 0, g % 2, md5(g::text)::uuid, date '2024-03-01' + g,
+INSERT INTO bookings SELECT g, 'Zoë ' || g, g * 1.1 + 0.03, g % 2 = 0, g % 2, md5(g::text)::uuid, date '2024-03-01' + g,
 	timestamptz '2024-01-01' + g * interval '7 days 1.234567 s', CASE WHEN g <= 20 THEN repeat('quiet ', 50 * g) END FROM generate_series(1, 40) g;
 CREATE TABLE members AS SELECT g AS id, g AS booking_id, 1 AS plan, '555' AS phone, timestamp '2024-01-01 10:00:00.12' AS updated_at FROM generate_series(1, 20) g;
 ALTER TABLE members ADD PRIMARY KEY (id);
@@ -116,6 +116,8 @@ like(start('shop:', 'members', "shop:$_")->(), qr{/2\S* stale plan}, "nor is it 
   for 'bookings/{id}/member', 'of/{booking_id}';
 is(start('shop:', 'members', 'shop:clubs/{id}/member')->() =~ s/ .*//gr =~ s/(.*\n)\1+/$1/r, "shop:clubs/2/member\n", '...unless that record has been touched');
 like(start('shop:', 'members', 'shop:own/{id}')->(), qr{own/2 stale plan}, 'a version that is no time hides nothing');
+like(start($_, 'members', "${_}joined:{id}")->(), qr/1 fresh, 1 not comparable.*were not compared/s, "$programs{$_}[1]: a record with an old association is not fresh")
+  for grep { !/keyv/ } sort keys %programs;
 like(start(':1:', 'bookings', ':1:query:{id}')->(), qr/query:2 stale fare/, 'a QuerySet is compared');
 like(start('shop:', 'bookings', 'shop:raw:{id}')->(), qr/raw:2 stale fare/, 'so is a raw value of Rails');
 like(start($_, 'bookings', 'booking:{id}')->(), qr/No key matches/, "$programs{$_}[1]: a missing prefix is pointed out")

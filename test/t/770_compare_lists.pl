@@ -32,7 +32,17 @@ INSERT INTO product SELECT g, CASE WHEN g > 60 THEN 10 ELSE g % 10 END, 'Product
 CREATE TABLE cached AS SELECT id, shelf, to_jsonb(p) - 'shelf' AS v FROM product p;
 CREATE ROLE app; GRANT SELECT ON cached TO app
 SQL
-like($t->messages(lists('jsonb_agg(v)')), qr/11 keys: 11 fresh\nDETAIL:  Cached lists were not checked for missing rows\.$/, 'true lists are fresh');
+like($t->messages(lists('jsonb_agg(v)')), qr/11 keys: 11 fresh$/, 'true lists are fresh');
+for my $index ('', 'CREATE INDEX ON product (shelf);')
+{
+	like($t->messages("BEGIN; $index " . lists($_, 'id <> 1')), qr/10 fresh, 1 not comparable\nDETAIL:  Some lists may lack rows/, "$index a row is missing in $_")
+	  for 'jsonb_agg(v)', q{jsonb_build_object('all', jsonb_agg(v), 'first', jsonb_agg(v) -> 0 || jsonb_build_object('id', '0' || (jsonb_agg(id) ->> 0)))};
+}
+like($t->messages("SELECT mlcache.compare('product', 'all', jsonb_build_object('all', jsonb_agg(v))) FROM cached WHERE id > $_->[0]"), qr/1 keys: 1 $_->[1]/,
+	"a list of the rows after $_->[0] under a key without columns is $_->[1]")
+  for [ 0, 'fresh' ], [ 1, 'not comparable' ];
+like($t->messages(lists($_)), qr/11 not comparable\nDETAIL:  Some values hold objects/, "an old row may hide in $_")
+  for q{jsonb_agg(v || '{"maker": {"title": "Old"}}')}, "jsonb_build_object('id', shelf, 'title', 'Old', 'products', jsonb_agg(v))";
 $t->sql('UPDATE product SET price = 1 WHERE id IN (3, 13); UPDATE product SET shelf = 5 WHERE id = 4; DELETE FROM product WHERE id IN (7, 62)');
 
 my $stale = 'list:10 stale id, list:3 stale price, list:4 differs shelf, list:7 stale id';
@@ -96,16 +106,17 @@ sub threads
 
 my $nested = "jsonb_build_array(a || jsonb_build_object('replies', jsonb_build_array(b)))";
 my $author = "jsonb_build_object('id', post + 1, 'body', 'About Ann', 'likes', -1)";
+my $no_replies = 'DELETE FROM note WHERE id BETWEEN 21 AND 40';
 my $linked = "b - 'former' || '{\"post\": -1, \"url\": 1}'";
 
 for my $case (
 	[ 'true replies', $nested, '', '20 fresh' ],
 	[ 'an edited and a deleted reply', $nested, "UPDATE note SET body = '' WHERE id = 21; DELETE FROM note WHERE id = 22", '18 fresh, 2 stale' ],
-	[ 'children of another key', $nested =~ s/\(b\)/(shared - 'post')/r, '', '20 fresh' ],
+	[ 'children of another key', $nested =~ s/\(b\)/(shared - 'post')/r, $no_replies, '20 fresh' ],
 	[ 'abridged replies', $nested =~ s/\(b\)/(b - 'likes')/r, '', '20 not comparable' ],
-	[ 'a small association', "jsonb_build_array(a || jsonb_build_object('author', $author - 'likes'))", '', '20 fresh' ],
+	[ 'a small association', "jsonb_build_array(a || jsonb_build_object('author', $author - 'likes'))", $no_replies, '20 not comparable' ],
 	[ 'an association that looks like a row', "jsonb_build_array(a || jsonb_build_object('author', $author))", '', '20 not comparable' ],
-	[ '...but names another key, inside a lone row', "a || jsonb_build_object('author', $author || '{\"post\": -1, \"mail\": 1}')", "UPDATE note SET body = '' WHERE id = 1", '19 fresh, 1 stale' ],
+	[ '...but names another key, inside a lone row', "a || jsonb_build_object('author', $author || '{\"post\": -1, \"mail\": 1}')", "UPDATE note SET body = '' WHERE id = 1", '1 stale, 19 not comparable' ],
 	(map { [ "a row of another key, inside a lone row, after $_", "a || jsonb_build_object('next', $linked)",
 		"UPDATE note SET post = -1 WHERE id BETWEEN 21 AND 40; $_", '1 stale, 19 differs' ] }
 	  "UPDATE note SET body = '' WHERE id = 21", 'UPDATE note SET post = -2 WHERE id = 21', 'DELETE FROM note WHERE id = 21'),
@@ -124,18 +135,18 @@ for my $case (
 	[ 'a row of another key inside rows by name', "jsonb_build_object('x', a || jsonb_build_object('next', b || '{\"post\": -1}'), 'y', b)", '', '20 differs' ],
 	[ '...beside the only row', "jsonb_build_object('note', a, 'author', $author)", 'DELETE FROM note WHERE id > 20', '20 not comparable' ],
 	[ 'rows by name', "jsonb_build_object('a' || post, a, 'b' || post, b)", 'DELETE FROM note WHERE id IN (1, 22)', '18 fresh, 1 differs, 1 not comparable' ],
-	[ 'a shared row', 'jsonb_build_array(a, shared)', '', '20 fresh' ],
+	[ 'a shared row', 'jsonb_build_array(a, b, shared)', '', '20 fresh' ],
 	[ "...without the key's column", "jsonb_build_array(a - 'post', b - 'post', shared - 'post')", '', '20 differs' ],
-	[ '...and no other', 'jsonb_build_array(shared)', 'DELETE FROM note WHERE post = 1', '20 fresh' ],
+	[ '...and no other', 'jsonb_build_array(shared)', 'DELETE FROM note WHERE post = 1', '1 fresh, 19 not comparable' ],
 	[ 'an empty list', "'[]'::jsonb", 'DELETE FROM note', '20 fresh' ],
 	[ 'the owner of one', "jsonb_build_object('id', post, 'body', 'A post', 'notes', CASE post WHEN 1 THEN '[]' ELSE jsonb_build_array(a) END)",
-		'DELETE FROM note WHERE post = 1', '19 fresh, 1 not comparable' ],
-	[ 'a few fields of a lost row', "a - 'id' - 'post' - 'former' || '{\"tags\": []}'", 'DELETE FROM note WHERE post = 1 OR id > 20', '19 fresh, 1 orphan' ],
+		'DELETE FROM note WHERE post = 1', '20 not comparable' ],
+	[ 'a few fields of a lost row', "a - 'id' - 'post' - 'former' || '{\"tags\": []}'", 'DELETE FROM note WHERE post = 1 OR id > 20', '1 orphan, 19 not comparable' ],
 	(map { [ "the last reply is deleted in $_", $_, 'DELETE FROM note WHERE id = 21', '19 fresh, 1 stale' ] }
 	  "a || jsonb_build_object('replies', jsonb_build_array(b))", "a - 'post' || jsonb_build_object('replies', jsonb_build_array(b - 'post'))"),
-	[ 'the only row has an association', "a || jsonb_build_object('author', $author)", 'DELETE FROM note WHERE id > 20', '20 fresh' ],
+	[ 'the only row has an association', "a || jsonb_build_object('author', $author)", 'DELETE FROM note WHERE id > 20', '20 not comparable' ],
 	[ 'a key with several spellings has moved', "jsonb_build_array(a - 'post')",
-		'ALTER TABLE note ALTER post TYPE numeric; UPDATE note SET post = 99 WHERE post = 1 OR id = 2', '18 fresh, 1 orphan, 1 not comparable' ],
+		'DELETE FROM note WHERE id BETWEEN 23 AND 40; ALTER TABLE note ALTER post TYPE numeric; UPDATE note SET post = 99 WHERE post = 1 OR id = 2', '18 fresh, 1 orphan, 1 not comparable' ],
 	map { [ "lost rows in $_", $_, 'DELETE FROM note', '20 orphan' ] }
 	  $nested, 'a', "a - 'id' - 'likes' - 'former'", "jsonb_build_array(a -> 'id')", "'pickled'::text", "jsonb_build_object('n', 1)")
 {
@@ -154,11 +165,11 @@ like($t->messages("SELECT mlcache.compare('product', 'p:{id}', jsonb_object_agg(
 # ---------- privileges ----------
 
 for my $case (
-	[ 'GRANT SELECT ON product TO app', qr/7 fresh, 3 stale, 1 differs/ ],
+	[ 'GRANT SELECT ON product TO app', qr/6 fresh, 3 stale, 1 differs, 1 not comparable/ ],
 	[ 'GRANT SELECT (shelf, name, price, sold) ON product TO app', qr/11 not comparable/ ],
 	[ 'GRANT SELECT (id, shelf, name, sold) ON product TO app', qr/2 stale, 1 differs, 8 not comparable\n.*never compared: price/ ],
 	[ 'GRANT SELECT ON product TO app; ALTER TABLE product ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON product USING (id NOT IN (3, 13))',
-		qr/7 fresh, 1 differs, 3 not comparable/ ])
+		qr/keys: 1 differs, 10 not comparable/ ])
 {
 	like($t->messages("BEGIN; $case->[0]; SET ROLE app; " . lists('jsonb_agg(v)')), $case->[1], "rights after '$case->[0]'");
 }
@@ -174,6 +185,7 @@ is($t->sql($in_redis), $stale, 'the values of a hash are members');
 is($t->sql($audit), 'list:10 stale, list:3 stale, list:7 stale', 'an audit finds the same');
 $t->quiesce;
 is($t->present(map { "list:$_" } 2 .. 5), 'list:2,list:5', '...and repairs it');
+like($t->messages("SELECT mlcache.audit('product')"), qr/may lack rows.*: 6 fresh, 1 not comparable/s, '...but leaves the list that lacks a row, which may be filtered');
 $t->apply("SELECT mlcache.detach('product'); CREATE TABLE profile AS SELECT g AS id, g + 50 AS who, 1 AS score FROM generate_series(1, 12) g;"
 	  . " ALTER TABLE profile ADD PRIMARY KEY (id); SELECT mlcache.attach('profile', 'profile:{who}', action => 'delete')");
 $t->quiesce;

@@ -162,7 +162,9 @@ mlc_columns_left_out(const MlcRowColumns *columns)
 		appendStringInfo(sentences, " Columns that were never compared: %s.", never->data);
 	if (not_always->len > 0)
 		appendStringInfo(sentences, " Columns that could not be compared in full: %s.", not_always->data);
-	if (columns->had_members)
-		appendStringInfoString(sentences, " Cached lists were not checked for missing rows.");
+	if (columns->ignored & MLC_IGNORED_PART)
+		appendStringInfoString(sentences, " Some values hold objects or arrays that were not compared, such as rows of another table.");
+	if (columns->ignored & MLC_IGNORED_ROW)
+		appendStringInfoString(sentences, " Some lists may lack rows of their keys, because they are old, filtered or limited.");
 	return sentences->len > 0 ? sentences->data + 1 : NULL;
 }

@@ -23,6 +23,10 @@
 #define MLC_MARK_LACKING 0x10	/* not held, and the row has a value */
 #define MLC_MARK_LACKING_EMPTY 0x20 /* not held, and the row has an empty one */
 
+/* What a comparison has ignored of a value.  Each of these keeps the value from being fresh. */
+#define MLC_IGNORED_PART 0x01	/* an object or array that is no column */
+#define MLC_IGNORED_ROW 0x02	/* a row of its key that a list may lack */
+
 typedef struct MlcRowColumn
 {
 	char	   *name;
@@ -45,6 +49,7 @@ typedef struct MlcRowColumns
 	int			nprimary;		/* columns in the primary key */
 	int			ntemplate;		/* and in the template */
 	bool		had_members;	/* some value was a list of rows */
+	uint8		ignored;		/* of all values so far */
 } MlcRowColumns;
 
 typedef struct MlcNamedField

@@ -46,7 +46,7 @@ typedef struct ValueSuspect
 
 	/* of a confirmed one, as in MlcValueLook */
 	bool		is_confirmed;
-	bool		is_incomplete;
+	uint8		ignored;
 	bool		may_be_empty;
 	bool		is_plain_equal;
 	const MlcRowColumn *stale_field;
@@ -266,7 +266,7 @@ confirmed_note(ValueSuspect *before, const MlcValueLook *look)
 	}
 	SET_VARSIZE(note, size);
 	note->is_confirmed = true;
-	note->is_incomplete = look->object.is_incomplete;
+	note->ignored = look->object.ignored;
 	note->may_be_empty = look->may_be_empty;
 	note->is_plain_equal = look->is_plain_equal;
 	note->stale_field = look->plain_field;
@@ -300,7 +300,7 @@ settle_confirmed(MlcComparison *comparison, ValueSuspect *note)
 
 	look.object.marks = (uint8 *) note->key + note->keylen;
 	look.object.place = note->place;
-	look.object.is_incomplete = note->is_incomplete;
+	look.object.ignored = note->ignored;
 	for (int i = 0; i < note->nmatches; i++)
 		look.object.matches = lappend(look.object.matches, &matches[i]);
 	if (note->class != MLC_VALUE_ORPHAN)

@@ -4,13 +4,16 @@
  *	  Compares a cached value that holds several rows, each with the row of its primary key.
  *
  * A member is an object with the primary key and more than half of the columns.  It may lie in
- * an array, in an object by id, in a Redis hash, inside another member, or alone.  Rows that a
- * value lacks are not looked for, since the application may have filtered or limited them.
+ * an array, in an object by id, in a Redis hash, inside another member, or alone.
+ *
+ * A value that lacks a row of its key is not fresh.  Nor is it stale, since the application may
+ * have filtered or limited its rows.  So the key's rows are only counted.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "audit/compare/ignored.h"
 #include "audit/compare/members.h"
 #include "audit/compare/nested.h"
 #include "base/hash.h"
@@ -20,7 +23,6 @@
 #include "utils/memutils.h"
 
 #define MEMBERS_AT_ONCE 128
-#define LEAST_UNEQUAL 3			/* fields, of an object of another table */
 #define EXACT_DIGITS 15			/* of a number that may have been a double */
 
 struct MlcMembers
@@ -28,6 +30,7 @@ struct MlcMembers
 	const MlcTemplate *template;
 	MlcRowColumns *columns;
 	MlcRows    *rows;			/* by primary key */
+	MlcRows    *rows_by_key;
 	MlcRowColumn *primary[MLC_KEY_MAX_COLUMNS];
 	MlcRowColumn *in_key[MLC_KEY_MAX_COLUMNS];	/* in the template's order */
 	bool		has_exact_keys; /* only one text of a key has a given row */
@@ -61,6 +64,7 @@ mlc_members_open(const MlcRule *rule, MlcRows *rows, MlcRowColumns *columns)
 	members = palloc0(sizeof(MlcMembers));
 	members->template = rule->template;
 	members->columns = columns;
+	members->rows_by_key = rows;
 	members->has_exact_keys = mlc_rows_have_exact_keys(rows);
 	for (MlcRowColumn *column = columns->sorted; column < columns->sorted + columns->count; column++)
 	{
@@ -115,24 +119,30 @@ member_of(const MlcMembers *members, MlcValuePart *part, List *fields)
 	return found == members->columns->nprimary ? memcpy(palloc(sizeof(member)), &member, sizeof(member)) : NULL;
 }
 
+static uint64
+hash_id(const MlcMembers *members, char *const *id, uint64 seed)
+{
+	for (int i = 0; i < members->columns->nprimary; i++)
+		seed = hash_bytes_extended((const unsigned char *) id[i], (int) strlen(id[i]), seed);
+	return seed;
+}
+
 /*
  * A row counts once at each place, so that repeating it neither wins the vote nor multiplies
- * the work.  A repetition with other contents makes the result incomplete.
+ * the work.  So a repetition with other contents is ignored.
  */
 static bool
 is_repeated(const MlcMembers *members, HTAB *met, const ListMember *member, MlcRowObject *result)
 {
-	uint64		id = member->part->place;
+	uint64		id = hash_id(members, member->id, member->part->place);
 	uint64		contents = hash_bytes_extended((const unsigned char *) member->part->container, member->part->size, 0);
-	MetMember  *first;
 	bool		found;
+	MetMember  *first = hash_search(met, &id, HASH_ENTER, &found);
 
-	for (int i = 0; i < members->columns->nprimary; i++)
-		id = hash_bytes_extended((const unsigned char *) member->id[i], (int) strlen(member->id[i]), id);
-	first = hash_search(met, &id, HASH_ENTER, &found);
 	if (!found)
 		first->contents = contents;
-	result->is_incomplete |= first->contents != contents;
+	if (first->contents != contents)
+		result->ignored |= MLC_IGNORED_PART;
 	return found;
 }
 
@@ -159,7 +169,7 @@ is_same_row(const MlcMembers *members, const ListMember *a, const ListMember *b)
 
 /* Appends the parts inside a member, such as a comment's replies. */
 static List *
-append_associations(const MlcMembers *members, List *queue, const MlcValuePart *member)
+append_associations(const MlcMembers *members, List *queue, MlcValuePart *member)
 {
 	foreach_ptr(MlcValuePart, inner, mlc_parts_append_inner(NIL, member))
 	{
@@ -180,7 +190,6 @@ note_partial_row(const MlcMembers *members, MlcMemberList *list, const MlcValueP
 	/* A member's associations often have an id and a name too. */
 	if (list_length(fields) < MLC_OBJECT_LEAST_FIELDS || part->in_list_member)
 		return;
-	list->object.is_incomplete |= part->in_list;
 	list->may_hold_rows |= part->in_list || count_key_fields(fields) > 0 || mlc_columns_are_most(members->columns, fields);
 }
 
@@ -199,6 +208,7 @@ mlc_members_of_value(const MlcMembers *members, const MlcCopy *copy, MlcValuePar
 	HTAB	   *met = mlc_hash_create(CurrentMemoryContext, "mlcache members", MEMBERS_AT_ONCE, sizeof(uint64), sizeof(MetMember));
 	MlcMemberList *list = palloc0(sizeof(MlcMemberList));
 	List	   *queue = list_make1(root);
+	List	   *parts = NIL;	/* of the members */
 
 	list->copy = copy;
 	list->object = mlc_object_begin(members->columns);
@@ -217,6 +227,7 @@ mlc_members_of_value(const MlcMembers *members, const MlcCopy *copy, MlcValuePar
 			continue;
 		}
 		queue = append_associations(members, queue, part);
+		parts = lappend(parts, part);
 		if (is_repeated(members, met, member, &list->object))
 			continue;
 		member->list = list;
@@ -226,6 +237,8 @@ mlc_members_of_value(const MlcMembers *members, const MlcCopy *copy, MlcValuePar
 		list->has_several |= !part->in_member && !is_same_row(members, member, linitial(list->found));
 	}
 	hash_destroy(met);
+	if (mlc_ignored_any_part(members->columns, parts))
+		list->object.ignored |= MLC_IGNORED_PART;
 	return list;
 }
 
@@ -241,18 +254,28 @@ hides_a_move(const MlcMembers *members, const ListMember *member)
 	return count_key_fields(member->fields) < members->template->ncolumns;
 }
 
-static bool
-is_row_of_key(const MlcMembers *members, const MlcCopy *copy, Jsonb *row)
+/* Returns the texts of these columns in a row, with NULL for a null. */
+static char **
+texts_in_row(MlcRowColumn *const *columns, int n, Jsonb *row)
 {
-	const char *texts[MLC_KEY_MAX_COLUMNS];
+	char	  **texts = palloc0(sizeof(char *) * n);
 
-	for (int i = 0; i < members->template->ncolumns; i++)
+	for (int i = 0; i < n; i++)
 	{
 		JsonbValue	stored;
 
-		texts[i] = mlc_columns_value(members->in_key[i], row, &stored) && stored.type != jbvNull ? mlc_scalar_text(&stored) : NULL;
+		if (mlc_columns_value(columns[i], row, &stored) && stored.type != jbvNull)
+			texts[i] = pstrdup(mlc_scalar_text(&stored));
 	}
-	return mlc_key_renders(members->template, texts, copy->key, copy->keylen);
+	return texts;
+}
+
+static bool
+is_row_of_key(const MlcMembers *members, const MlcCopy *copy, Jsonb *row)
+{
+	char	  **texts = texts_in_row(members->in_key, members->template->ncolumns, row);
+
+	return mlc_key_renders(members->template, (const char *const *) texts, copy->key, copy->keylen);
 }
 
 /* For a member that hides a move.  Another key does not prove the value stale, since a list may hold rows that all keys share. */
@@ -289,31 +312,6 @@ forget_shape(const MlcRowColumns *columns, MlcRowObject *object, MlcLikeness lik
 	}
 }
 
-/*
- * May an object inside a lone row be of another table with similar columns?  It must have fewer
- * of them than that row, and a field of its own.  And it must differ from the row of its id in
- * the key and in every other value, which an old copy hardly does.  The vote then decides.
- */
-static bool
-looks_foreign(const ListMember *member, const MlcRowObject *compared)
-{
-	List	   *outer_fields = ((ListMember *) linitial(member->list->found))->fields;
-	int			count = list_length(member->fields);
-	int			nunequal = 0;
-
-	if (member->list->has_several || !member->part->in_member || member->part->in_list || member->part->in_list_member)
-		return false;
-	if (count >= list_length(outer_fields) || JsonContainerSize(member->part->container) == (uint32) count)
-		return false;
-	foreach_ptr(MlcFieldMatch, match, compared->matches)
-	{
-		if (match->is_equal && (match->column->in_template || (!match->is_null && !match->column->identifies)))
-			return false;
-		nunequal += !match->is_equal;
-	}
-	return nunequal >= LEAST_UNEQUAL && count_key_fields(member->fields) > 0;
-}
-
 /* An object outside any list whose id leads back to its key is that row, however much it differs. */
 static bool
 stands_for_key(const MlcMembers *members, const ListMember *member, Jsonb *row)
@@ -325,16 +323,14 @@ stands_for_key(const MlcMembers *members, const ListMember *member, Jsonb *row)
 	return members->template->ncolumns > 0 && is_row_of_key(members, member->list->copy, row);
 }
 
-/* Whether the member has a row counts as a match of its primary key. */
+/* Whether the member has a row counts as a match of its primary key.  row is the parsed payload, or NULL. */
 static MlcRowObject
-compare_member(const MlcMembers *members, const ListMember *member, const MlcRow *found, HTAB *votes)
+compare_member(const MlcMembers *members, const ListMember *member, const MlcRow *found, Jsonb *row, HTAB *votes)
 {
 	const MlcRowColumns *columns = members->columns;
 	uint64		list = mlc_vote_list_ballot(member->part->place);
-	Jsonb	   *row = mlc_nested_parse_row(found);
 	MlcFieldMatch *has_row = mlc_object_new_match(members->primary[0], list);
 	MlcRowObject object = mlc_object_begin(columns);
-	bool		may_be_foreign = false;
 	MlcLikeness likeness;
 
 	if (row == NULL && found->state != MLC_ROW_NONE)
@@ -345,7 +341,6 @@ compare_member(const MlcMembers *members, const ListMember *member, const MlcRow
 	if (row)
 	{
 		object = mlc_object_compare_member(columns, member->part, member->fields, row, &likeness);
-		may_be_foreign = looks_foreign(member, &object);
 		if (likeness == MLC_LIKENESS_NONE && stands_for_key(members, member, row))
 			likeness = MLC_LIKENESS_SOME;
 		if (likeness == MLC_LIKENESS_NONE || member->part->in_list_member)
@@ -362,10 +357,7 @@ compare_member(const MlcMembers *members, const ListMember *member, const MlcRow
 	has_row->may_be_rounded = row == NULL && member->may_be_rounded;
 	object.matches = lappend(object.matches, has_row);
 	foreach_ptr(MlcFieldMatch, match, object.matches)
-	{
 		match->list = list;
-		match->may_be_foreign = may_be_foreign;
-	}
 	return object;
 }
 
@@ -401,12 +393,64 @@ digest_of(const ListMember *member, const MlcRow *found)
 	return digest;
 }
 
+/* Is it a row of the list's key, and not yet in met?  A list may hold a row twice, and spell its id in two ways. */
+static bool
+is_new_own_row(const MlcMembers *members, const MlcMemberList *list, Jsonb *row, HTAB *met)
+{
+	char	  **key = texts_in_row(members->in_key, members->template->ncolumns, row);
+	char	  **id = texts_in_row(members->primary, members->columns->nprimary, row);
+	uint64		hash = hash_id(members, id, (uintptr_t) list);
+	bool		found;
+
+	/* Rows with a null in their key cannot be counted. */
+	for (int i = 0; i < members->template->ncolumns; i++)
+	{
+		if (key[i] == NULL)
+			return false;
+	}
+	if (!is_row_of_key(members, list->copy, row))
+		return false;
+	(void) hash_search(met, &hash, HASH_ENTER, &found);
+	return !found;
+}
+
+/* Marks the lists that cannot be shown to hold all rows of their keys. */
+static void
+find_lacking_rows(const MlcMembers *members, List *lists)
+{
+	List	   *counted = NIL;
+	List	   *keys = NIL;
+	int64		most = 0;
+	int64	   *counts;
+
+	foreach_ptr(MlcMemberList, list, lists)
+	{
+		if (list->nown > 0)
+		{
+			counted = lappend(counted, list);
+			keys = lappend(keys, list->key_texts);
+			most = Max(most, list->nown);
+		}
+		else if (!mlc_row_is_absent(&list->copy->row))
+			list->object.ignored |= MLC_IGNORED_ROW;
+	}
+	counts = mlc_rows_count(members->rows_by_key, keys, most + 1);
+	for (int i = 0; i < list_length(counted); i++)
+	{
+		MlcMemberList *list = list_nth(counted, i);
+
+		if (counts[i] != list->nown)
+			list->object.ignored |= MLC_IGNORED_ROW;
+	}
+}
+
 void
 mlc_members_compare(MlcMembers *members, List *lists, HTAB *votes)
 {
 	MemoryContext context = CurrentMemoryContext;
 	MemoryContext scratch = AllocSetContextCreate(context, "mlcache member", ALLOCSET_DEFAULT_SIZES);
 	MlcCopy    *rows = palloc(sizeof(MlcCopy) * MEMBERS_AT_ONCE);
+	HTAB	   *own_rows = mlc_hash_create(context, "mlcache own rows", MEMBERS_AT_ONCE, sizeof(uint64), sizeof(uint64));
 	List	   *found = NIL;
 
 	foreach_ptr(MlcMemberList, list, lists)
@@ -426,18 +470,26 @@ mlc_members_compare(MlcMembers *members, List *lists, HTAB *votes)
 			ListMember *member = list_nth(found, from + i);
 			MlcMemberList *list = member->list;
 			MlcRowObject object;
+			Jsonb	   *row;
+			bool		is_own;
 
 			CHECK_FOR_INTERRUPTS();
 			MemoryContextSwitchTo(scratch);
-			object = compare_member(members, member, &rows[i].row, votes);
+			row = mlc_nested_parse_row(&rows[i].row);
+			is_own = row && is_new_own_row(members, list, row, own_rows);
+			object = compare_member(members, member, &rows[i].row, row, votes);
 			if (mlc_object_has_difference(&object))
 				list->row_digest = hash_combine64(list->row_digest, digest_of(member, &rows[i].row));
 			MemoryContextSwitchTo(context);
+			if (is_own && list->nown++ == 0)
+				list->key_texts = texts_in_row(members->in_key, members->template->ncolumns, row);
 			mlc_object_merge(members->columns, &list->object, &object);
 			list->object.in_list |= member->part->in_list;
 			members->columns->had_members |= member->part->in_list;
 			MemoryContextReset(scratch);
 		}
 	}
+	hash_destroy(own_rows);
 	MemoryContextDelete(scratch);
+	find_lacking_rows(members, lists);
 }

@@ -28,6 +28,8 @@ typedef struct MlcMemberList
 								 * only row */
 
 	/* complete after mlc_members_compare() */
+	int64		nown;			/* different rows of its key among the members */
+	char	  **key_texts;		/* of the template's columns in such a row */
 	MlcRowObject object;		/* has no matches without members */
 	uint64		row_digest;		/* of the members that are not equal */
 	bool		may_have_moved; /* a member's row, to another key */

@@ -4,13 +4,14 @@
  *	  Finds the object in a cached value that stands for a row, and compares its fields.
  *
  * The search goes breadth first, down to the objects with at least two names of columns.  What
- * lies inside those is an association, and is left out.  What lies around them is an envelope,
- * whose fields may be columns too.
+ * lies inside those is an association, and is ignored (see ignored.c).  What lies around them is
+ * an envelope, whose fields may be columns too.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "audit/compare/ignored.h"
 #include "audit/compare/nested.h"
 #include "audit/compare/object.h"
 #include "base/list.h"
@@ -51,6 +52,7 @@ mlc_object_merge(const MlcRowColumns *columns, MlcRowObject *into, const MlcRowO
 		into->matches = lappend(into->matches, memcpy(palloc(sizeof(MlcFieldMatch)), match, sizeof(MlcFieldMatch)));
 	for (int i = 0; i < columns->count; i++)
 		into->marks[i] |= from->marks[i];
+	into->ignored |= from->ignored;
 }
 
 bool
@@ -97,6 +99,7 @@ compare_field(const MlcNamedField *field, Jsonb *row, bool *is_null)
 {
 	const MlcRowColumn *column = field->column;
 	JsonbValue	stored;
+	MlcAgreement agreement;
 
 	/* The caller may not read this column. */
 	if (!mlc_columns_value(column, row, &stored))
@@ -108,7 +111,16 @@ compare_field(const MlcNamedField *field, Jsonb *row, bool *is_null)
 	/* A text column may hold JSON, which the application has parsed. */
 	if (field->value.type == jbvBinary && stored.type == jbvString && mlc_nested_parse(stored.val.string.val, stored.val.string.len))
 		return mlc_nested_compare(JSONBOID, field->value, stored);
-	return mlc_scalar_compare(column->comparator, column->typmod, &field->value, &stored);
+	agreement = mlc_scalar_compare(column->comparator, column->typmod, &field->value, &stored);
+
+	/*
+	 * It may also have parsed a scalar, or printed the JSON anew.  That is
+	 * not equal, since an older text could have looked the same.
+	 */
+	if ((agreement == MLC_AGREE_UNEQUAL || agreement == MLC_AGREE_SIMILAR) && stored.type == jbvString &&
+		mlc_nested_compare(JSONBOID, field->value, stored) == MLC_AGREE_EQUAL)
+		return MLC_AGREE_CONVERTED;
+	return agreement;
 }
 
 static bool
@@ -189,8 +201,8 @@ match_field(const MlcRowColumns *columns, const MlcValuePart *part, const MlcNam
 
 	/* Programs fill in defaults, so rows with a null vote apart. */
 	match->ballot += is_null;
-	match->is_null = is_null;
 	match->is_equal = agreement == MLC_AGREE_EQUAL || agreement == MLC_AGREE_IN_PART;
+	match->is_converted = agreement == MLC_AGREE_CONVERTED;
 	match->may_be_stale = may_be_stale && agreement == MLC_AGREE_UNEQUAL;
 	found->matches = lappend(found->matches, match);
 	return agreement;
@@ -255,6 +267,8 @@ mlc_object_mark_top_level(const MlcRowColumns *columns, Jsonb *value, Jsonb *row
 			*marks |= MLC_MARK_COMPARED;
 	}
 	mark_lacking(columns, &found, row);
+	if (were_compared && mlc_ignored_any_part(columns, list_make1(mlc_parts_root(value, false))))
+		found.ignored = MLC_IGNORED_PART;
 	return found;
 }
 
@@ -268,6 +282,7 @@ typedef struct ObjectSearch
 	MemoryContext context;		/* of the results */
 	int			ncompared;		/* objects */
 	MlcRowObject found;			/* the objects so far that may be the row */
+	List	   *parts;			/* those objects */
 	const MlcValuePart *part;	/* the first of them with a match */
 	bool		is_certain;		/* it has the row's id, or most columns */
 	MlcFieldMatch *other_row;	/* the id of a whole one that is not */
@@ -298,7 +313,7 @@ take_other_row(ObjectSearch *search, const MlcValuePart *part, List *fields, con
 
 /* Returns whether the search is over. */
 static bool
-take_object(ObjectSearch *search, const MlcValuePart *part, List *fields)
+take_object(ObjectSearch *search, MlcValuePart *part, List *fields)
 {
 	ObjectIdentity identity = identity_of(search->columns, fields, search->row);
 	bool		is_whole = mlc_columns_are_most(search->columns, fields);
@@ -313,22 +328,20 @@ take_object(ObjectSearch *search, const MlcValuePart *part, List *fields)
 	if (part->in_list && !identity.is_this_row)
 		return false;
 	if (++search->ncompared > MOST_OBJECTS)
-	{
-		search->found.is_incomplete = true;
 		return true;
-	}
 	object = compare_fields(search->columns, part, fields, search->row, &likeness);
 
 	/* Among a post's comments, one may happen to have the post's id. */
 	if (part->has_siblings && likeness == MLC_LIKENESS_NONE)
-	{
-		search->found.is_incomplete = true;
 		return false;
-	}
 	is_whole &= object.matches != NIL;
 	old = MemoryContextSwitchTo(search->context);
 	if (is_whole)
+	{
 		search->found = mlc_object_begin(search->columns);
+		search->parts = NIL;
+	}
+	search->parts = lappend(search->parts, part);
 	if (search->found.matches == NIL)
 	{
 		search->part = part;
@@ -343,7 +356,7 @@ take_object(ObjectSearch *search, const MlcValuePart *part, List *fields)
 
 /* An object without an id is an envelope if one inside it has all of its fields and more, and no other row's id. */
 static bool
-is_envelope(const ObjectSearch *search, const MlcValuePart *part, List *fields)
+is_envelope(const ObjectSearch *search, MlcValuePart *part, List *fields)
 {
 	foreach_ptr(MlcNamedField, field, fields)
 	{
@@ -368,7 +381,7 @@ is_envelope(const ObjectSearch *search, const MlcValuePart *part, List *fields)
 
 /* JSON:API keeps only id and type at the top, and the other columns in "attributes". */
 static List *
-append_attributes(const MlcRowColumns *columns, List *queue, const MlcValuePart *outer)
+append_attributes(const MlcRowColumns *columns, List *queue, MlcValuePart *outer)
 {
 	JsonbValue	value;
 
@@ -392,6 +405,12 @@ compare_envelopes(ObjectSearch *search)
 	{
 		List	   *fields = mlc_columns_fields(columns, part->outer->container);
 
+		/*
+		 * With this row's id, the envelope is a part of the row, as in
+		 * JSON:API.
+		 */
+		if (identity_of(columns, fields, search->row).is_this_row)
+			search->parts = list_append_unique_ptr(search->parts, part->outer);
 		foreach_ptr(MlcNamedField, field, fields)
 		{
 			bool		is_repeated = search->found.marks[field->column - columns->sorted] & MLC_MARK_COMPARED;
@@ -443,6 +462,8 @@ mlc_object_compare(const MlcRowColumns *columns, MlcValuePart *root, Jsonb *row)
 		compare_envelopes(&search);
 		mark_lacking(columns, &search.found, row);
 		search.found.is_wrapped = search.part != root;
+		if (mlc_ignored_any_part(columns, search.parts))
+			search.found.ignored = MLC_IGNORED_PART;
 	}
 	else if (search.other_row)
 	{

@@ -22,10 +22,9 @@ typedef struct MlcFieldMatch
 	uint64		ballot;			/* the same for this field in other values */
 	uint64		list;			/* a member's ballot (see vote.h), or 0 */
 	bool		is_equal;
-	bool		is_null;		/* the column */
+	bool		is_converted;	/* not equal, but it speaks for the field */
 	bool		may_be_stale;	/* stale if the vote trusts the field */
 	bool		may_be_rounded; /* an id that has no row */
-	bool		may_be_foreign; /* of another table, unless the vote denies it */
 } MlcFieldMatch;
 
 /* What a value, or one of its objects, has of rows. */
@@ -34,7 +33,7 @@ typedef struct MlcRowObject
 	List	   *matches;		/* of MlcFieldMatch */
 	uint8	   *marks;			/* for each column, in their order */
 	uint64		place;			/* of its first object */
-	bool		is_incomplete;	/* an object that may be a row was left out */
+	uint8		ignored;		/* see MLC_IGNORED_PART */
 	bool		is_whole;		/* one object has most columns */
 	bool		in_list;		/* one of its objects */
 	bool		is_wrapped;		/* it lies inside an envelope */

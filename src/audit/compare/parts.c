@@ -42,7 +42,7 @@ open_value(JsonbValue *value)
 }
 
 List *
-mlc_parts_append_inner(List *queue, const MlcValuePart *outer)
+mlc_parts_append_inner(List *queue, MlcValuePart *outer)
 {
 	JsonbIterator *iterator;
 	JsonbValue	name = {.type = jbvNull};

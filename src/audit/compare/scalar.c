@@ -4,8 +4,9 @@
  *	  Compares one field of a cached value with its column.
  *
  * Libraries spell one value in many ways: 1.50 as "1.5", true as 1, a time with another offset.
- * Only the same value is equal.  What rounding or a time zone could explain is similar, since
- * a change could explain it too.  A field that does not read as the column's type says nothing.
+ * Only the same value is equal.  What rounding or a time zone could explain is neither equal nor
+ * unequal, since a change could explain it too.  A field that does not read as the column's type
+ * says nothing.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,6 +29,8 @@
 #define DOUBLE_ERROR 1e-15		/* relative, of a number that was a double */
 #define PRINTED_ERROR 1e-13		/* of one that PHP has printed with 14 digits */
 #define FLOAT_ERROR 1e-5		/* of a float that was printed with 6 digits */
+#define LEAST_DIGITS 3			/* that a number keeps if tens are rounded
+								 * away */
 #define USECS_PER_MSEC 1000
 #define ZONE_STEP (15 * SECS_PER_MINUTE)
 #define FARTHEST_ZONE (14 * SECS_PER_HOUR)
@@ -35,6 +38,7 @@
 												 * twin */
 #define DATE_LINE_EAST (13 * USECS_PER_HOUR)	/* that is a whole day apart */
 #define UUID_DIGITS 32
+#define DIGITS "0123456789"
 #define ELLIPSIS "\xe2\x80\xa6" /* in UTF-8 */
 
 /* The scale of a numeric is in the low 11 bits, with a sign. */
@@ -55,7 +59,8 @@ typedef struct Moment
 typedef struct DecimalPair
 {
 	const char *texts[2];
-	bool		are_equal;
+	const char *unit;			/* NULL: they must be equal */
+	bool		are_close;
 } DecimalPair;
 
 static MlcAgreement
@@ -75,22 +80,37 @@ read_number(const char *text, double *number)
 	return end > text && *end == '\0' && isfinite(*number);
 }
 
+static Datum
+read_decimal(const char *text)
+{
+	return DirectFunctionCall3(numeric_in, CStringGetDatum(text), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
+}
+
 static void
 compare_decimals(void *arg)
 {
 	DecimalPair *pair = arg;
-	Datum		numbers[2];
+	Datum		a = read_decimal(pair->texts[0]);
+	Datum		b = read_decimal(pair->texts[1]);
 
-	for (int i = 0; i < 2; i++)
-		numbers[i] = DirectFunctionCall3(numeric_in, CStringGetDatum(pair->texts[i]), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
-	pair->are_equal = DatumGetBool(DirectFunctionCall2(numeric_eq, numbers[0], numbers[1]));
+	if (pair->unit)
+	{
+		Datum		apart = DirectFunctionCall1(numeric_abs, DirectFunctionCall2(numeric_sub, a, b));
+
+		pair->are_close = DatumGetBool(DirectFunctionCall2(numeric_lt, apart, read_decimal(pair->unit)));
+	}
+	else
+		pair->are_close = DatumGetBool(DirectFunctionCall2(numeric_eq, a, b));
 }
 
-/* A text that numeric refuses, such as 0x10, is equal to nothing. */
+/*
+ * Are the numbers less than the unit apart, or without a unit equal?  A text that numeric
+ * refuses, such as 0x10, is close to nothing.
+ */
 static bool
-is_same_decimal(const char *cached, const char *stored)
+are_close_decimals(const char *cached, const char *stored, const char *unit)
 {
-	DecimalPair pair = {{cached, stored}, false};
+	DecimalPair pair = {{cached, stored}, unit, false};
 	ErrorData  *error;
 
 	if (strcmp(cached, stored) == 0)
@@ -98,10 +118,10 @@ is_same_decimal(const char *cached, const char *stored)
 	error = mlc_subxact_try_pure(compare_decimals, &pair);
 	if (error && ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_DATA_EXCEPTION)
 		ReThrowError(error);
-	return pair.are_equal;
+	return pair.are_close;
 }
 
-/* type says which digits count.  Numbers within the relative error are similar. */
+/* type says which digits count.  Numbers within the relative error count as rounded. */
 static MlcAgreement
 compare_number(const char *cached, const char *stored, Oid type, double error)
 {
@@ -112,9 +132,9 @@ compare_number(const char *cached, const char *stored, Oid type, double error)
 		return MLC_AGREE_UNKNOWN;
 	if (type == FLOAT4OID && strtof(cached, NULL) == strtof(stored, NULL))
 		return MLC_AGREE_EQUAL;
-	if (a == b && (type == FLOAT8OID || is_same_decimal(cached, stored)))
+	if (a == b && (type == FLOAT8OID || are_close_decimals(cached, stored, NULL)))
 		return MLC_AGREE_EQUAL;
-	return fabs(a - b) <= fabs(b) * error ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
+	return fabs(a - b) <= fabs(b) * error ? MLC_AGREE_CONVERTED : MLC_AGREE_UNEQUAL;
 }
 
 /* JavaScript rounds long integers, but their last digits may also have changed. */
@@ -153,7 +173,16 @@ compare_boolean(const char *cached, const char *stored)
 
 /* ---- texts ---- */
 
-/* The text in lower case, without blanks and punctuation. */
+/* Returns the length of the entity of HTML that begins here, such as &amp; or &#39;, or 0. */
+static size_t
+entity_length(const char *text)
+{
+	size_t		len = *text == '&' ? strspn(text + 1, "#abcdefghijklmnopqrstuvwxyz" DIGITS) : 0;
+
+	return len > 0 && text[len + 1] == ';' ? len + strlen("&;") : 0;
+}
+
+/* The text in lower case, without blanks and punctuation, even if that is escaped for HTML. */
 static char *
 letters_of(const char *text)
 {
@@ -164,6 +193,8 @@ letters_of(const char *text)
 	{
 		if (strncmp(at, ELLIPSIS, strlen(ELLIPSIS)) == 0)
 			at += strlen(ELLIPSIS) - 1;
+		else if (entity_length(at) > 0)
+			at += entity_length(at) - 1;
 		else if (IS_HIGHBIT_SET(*at) || isalnum((unsigned char) *at))
 			*to++ = *at;
 	}
@@ -295,7 +326,7 @@ compare_midnight(int64 east)
 	return east > DATE_LINE_WEST && east < DATE_LINE_EAST ? MLC_AGREE_EQUAL : MLC_AGREE_SIMILAR;
 }
 
-/* A driver may give a time of day some date.  Times that are so many microseconds apart are similar. */
+/* A driver may give a time of day some date.  Times that are so many microseconds apart count as rounded. */
 static MlcAgreement
 compare_moment_within(const char *cached, const char *stored, int64 microseconds)
 {
@@ -308,8 +339,8 @@ compare_moment_within(const char *cached, const char *stored, int64 microseconds
 		return MLC_AGREE_UNKNOWN;
 	apart = b.time - a.time + (b.has_date ? (b.day - a.day) * USECS_PER_DAY : 0);
 
-	/* An offset can move a time of day across midnight. */
-	if (!b.has_date && a.has_offset && llabs(apart) > USECS_PER_DAY / 2)
+	/* An offset or rounding can move a time of day across midnight. */
+	if (!b.has_date && (a.has_offset || llabs(apart) < USECS_PER_DAY) && llabs(apart) > USECS_PER_DAY / 2)
 		apart -= apart > 0 ? USECS_PER_DAY : -USECS_PER_DAY;
 	if (apart == 0)
 		return MLC_AGREE_EQUAL;
@@ -325,7 +356,7 @@ compare_moment_within(const char *cached, const char *stored, int64 microseconds
 	a.unit = Max(a.unit, microseconds);
 	apart = llabs(apart);
 	if (apart < a.unit)
-		return MLC_AGREE_SIMILAR;
+		return MLC_AGREE_CONVERTED;
 	if (!b.has_date || (a.has_offset && b.has_offset) || apart >= (int64) FARTHEST_ZONE * USECS_PER_SEC + a.unit)
 		return MLC_AGREE_UNEQUAL;
 
@@ -409,6 +440,54 @@ may_be_unrounded(MlcComparator comparator, int32 typmod, const char *cached, con
 	return comparator == compare_integer && fabs(a - b) < 1;
 }
 
+/* Returns the power of ten that the last digit of a number stands for, such as -2 for 16.80. */
+static double
+last_shown_place(const char *text, bool may_round_tens)
+{
+	const char *digits = text + strspn(text, "+- ");
+	const char *point = digits + strspn(digits, DIGITS);
+	int			decimals = *point == '.' ? (int) strspn(point + 1, DIGITS) : 0;
+	const char *exponent = strpbrk(point, "eE");
+	int			zeros = 0;
+
+	if (exponent)
+		return strtod(exponent + 1, NULL) - decimals;
+
+	/* Python and Ruby print a whole number as 17.0. */
+	if (decimals > 0 && strcmp(point, ".0") != 0)
+		return -decimals;
+
+	/* JSON does not tell 1230 from 1.23e3. */
+	while (may_round_tens && point - digits - zeros > LEAST_DIGITS && point[-1 - zeros] == '0')
+		zeros++;
+	return zeros;
+}
+
+/* A program may have rounded the column to the digits that it shows, in any direction, or cut it there. */
+static bool
+may_be_rounded(MlcComparator comparator, const JsonbValue *cached, const char *stored)
+{
+	const char *text = mlc_scalar_text(cached);
+	double		number;
+
+	if (comparator != compare_integer && comparator != compare_numeric && comparator != compare_double && comparator != compare_float)
+		return false;
+
+	/* Trailing zeros are shown digits too. */
+	if (cached->type == jbvNumeric)
+		text = DatumGetCString(DirectFunctionCall1(numeric_out, NumericGetDatum(cached->val.numeric)));
+	if (!read_number(text, &number))
+		return false;
+
+	/*
+	 * A binary fraction that is printed in full shows 16.81 as
+	 * 16.809999999999999.
+	 */
+	if (strlen(text) > DBL_DIG + 1 && strchr(text, '.') && text[strlen(text) - 1] != '0')
+		text = psprintf("%.*g", (double) (float) number == number ? FLT_DIG : DBL_DIG, number);
+	return are_close_decimals(text, stored, psprintf("1e%.0f", last_shown_place(text, comparator != compare_integer)));
+}
+
 bool
 mlc_scalar_is_moment(MlcComparator comparator)
 {
@@ -426,7 +505,7 @@ mlc_scalar_is_unrounded(MlcComparator comparator, const char *text)
 	if (comparator == compare_moment)
 		return read_moment(text, &moment) && moment.unit < USECS_PER_MSEC;
 	text += *text == '-';
-	if (text[strspn(text, "0123456789")] != '\0' || !read_number(text, &number))
+	if (text[strspn(text, DIGITS)] != '\0' || !read_number(text, &number))
 		return false;
 	if (number < ldexp(1, DBL_MANT_DIG))
 		return true;
@@ -473,9 +552,11 @@ mlc_scalar_compare(MlcComparator comparator, int32 typmod, const JsonbValue *cac
 	if (is_textual(comparator) && cached->type != jbvString)
 		return MLC_AGREE_UNKNOWN;
 	result = comparator(mlc_scalar_text(cached), mlc_scalar_text(stored));
-	if (result == MLC_AGREE_UNEQUAL && may_be_unrounded(comparator, typmod, mlc_scalar_text(cached), mlc_scalar_text(stored)))
-		return MLC_AGREE_SIMILAR;
-	return result;
+	if (result != MLC_AGREE_UNEQUAL)
+		return result;
+	if (may_be_rounded(comparator, cached, mlc_scalar_text(stored)))
+		return MLC_AGREE_CONVERTED;
+	return may_be_unrounded(comparator, typmod, mlc_scalar_text(cached), mlc_scalar_text(stored)) ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
 }
 
 bool

@@ -17,6 +17,7 @@ typedef enum MlcAgreement
 	MLC_AGREE_UNKNOWN,
 	MLC_AGREE_EQUAL,
 	MLC_AGREE_IN_PART,			/* equal, but lacks the column's last digits */
+	MLC_AGREE_CONVERTED,		/* not equal, but the column rounded or parsed */
 	MLC_AGREE_SIMILAR,			/* not equal, but maybe only formatted */
 	MLC_AGREE_UNEQUAL
 } MlcAgreement;

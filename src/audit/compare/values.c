@@ -56,31 +56,38 @@ is_text(const MlcReply *reply)
 	return reply->type == MLC_REPLY_STRING && reply->len <= MLC_VALUE_MAX_BYTES && pg_verifymbstr(reply->str, (int) reply->len, true);
 }
 
-static void
+/* Returns false if the field is left out. */
+static bool
 add_field(StringInfo json, const char *name, const MlcReply *value)
 {
 	if (!is_text(value) || json->len > MLC_VALUE_MAX_BYTES)
-		return;
+		return false;
 	if (json->len > 1)
 		appendStringInfoChar(json, ',');
 	escape_json(json, name);
 	appendStringInfoChar(json, ':');
 	escape_json(json, value->str);
+	return true;
 }
 
 static void
 take_hash(ValueStep step, MlcCopy *copy, const MlcRowColumns *columns, const MlcReply *reply)
 {
 	StringInfo	json = makeStringInfo();
+	bool		is_whole = step == STEP_HGETALL;
 
 	appendStringInfoChar(json, '{');
 	for (size_t i = 0; i < reply->nelements; i++)
 	{
 		if (step == STEP_HMGET && i < (size_t) columns->count)
-			add_field(json, columns->sorted[i].name, reply->elements[i]);
-		else if (step == STEP_HGETALL && i % 2 == 1 && is_text(reply->elements[i - 1]))
-			add_field(json, reply->elements[i - 1]->str, reply->elements[i]);
+			(void) add_field(json, columns->sorted[i].name, reply->elements[i]);
+		else if (step == STEP_HGETALL && i % 2 == 1)
+			is_whole &= is_text(reply->elements[i - 1]) && add_field(json, reply->elements[i - 1]->str, reply->elements[i]);
 	}
+
+	/* This object stands for the unread fields, and is seen to be ignored. */
+	if (!is_whole)
+		appendStringInfo(json, "%s\"(unread)\":{}", json->len > 1 ? "," : "");
 	appendStringInfoChar(json, '}');
 	copy->entry = json->data;
 	copy->entrylen = json->len;

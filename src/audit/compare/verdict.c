@@ -99,7 +99,7 @@ begin_look(const MlcComparison *comparison, const MlcCopy *copy)
 {
 	MlcValueLook look = {.outcome.copy = copy};
 	bool		seeks_members = may_be_list(comparison, &copy->row);
-	MlcValuePart *root;
+	bool		is_keyed_list = seeks_members && is_hash(copy);
 
 	look.object = mlc_object_begin(comparison->columns);
 	look.row_digest = mlc_row_digest(&copy->row);
@@ -109,15 +109,14 @@ begin_look(const MlcComparison *comparison, const MlcCopy *copy)
 	look.row = mlc_nested_parse_row(&copy->row);
 	if (look.row && !JB_ROOT_IS_OBJECT(look.row))
 		look.row = NULL;
-	root = mlc_parts_root(look.value, seeks_members && is_hash(copy));
 	if (look.row && comparison->by_vote)
-		look.object = mlc_object_compare(comparison->columns, root, look.row);
+		look.object = mlc_object_compare(comparison->columns, mlc_parts_root(look.value, is_keyed_list), look.row);
 	look.is_shared = mlc_walk_any_gives(comparison->sharing, copy);
 	if (look.is_shared && !is_of_this_table(comparison->columns, &look.object))
 		look.object = mlc_object_begin(comparison->columns);
 	if (!seeks_members)
 		return look;
-	look.list = mlc_members_of_value(comparison->members, copy, root);
+	look.list = mlc_members_of_value(comparison->members, copy, mlc_parts_root(look.value, is_keyed_list));
 
 	/* If the value is the key's only row, most of its lists are associations. */
 	look.list->is_only_row = look.object.is_whole && !look.object.in_list && !(look.object.is_wrapped && look.list->has_several);
@@ -157,14 +156,7 @@ take_members(MlcValueLook *look)
 	bool		has_more = look->list->has_several || look->list->has_children;
 
 	if (members->matches == NIL)
-	{
-		/*
-		 * The key's only row is in a list whose other objects may have lost
-		 * theirs.
-		 */
-		look->object.is_incomplete |= look->object.in_list && members->is_incomplete;
 		return false;
-	}
 
 	/* A single object is better compared with the key's only row. */
 	if (!members->in_list && look->object.matches != NIL && !(look->object.is_whole && has_more))
@@ -349,7 +341,7 @@ mlc_verdict_class(const MlcComparison *comparison, MlcValueLook *look, bool is_f
 	const MlcRowColumns *columns = comparison->columns;
 	MlcOutcome *outcome = &look->outcome;
 	const MlcFieldMatch *proof = is_first ? NULL : mlc_vote_stale_field(comparison->votes, look->object.matches);
-	bool		is_complete = !look->object.is_incomplete;
+	bool		is_complete = look->object.ignored == 0;
 	bool		was_found = look->is_plain_equal;
 
 	outcome->stale_field = look->plain_field;
@@ -359,7 +351,7 @@ mlc_verdict_class(const MlcComparison *comparison, MlcValueLook *look, bool is_f
 	{
 		if (!is_first && mlc_vote_says_nothing(comparison->votes, match))
 		{
-			is_complete &= match->may_be_foreign;
+			is_complete = false;
 			continue;
 		}
 		was_found = true;
@@ -409,4 +401,5 @@ mlc_verdict_judge(const MlcComparison *comparison, MlcValueLook *look, bool is_f
 		mlc_vote_cast(comparison->votes, match);
 	for (int i = 0; i < comparison->columns->count; i++)
 		comparison->columns->sorted[i].marks |= look->object.marks[i];
+	comparison->columns->ignored |= look->object.ignored;
 }

@@ -4,8 +4,10 @@
  *	  Counts in how many cached values each field equals its column.
  *
  * A field that the application formats differs nearly everywhere, and one that it copies only
- * where the copy is stale.  Lists have a vote of their own, since the rows of another table may
- * have the same ids and names of columns.  They agree in a field or two, but hardly ever in all.
+ * where the copy is stale.  A field that it rounds or parses counts as copied.
+ *
+ * Lists have a vote of their own, since the rows of another table may have the same ids and
+ * names of columns.  They agree in a field or two, but hardly ever in all.
  *
  *-------------------------------------------------------------------------
  */
@@ -30,39 +32,45 @@ mlc_vote_begin(void)
 	return mlc_hash_create(CurrentMemoryContext, "mlcache votes", FIRST_BALLOTS, sizeof(uint64), sizeof(MlcVote));
 }
 
-static void
+/* Returns NULL if there is no room for another ballot. */
+static MlcVote *
 cast(HTAB *votes, uint64 ballot, bool is_equal)
 {
 	bool		found;
 	MlcVote    *vote = hash_search(votes, &ballot, hash_get_num_entries(votes) < MOST_BALLOTS ? HASH_ENTER : HASH_FIND, &found);
 
 	if (vote == NULL)
-		return;
+		return NULL;
 	if (!found)
-		vote->equal = vote->compared = 0;
+		vote->equal = vote->converted = vote->compared = 0;
 	vote->equal += is_equal;
 	vote->compared++;
+	return vote;
 }
 
 static bool
 has_share(HTAB *votes, uint64 ballot, int least, int percent)
 {
 	MlcVote    *vote = hash_search(votes, &ballot, HASH_FIND, NULL);
+	int64		agreeing = vote ? vote->equal + vote->converted : 0;
 
-	return vote && vote->equal >= least && 100 * vote->equal >= percent * vote->compared;
+	return vote && agreeing >= least && 100 * agreeing >= percent * vote->compared;
 }
 
 void
 mlc_vote_cast(HTAB *votes, const MlcFieldMatch *match)
 {
-	cast(votes, match->ballot, match->is_equal);
+	MlcVote    *vote = cast(votes, match->ballot, match->is_equal);
+
+	if (vote)
+		vote->converted += match->is_converted;
 }
 
 MlcVote
 mlc_vote_of(HTAB *votes, const MlcFieldMatch *match)
 {
 	MlcVote    *vote = hash_search(votes, &match->ballot, HASH_FIND, NULL);
-	MlcVote		alone = {match->ballot, match->is_equal, 1};
+	MlcVote		alone = {.ballot = match->ballot,.equal = match->is_equal,.compared = 1};
 
 	return vote ? *vote : alone;
 }

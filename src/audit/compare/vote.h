@@ -17,6 +17,7 @@ typedef struct MlcVote
 {
 	uint64		ballot;			/* see MlcFieldMatch */
 	int64		equal;
+	int64		converted;		/* not equal, but rounded or parsed */
 	int64		compared;
 } MlcVote;
 

@@ -54,7 +54,8 @@ struct MlcRemoteLookup
 {
 	MlcRemoteTable *table;
 	MlcFollowed *followed;
-	char	   *select;			/* of the rows of a key k */
+	char	   *from;			/* FROM and WHERE for the rows r of a key k */
+	char	   *select;			/* of those rows */
 	bool		is_indexed;
 };
 
@@ -267,9 +268,10 @@ mlc_remote_lookup_open(MlcRemoteTable *table, const MlcRule *rule, const char *p
 
 	lookup->table = table;
 	lookup->followed = mlc_followed_make(rule);
-	lookup->select = psprintf("SELECT %s, %s FROM %s r WHERE %s", table->has_xmin ? "r.xmin" : "0", payload,
-							  mlc_followed_table(lookup->followed), mlc_remote_condition(table->conn, lookup->followed, is_exact));
-	lookup->is_indexed = is_indexed(lookup);
+	lookup->from = psprintf("FROM %s r WHERE %s", mlc_followed_table(lookup->followed),
+							mlc_remote_condition(table->conn, lookup->followed, is_exact));
+	lookup->select = psprintf("SELECT %s, %s %s", table->has_xmin ? "r.xmin" : "0", payload, lookup->from);
+	lookup->is_indexed = rule->template->ncolumns == 0 || is_indexed(lookup);
 	if (table->is_restrained && !lookup->is_indexed && !is_small(lookup))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -280,15 +282,22 @@ mlc_remote_lookup_open(MlcRemoteTable *table, const MlcRule *rule, const char *p
 	return lookup;
 }
 
-/* With an index the primary stops at a key's second row.  Without, one scan must serve all keys. */
+/* Joins the keys with the rows that select finds.  With an index it stops at limit.  Without, one scan must serve all keys. */
+static char *
+join_keys(const MlcRemoteLookup *lookup, const char *targets, const char *keys, const char *select, int64 limit)
+{
+	return psprintf("SET TRANSACTION READ ONLY; SET LOCAL %s = off; SELECT column1, %s FROM %s, LATERAL (%s%s) found",
+					lookup->is_indexed ? "enable_seqscan" : "enable_nestloop", targets, keys, select,
+					lookup->is_indexed ? psprintf(" LIMIT " INT64_FORMAT, limit) : "");
+}
+
 static void
 read_rows(void *arg)
 {
 	LookupPage *page = arg;
 	MlcRemoteLookup *lookup = page->lookup;
 	char	   *keys = mlc_remote_keys(lookup->followed, page->keys, page->from, page->to);
-	char	   *query = psprintf("SET TRANSACTION READ ONLY; SET LOCAL %s = off; SELECT column1, found.* FROM %s, LATERAL (%s%s) found",
-								 lookup->is_indexed ? "enable_seqscan" : "enable_nestloop", keys, lookup->select, lookup->is_indexed ? " LIMIT 2" : "");
+	char	   *query = join_keys(lookup, "found.*", keys, lookup->select, 2);
 
 	foreach_ptr(List, found, ask(lookup->table, query))
 	{
@@ -334,4 +343,16 @@ mlc_remote_lookup_rows(MlcRemoteLookup *lookup, const List *keys)
 			page.rows[i].count = -1;
 	}
 	return page.rows;
+}
+
+void
+mlc_remote_lookup_count(MlcRemoteLookup *lookup, const List *keys, int64 limit, int64 *counts)
+{
+	char	   *values = mlc_remote_keys(lookup->followed, keys, 0, list_length(keys));
+	char	   *query = join_keys(lookup, "count(*)", values, psprintf("SELECT %s", lookup->from), limit);
+
+	if (lookup->table->hides_rows)
+		return;
+	foreach_ptr(List, found, ask(lookup->table, psprintf("%s GROUP BY column1", query)))
+		counts[mlc_remote_key_number(linitial(found), 0, list_length(keys))] = pg_strtoint64(lsecond(found));
 }

@@ -61,4 +61,7 @@ extern MlcRemoteLookup *mlc_remote_lookup_open(MlcRemoteTable *table, const MlcR
 /* Each key is an array with the texts of its columns.  Returns an array in their order. */
 extern MlcRemoteRow *mlc_remote_lookup_rows(MlcRemoteLookup *lookup, const List *keys);
 
+/* Sets counts[i] for each such key that has rows, unless a policy may hide some.  A count may stop at limit. */
+extern void mlc_remote_lookup_count(MlcRemoteLookup *lookup, const List *keys, int64 limit, int64 *counts);
+
 #endif							/* MLC_REMOTE_LOOKUP_H */

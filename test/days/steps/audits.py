@@ -57,3 +57,25 @@ def compare(world: World, table: str) -> None:
     world.redis("DEL", spoiled)
     # The application's own keys are really stale until the relay has deleted them.
     check_verdicts(world, verdicts, spoiled, unsure=keys(table, [*APP, *STEP]))
+
+
+@step("compare()", calm=True)
+def compare_shapes(world: World, _: str) -> None:
+    """Compares values that a program has rounded, parsed, nested and listed."""
+    world.admin("""CREATE TABLE ware (id int PRIMARY KEY, shelf int, price numeric, extras text);
+        INSERT INTO ware SELECT i, i / 10, CASE i WHEN 1 THEN 1 / 1.19 ELSE i END,
+            CASE i WHEN 2 THEN 'null' ELSE '{}' END FROM generate_series(1, 30) i""")
+    shown = "(SELECT id, shelf, round(price, 2) AS price, extras::jsonb FROM ware) w"
+    true = world.admin(f"""SELECT key FROM mlcache.compare('ware', 'ware:{{id}}',
+        (SELECT jsonb_object_agg('ware:' || id, w) FROM {shown})) WHERE class = 'stale'""")
+    if true:
+        world.note("8 accused", f"{true} are called stale")
+
+    row, = world.admin(f"SELECT to_jsonb(w) FROM {shown} WHERE id = 10")
+    for template, key, old in [("ware:{id}", "ware:10", row | {"maker": {"name": "Old"}}),
+                               ("shelf:{shelf}", "shelf:1", [row])]:
+        totals, = world.admin("SELECT FROM mlcache.compare('ware', %s, %s);"
+                              "SELECT mlcache.last_comparison()", template, json.dumps({key: old}))
+        if "1 fresh" in totals:
+            world.note("8 missed", f"{old} is called fresh")
+    world.admin("DROP TABLE ware")

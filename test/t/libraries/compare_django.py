@@ -43,10 +43,20 @@ class Booking(models.Model):
         db_table = "bookings"
 
 
+class Member(models.Model):
+    booking = models.ForeignKey(Booking, models.CASCADE)
+
+    class Meta:
+        app_label = "__main__"
+        db_table = "members"
+
+
 if sys.argv[1:]:
     program = runpy.run_path(Path(__file__).parents[3] / "contrib/django/mlcache_compare.py")
     call_command(program["Command"](), *sys.argv[1:])
 else:
+    cache.set("joined:3", Member.objects.select_related("booking").get(id=3), None)
+    cache.set("joined:4", Member.objects.get(id=4), None)
     for each in Booking.objects.all():
         cache.set(f"booking:{each.id}", {"booking": each}, None)
         cache.set(f"sealed:{each.id}", {"booking": each, "phone": Sealed()}, None)

@@ -11,6 +11,14 @@ class Booking extends Illuminate\Database\Eloquent\Model
     protected $hidden = ['code'];
 }
 
+class Member extends Illuminate\Database\Eloquent\Model
+{
+    public function booking(): Illuminate\Database\Eloquent\Relations\BelongsTo
+    {
+        return $this->belongsTo(Booking::class);
+    }
+}
+
 // Gives another text each time, as an encrypted field does.
 class Sealed implements JsonSerializable
 {
@@ -35,6 +43,8 @@ if ($argc > 1) {
     $output = new Symfony\Component\Console\Output\ConsoleOutput();
     exit($command->run(new Symfony\Component\Console\Input\ArgvInput(), $output));
 }
+$store->forever('joined:3', Member::with('booking')->find(3));
+$store->forever('joined:4', Member::find(4));
 foreach (Booking::all() as $each) {
     $store->forever("booking:$each->id", ['booking' => $each]);
     $store->forever("sealed:$each->id", ['booking' => $each, 'phone' => new Sealed()]);

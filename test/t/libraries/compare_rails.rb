@@ -22,6 +22,7 @@ end
 
 # Its entries have versions.
 class Member < ActiveRecord::Base
+  belongs_to :booking
   self.cache_versioning = true
   attribute :phone, Sealed.new
 end
@@ -31,6 +32,8 @@ if ARGV.any?
   Redis.undef_method(:mget, :scan, :scan_each)
   require_relative '../../../contrib/rails/mlcache_compare'
 else
+  Rails.cache.write('joined:3', Member.includes(:booking).find(3))
+  Rails.cache.write('joined:4', Member.find(4))
   Booking.find_each do |each|
     Rails.cache.write("booking:#{each.id}", { booking: each })
     Rails.cache.write("raw:#{each.id}", each.to_json, raw: true)
