@@ -178,3 +178,34 @@ mlc_nested_compare(Oid type, JsonbValue cached, JsonbValue stored)
 	stored = decode_array(stored);
 	return has_same_elements(mlc_scalar_comparator(element), &cached, &stored, MAXDIM) ? MLC_AGREE_EQUAL : MLC_AGREE_SIMILAR;
 }
+
+bool
+mlc_nested_may_be_parsed(JsonbValue cached, JsonbValue stored)
+{
+	JsonbIterator *a;
+	JsonbIterator *b;
+	JsonbIteratorToken token;
+
+	/* Some serializers write a null for an empty array or object. */
+	if (cached.type == jbvNull)
+		return mlc_nested_is_empty(stored);
+	cached = decode_json(cached);
+	stored = decode_json(stored);
+	a = JsonbIteratorInit(&JsonbValueToJsonb(&cached)->root);
+	b = JsonbIteratorInit(&JsonbValueToJsonb(&stored)->root);
+	while ((token = JsonbIteratorNext(&a, &cached, false)) == JsonbIteratorNext(&b, &stored, false))
+	{
+		MlcComparator comparator = cached.type == jbvNumeric && stored.type == jbvNumeric ? mlc_scalar_comparator(NUMERICOID) : NULL;
+		MlcAgreement agreement;
+
+		CHECK_FOR_INTERRUPTS();
+		if (token == WJB_DONE)
+			return true;
+		if (token != WJB_KEY && token != WJB_VALUE && token != WJB_ELEM)
+			continue;
+		agreement = mlc_scalar_compare(comparator, -1, &cached, &stored);
+		if (agreement != MLC_AGREE_EQUAL && agreement != MLC_AGREE_CONVERTED)
+			break;
+	}
+	return false;
+}

@@ -28,4 +28,7 @@ extern bool mlc_nested_is_empty(JsonbValue value);
 /* Either side may be JSON or the type's text.  Returns EQUAL or SIMILAR. */
 extern MlcAgreement mlc_nested_compare(Oid type, JsonbValue cached, JsonbValue stored);
 
+/* Could a program have made cached by parsing the JSON in a text, and perhaps rounding its numbers or printing it anew? */
+extern bool mlc_nested_may_be_parsed(JsonbValue cached, JsonbValue stored);
+
 #endif							/* MLC_AUDIT_NESTED_H */

@@ -117,8 +117,9 @@ compare_field(const MlcNamedField *field, Jsonb *row, bool *is_null)
 	 * It may also have parsed a scalar, or printed the JSON anew.  That is
 	 * not equal, since an older text could have looked the same.
 	 */
-	if ((agreement == MLC_AGREE_UNEQUAL || agreement == MLC_AGREE_SIMILAR) && stored.type == jbvString &&
-		mlc_nested_compare(JSONBOID, field->value, stored) == MLC_AGREE_EQUAL)
+	if ((agreement == MLC_AGREE_UNEQUAL || agreement == MLC_AGREE_SIMILAR) && mlc_scalar_is_textual(column->comparator) &&
+		stored.type == jbvString &&
+		mlc_nested_may_be_parsed(field->value, stored))
 		return MLC_AGREE_CONVERTED;
 	return agreement;
 }

@@ -29,6 +29,7 @@
 #define DOUBLE_ERROR 1e-15		/* relative, of a number that was a double */
 #define PRINTED_ERROR 1e-13		/* of one that PHP has printed with 14 digits */
 #define FLOAT_ERROR 1e-5		/* of a float that was printed with 6 digits */
+#define CENTS 2					/* decimals */
 #define LEAST_DIGITS 3			/* that a number keeps if tens are rounded
 								 * away */
 #define USECS_PER_MSEC 1000
@@ -453,6 +454,10 @@ last_shown_place(const char *text, bool may_round_tens)
 	if (exponent)
 		return strtod(exponent + 1, NULL) - decimals;
 
+	/* A number may be rounded to cents, and padded to its column's scale. */
+	while (decimals > CENTS && point[decimals] == '0')
+		decimals--;
+
 	/* Python and Ruby print a whole number as 17.0. */
 	if (decimals > 0 && strcmp(point, ".0") != 0)
 		return -decimals;
@@ -468,10 +473,9 @@ static bool
 may_be_rounded(MlcComparator comparator, const JsonbValue *cached, const char *stored)
 {
 	const char *text = mlc_scalar_text(cached);
+	bool		has_fractions = comparator == compare_numeric || comparator == compare_double || comparator == compare_float;
 	double		number;
-
-	if (comparator != compare_integer && comparator != compare_numeric && comparator != compare_double && comparator != compare_float)
-		return false;
+	bool		is_float;
 
 	/* Trailing zeros are shown digits too. */
 	if (cached->type == jbvNumeric)
@@ -483,9 +487,10 @@ may_be_rounded(MlcComparator comparator, const JsonbValue *cached, const char *s
 	 * A binary fraction that is printed in full shows 16.81 as
 	 * 16.809999999999999.
 	 */
-	if (strlen(text) > DBL_DIG + 1 && strchr(text, '.') && text[strlen(text) - 1] != '0')
-		text = psprintf("%.*g", (double) (float) number == number ? FLT_DIG : DBL_DIG, number);
-	return are_close_decimals(text, stored, psprintf("1e%.0f", last_shown_place(text, comparator != compare_integer)));
+	is_float = fabs(number) <= FLT_MAX && (double) (float) number == number;
+	if (strlen(text) > (is_float ? FLT_DECIMAL_DIG : DBL_DIG) + strlen(".") && strchr(text, '.') && text[strlen(text) - 1] != '0')
+		text = psprintf("%.*g", is_float ? FLT_DIG : DBL_DIG, number);
+	return are_close_decimals(text, stored, psprintf("1e%.0f", last_shown_place(text, has_fractions)));
 }
 
 bool
@@ -518,8 +523,8 @@ mlc_scalar_is_unrounded(MlcComparator comparator, const char *text)
 	return printed[0] != text[0] || strncmp(printed + strlen("1."), text + 1, ndigits - 1) != 0;
 }
 
-static bool
-is_textual(MlcComparator comparator)
+bool
+mlc_scalar_is_textual(MlcComparator comparator)
 {
 	return comparator == compare_text || comparator == compare_padded;
 }
@@ -549,7 +554,7 @@ mlc_scalar_compare(MlcComparator comparator, int32 typmod, const JsonbValue *cac
 		return MLC_AGREE_SIMILAR;
 	if (cached->type == jbvNull || stored->type == jbvNull)
 		return MLC_AGREE_UNEQUAL;
-	if (is_textual(comparator) && cached->type != jbvString)
+	if (mlc_scalar_is_textual(comparator) && cached->type != jbvString)
 		return MLC_AGREE_UNKNOWN;
 	result = comparator(mlc_scalar_text(cached), mlc_scalar_text(stored));
 	if (result != MLC_AGREE_UNEQUAL)
@@ -566,5 +571,5 @@ mlc_scalar_is_empty(MlcComparator comparator, const JsonbValue *value)
 		return false;
 	if (value->type == jbvString && value->val.string.len == 0)
 		return true;
-	return comparator && !is_textual(comparator) && comparator(mlc_scalar_text(value), "0") == MLC_AGREE_EQUAL;
+	return comparator && !mlc_scalar_is_textual(comparator) && comparator(mlc_scalar_text(value), "0") == MLC_AGREE_EQUAL;
 }

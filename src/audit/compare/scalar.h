@@ -37,6 +37,9 @@ extern MlcAgreement mlc_scalar_compare(MlcComparator comparator, int32 typmod, c
 /* Is it that of dates and times? */
 extern bool mlc_scalar_is_moment(MlcComparator comparator);
 
+/* Is it that of texts and enums? */
+extern bool mlc_scalar_is_textual(MlcComparator comparator);
+
 /* Is it a time with microseconds, or an integer that a double has not rounded? */
 extern bool mlc_scalar_is_unrounded(MlcComparator comparator, const char *text);
 
