@@ -196,7 +196,7 @@ mlc_guest_spares_keys(const MlcServer *server)
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
 		if (target->server == server && target->guest && target->guest->spares_keys)
-			return true;
+			return !MLC_FAULT_SKIP("guest-spares");
 	}
 	return false;
 }
