@@ -137,7 +137,7 @@ check_server(Check *check, MlcTargetStat *stat, MlcServer *server)
 		return;
 	if (down)
 		add(check, MLC_FINDING_SERVER_DOWN, server->name,
-			psprintf("The relay cannot use this Redis, so its keys are not invalidated. Reads in SQL go to the tables. Until you call mlcache.disable(), commits under strong rules fail, unless the rule has on_unreachable => 'degrade'. %s%s",
+			psprintf("The relay cannot use this Redis, so its keys may be stale. Reads in SQL go to the tables. Until you call mlcache.disable(), commits under strong rules fail, unless the rule has on_unreachable => 'degrade'. %s%s",
 					 stat->error[0] ? "The last error: " : "It has not been reached yet.",
 					 stat->error),
 			cure ? cure : mlc_look_ping(check->relay, server));
