@@ -193,7 +193,7 @@ mlc_recent_add(MlcRecent *recent, const char *text, int len, int occasions, int6
 
 	key->changed_at = now;
 	key->len = len;
-	key->occasions = occasions;
+	key->occasions = mlc_delete_late_after > 0 ? occasions : occasions & ~MLC_RECENT_LATE;
 	memcpy(key->text, text, len);
 	cell = recenttable_insert(recent->table, key, &is_known);
 	if (is_known)

@@ -89,6 +89,7 @@ def store_after_the_delays(world: World, table: str) -> str:
 @step(WRITES, ["page", "member"], calm=True)
 def slow_request(world: World, table: str) -> None:
     """Stores an old row from outside any transaction, just before the late deletion."""
+    world.await_quiet()     # or a new relay would owe the purges of earlier rounds a late one
     world.primary.configure("SET mlcache.delete_late_after = '10min'")
     key = store_after_the_delays(world, table)
     world.primary.configure("SET mlcache.delete_late_after = '1ms'")
