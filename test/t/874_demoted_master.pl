@@ -97,7 +97,8 @@ unnoticed(
 		$t->wait_for('the demotion', sub { $old->command('ROLE')->[0] eq 'slave' });
 	});
 $t->sql('UPDATE s SET n = 2');
-is($old->command('FCALL_RO', 'mlc_state', 0, $t->ns)->[4], 0, 'a cluster: so it is there');
+$old->command('READONLY');
+is(answer($old), 'unarmed', 'a cluster: so it is for a program that reads from replicas');
 
 $t->stop;
 done_testing();
