@@ -111,6 +111,7 @@ sub begin_with
 SET client_min_messages = error;
 SELECT mlcache.detach_query(key) FROM mlcache.documents;
 DROP TABLE IF EXISTS old, new;
+DELETE FROM mlcache.attached_table;
 CREATE TABLE old (id text PRIMARY KEY, place text DEFAULT 'old');
 CREATE TABLE new (id text PRIMARY KEY, place text DEFAULT 'new');
 INSERT INTO old VALUES ('a b');

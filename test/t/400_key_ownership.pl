@@ -103,7 +103,7 @@ for my $size (qw(small large))
 			$t->put('code_7', 'code_lock');
 			$t->$method("TRUNCATE code; $confirm_code ALTER TABLE code ALTER id TYPE text");
 			is($t->present('code_7', 'code_lock'), 'code_lock', "...$action: purges up to a wider type keep the old one");
-			$t->apply('DROP TABLE code');
+			$t->apply('DROP TABLE code; DELETE FROM mlcache.attached_table');
 			is($t->present('code_lock'), '', '...and later ones take the new one');
 		}
 		$t->put('code_lock');
