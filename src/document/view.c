@@ -169,7 +169,7 @@ mlc_view_draft(const char *key, const char *text, bool verbatim)
 	mlc_disguise_take_off(&disguise);
 	error_context_stack = callback.previous;
 	for (int i = 0; i < Min(ntypes, draft->template->ncolumns); i++)
-		mlc_template_set_type(draft->template, i, draft->types[i], true);
+		mlc_template_set_type(draft->template, i, draft->types[i], mlc_template_presumes_nulls(draft->template));
 	mlc_template_check(draft->template, key);
 	return draft;
 }

@@ -53,17 +53,34 @@ mlc_template_type(Oid type)
 }
 
 void
-mlc_template_set_type(MlcTemplate *template, int column, Oid type, bool is_nullable)
+mlc_template_set_type(MlcTemplate *template, int column, Oid type, bool takes_null)
 {
 	uint32		bit = template->verbatim ? 1U << column : 0;
 
 	template->types[column] = mlc_template_type(type);
-	if (is_nullable)
+	if (takes_null)
 		template->nullable |= bit;
 	if (base_type(type) == BPCHAROID)
 		template->padded |= bit;
 	if (base_type(type) == NUMERICOID)
 		template->decimal |=bit;
+}
+
+bool
+mlc_template_presumes_nulls(const MlcTemplate *template)
+{
+	return template->ncolumns > 1;
+}
+
+/* The parameters in a query's view and the columns of a foreign table do not tell. */
+static bool
+is_nullable(const MlcTemplate *template, Form_pg_attribute column)
+{
+	char		kind = get_rel_relkind(column->attrelid);
+
+	if (column->attnotnull)
+		return false;
+	return (kind != RELKIND_VIEW && kind != RELKIND_FOREIGN_TABLE) || mlc_template_presumes_nulls(template);
 }
 
 void
@@ -86,7 +103,7 @@ mlc_template_set_types(MlcTemplate *template, Oid relid)
 			continue;
 		}
 		column = (Form_pg_attribute) GETSTRUCT(tuple);
-		mlc_template_set_type(template, i, column->atttypid, !column->attnotnull);
+		mlc_template_set_type(template, i, column->atttypid, is_nullable(template, column));
 		ReleaseSysCache(tuple);
 
 		/* The primary may widen its column at any time. */

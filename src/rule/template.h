@@ -23,7 +23,13 @@ mlc_template_is_verbatim(const char *action)
 extern MlcKeyType mlc_template_type(Oid type);
 
 /* Sets the type of one column, and what its spellings depend on. */
-extern void mlc_template_set_type(MlcTemplate *template, int column, Oid type, bool is_nullable);
+extern void mlc_template_set_type(MlcTemplate *template, int column, Oid type, bool takes_null);
+
+/*
+ * Does a column count as nullable where that is not known?  A single one is mostly an id, and
+ * 'user_{id}' must not take "user_".  Among several, one is often optional, such as a page.
+ */
+extern bool mlc_template_presumes_nulls(const MlcTemplate *template);
 
 /*
  * Sets the types from a relation, or "untyped" if it lacks a column.  In a verbatim template,

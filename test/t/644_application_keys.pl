@@ -30,8 +30,8 @@ $t->put('id:1', 'name:New York');
 like(warnings_of($_), qr/ERROR.*has not stored.*action => 'delete'/s, "refused: $_")
   for "attach('city', 'id:{id}')", "attach_query('id:{n}', 'SELECT name FROM city WHERE id = {n}')",
   q{apply_rules('[{"relation": "city", "key": "id:{id}"}]')};
-like(warnings_of("attach('city', 'name:{name}')"), qr/WARNING.*has not stored.*action => 'delete'(?!.*ERROR)/s,
-	'a key that the action would spell otherwise gets a warning');
+like(warnings_of("attach('city', 'name:{name}')"), qr/ERROR.*has not stored.*action => 'delete'/s,
+	"so it is beside a row's key that the action would spell otherwise");
 $t->apply("SELECT mlcache.get('ours:1'); SELECT mlcache.set('free:Rome', 'x'), mlcache.set('free:New York', 'x')");
 is(warnings_of($_), '', "no message: $_")
   for "attach('city', 'id:{id}', action => 'delete')", "attach('city', 'new:{id}')", "attach('street', 'ours:{id}')",
