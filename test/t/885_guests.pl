@@ -119,6 +119,8 @@ is($redis->command(qw(FCALL mlc_get 1 price:1 token 1000))->[0], 'hit', 'the hol
 is(events() . ' ' . $t->purges($position), "$events 0", '...its stream and its arming');
 is($t->present('mlc:{price:2}'), 'mlc:{price:2}', '...and the marks of its commits');
 
+# A copy knows that it is one once it has heard its original speak.  Each has two namespaces.
+$t->wait_for('four refusals', sub { @{ [ glob $node->data_dir . '/mlcache/*.refused' ] } == 4 });
 $t->node->stop;
 $redis->stop;
 $redis->start;
