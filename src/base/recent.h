@@ -34,7 +34,7 @@ typedef struct MlcRecentDue
 extern MlcRecent *mlc_recent_create(MemoryContext context);
 
 /* Notes that a key, which may be any bytes, has changed now.  occasions has one or both of the flags above. */
-extern void mlc_recent_add(MlcRecent *recent, const char *key, int len, int occasions, int64 now);
+extern void mlc_recent_add(MlcRecent *recent, const char *text, int len, int occasions, int64 now);
 
 /* When its next key is due, or PG_INT64_MAX. */
 extern int64 mlc_recent_due_at(const MlcRecent *recent);

@@ -33,6 +33,7 @@
 #include "rule/disabled.h"
 #include "rule/subscription.h"
 #include "session/link.h"
+#include "shm/segment.h"
 #include "utils/fmgroids.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
@@ -117,7 +118,9 @@ mlc_switch_off(Oid relid, const char *key)
 			continue;
 		if (OidIsValid(relid))
 			store(table, rule->id);
-		if (rule->consistency == MLC_STRONG && !mlc_rule_is_source(rule))
+
+		/* Unless the library is preloaded, no commit can reach Redis. */
+		if (rule->consistency == MLC_STRONG && !mlc_rule_is_source(rule) && mlc_shared != NULL)
 			mlc_xact_close_keys(rule->id);
 		switched++;
 	}

@@ -224,7 +224,7 @@ mlc_publisher_require_running(const MlcRead *reads, int n, const MlcBound *bound
 	/* An apply worker whose trigger reads a key could never catch up. */
 	if (MyBgworkerEntry != NULL)
 		return;
-	for (int i = 0; i < n; i++)
+	for (int i = 0; reads != NULL && i < n; i++)
 		writers |= writers_of(&reads[i]);
 	foreach_ptr(MlcSubscription, subscription, mlc_subscriptions())
 	{

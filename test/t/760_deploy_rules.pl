@@ -144,9 +144,9 @@ for ([ "\x{a0}", 'delete' ], [ "\x{202f}", 'invalidate' ], [ "\x{200b}", 'delete
 	my ($space, $action) = @$_;
 
 	like($t->messages(deploy([ { relation => 'a', key => "x:{id}$space", action => $action } ], 'prune')),
-		qr/WARNING: .*no-break or zero-width space.*attached key/s, sprintf('U+%04X in a template gets a warning', ord $space));
+		qr/ERROR: .*must be corrected or confirmed.*no-break or zero-width space/s, sprintf('U+%04X in a template is refused', ord $space));
 }
-unlike($t->messages(deploy([ { relation => 'a', key => "voil\x{e0} {id}" } ], 'prune')), qr/WARNING/, '...and a plain blank gets none');
+unlike($t->messages(deploy([ { relation => 'a', key => "voil\x{e0} {id}" } ], 'prune')), qr/WARNING|ERROR/, '...and a plain blank is not');
 
 # The client says that it sends LATIN1.  A database in SQL_ASCII converts nothing, so UTF-8 stays whole there.
 $ways{'apply_rules with an array'} = sub { "SELECT mlcache.apply_rules(\$json\$$_[0]\$json\$, prune => true)" };

@@ -106,7 +106,6 @@ $holder->quit;
 
 $t->set_relay_conf('mlcache.read_set_timeout = 1s');
 cache_all();
-pass('the writer has its hits back');
 $holder = hold_relay();
 $t->sql(join ';', map { "UPDATE $_ SET n = 3" } @tables);
 $t->is_soon(sub { shown($reader, $reads{$_}) }, 3, "$_: no hit outlives the deadline") for @tables;
