@@ -26,7 +26,9 @@ my @children;
 sub new
 {
 	my ($class, $layout) = @_;
-	my %options = (bare => 1, conf => "max_worker_processes = 24\nwal_keep_size = 256MB");
+
+	# The late repeat of one recipe's purge would be taken for a purge by a later recipe.
+	my %options = (bare => 1, conf => "max_worker_processes = 24\nwal_keep_size = 256MB\nmlcache.delete_late_after = 0");
 
 	$options{cluster} = {} if $layout eq 'cluster';
 	$options{sentinel} = MlcSentinel->new('set')->start(2) if $layout eq 'sentinel';
