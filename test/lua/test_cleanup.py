@@ -47,6 +47,13 @@ class Scans(LibraryTest):
         self.scan("mlc_sweep")
         self.assertEqual(self.dump(), before)
 
+    def test_sweep_leaves_the_marks_of_another_database(self):
+        self.begin(ns="other")
+        self.fcall("mlc_shape", [], "other", 1, "theirs:", "id", "integer", 0, "", "strong")
+        self.quarantine("o1", "theirs:1", timeout=0)
+        self.quarantine("o2", "ours:1", timeout=0)
+        self.assertEqual(sum((a[1] for a in self.scan("mlc_sweep")), []), ["ours:1", "o2"])
+
     def test_what_sweep_reports_can_be_ended(self):
         self.quarantine("gone", timeout=0)
         self.assertEqual(self.scan("mlc_sweep")[-1][1], ["k", "gone"])

@@ -1516,7 +1516,8 @@ local function mlc_sweep(keys, args)
 		-- one may have been left behind where its slot is no longer
 		local texts = key and try_in_slot('MGET', name)
 		local guard = texts and not texts.err and parse_guard(texts[1])
-		if guard and guard.standing > 0 then
+		-- Only the database that has left a mark can tell whether its owner is gone.
+		if guard and guard.standing > 0 and not keyspace.is_row_of_other(args[1], key) then
 			local overdue = end_overdue(guard, now)
 			if overdue > 0 then
 				leave_marks(name, guard)
