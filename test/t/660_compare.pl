@@ -76,6 +76,7 @@ for my $case (
 	[ 'mood', 'glad', differs => '"Glad"', stale => '"sad"', 'not comparable' => '0' ],
 	[ 'text', 'A rather long line of text', differs => '"a rather long line of"', differs => '"A rath..."', stale => '"A"' ],
 	[ 'text', 'Tom & "Jo"', differs => '"Tom &amp; &#x22;Jo&quot;"', stale => '"Tom &amp; Al"' ],
+	[ 'text', "Caf\xc3\xa9 noir", differs => '"Caf&eacute; noir"', differs => '"Caf&#233; noir"', stale => '"Tea"' ],
 	[ 'uuid', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', fresh => '"A0EEBC999C0B4EF8BB6D6BB9BD380A11"' ],
 	[ 'date', '2024-03-01', fresh => '"2024-02-29T18:30:00.000Z"', differs => '"2024-02-29T11:00:00.000Z"', differs => '"2024-03-01T10:00:00.000Z"',
 		stale => '"2024-03-02"', 'not comparable' => '"1/3/2024"' ],

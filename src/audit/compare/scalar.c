@@ -19,6 +19,7 @@
 #include "base/subxact.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
+#include "common/string.h"
 #include "mb/pg_wchar.h"
 #include "utils/builtins.h"
 #include "utils/datetime.h"
@@ -220,6 +221,13 @@ compare_text(const char *cached, const char *stored)
 {
 	if (strcmp(cached, stored) == 0)
 		return MLC_AGREE_EQUAL;
+
+	/* An entity may also stand for a letter, as &eacute; does. */
+	for (const char *at = strchr(cached, '&'); at && !pg_is_ascii(stored); at = strchr(at + 1, '&'))
+	{
+		if (entity_length(at) > 0)
+			return MLC_AGREE_SIMILAR;
+	}
 	return letters_match(cached, stored) ? MLC_AGREE_SIMILAR : MLC_AGREE_UNEQUAL;
 }
 
