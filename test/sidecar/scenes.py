@@ -101,6 +101,7 @@ class Scenes(unittest.TestCase):
 
     def tearDown(self):
         sidecar.sql("DROP SCHEMA s CASCADE")
+        sidecar.sql("DELETE FROM mlcache.attached_table WHERE key <> 'tick:{id}'")
         primary.sql("DROP SCHEMA s CASCADE")
         cache.delete("k", *cache.keys("k:*"))
         self.assertEqual(sidecar.sql("SELECT count(*) FROM mlcache.rule WHERE key LIKE 'k%'"), 0)
@@ -562,8 +563,8 @@ class Scenes(unittest.TestCase):
         self.assertEqual(sidecar.sql(preview, "k:{n}"), ["k:0", "k:2"])
         rows = "SELECT idx_tup_read FROM pg_stat_user_indexes WHERE relname = 'c'"
         self.assertLess(until(lambda: primary.sql(rows), "the statistics"), 10)
-        fill("k:1.50:a", "k:1.5:a", "k:1.50:it's")
-        self.assertEqual(sidecar.sql(preview, "k:{x}:{mood}"), ["k:1.50:a"])
+        fill("k:1.50:a", "k:1.5:a", "k:1.500:a", "k:1.50:it's")
+        self.assertCountEqual(sidecar.sql(preview, "k:{x}:{mood}"), ["k:1.50:a", "k:1.5:a"])
 
     def test_refusals(self):
         self.attach(columns="id int, n int")
