@@ -19,11 +19,13 @@
 
 #include "access/xact.h"
 #include "base/commit.h"
+#include "base/compat.h"
 #include "base/dry_run.h"
 #include "base/extras.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "base/subxact.h"
+#include "catalog/namespace.h"
 #include "commit/xact.h"
 #include "ddl/attach.h"
 #include "ddl/broad.h"
@@ -44,6 +46,7 @@
 #include "storage/proc.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
+#include "utils/rel.h"
 #include "utils/snapmgr.h"
 
 /* A kept definition on its way to a table. */
@@ -101,6 +104,41 @@ rebind_readers(Oid relid)
 	}
 }
 
+/*
+ * Might the name merely be used again, as a scratch name is?  That is so if this transaction has
+ * created the table, and an earlier one has renamed the rule's own, which may be in service.
+ */
+static bool
+may_be_reuse(const MlcRule *rule, Oid relid)
+{
+	Relation	relation = RelationIdGetRelation(relid);
+	bool		is_new = relation && relation->rd_createSubid != InvalidSubTransactionId;
+
+	if (relation)
+		RelationClose(relation);
+	return is_new && !mlc_locks_holds(rule->relid, AccessExclusiveLock);
+}
+
+/*
+ * Either table may be the rule's, so it stays where it is.  A deletion too many does no harm, so
+ * the new table gets a copy of a rule that deletes.  The copy of an unconfirmed rule would be purged.
+ */
+static void
+stay_in_doubt(const MlcRule *rule, Oid relid)
+{
+	if (rule->template->verbatim && !mlc_unconfirmed_is_held(rule))
+	{
+		mlc_ended_wait_for(rule, relid);
+		mlc_ended_record(rule);
+		return;
+	}
+	mlc_ended_stay(rule->id);
+	ereport(WARNING,
+			(errmsg("cache rule '%s' stays with %s, although the new table %s has that table's former name",
+					rule->key, mlc_hint_table(rule->relid), mlc_hint_table(relid)),
+			 errhint("To move the rule, drop the old table, or deploy your rules again.")));
+}
+
 static void
 leave(void *arg)
 {
@@ -116,7 +154,17 @@ leave(void *arg)
 	 */
 	if (rule->template->verbatim && is_replaced(rule, namesake->relid))
 	{
-		mlc_ended_stay(rule);
+		mlc_ended_stay(rule->id);
+		return;
+	}
+
+	/*
+	 * A copy passes on, so that a name which is used often gives no more of
+	 * them.
+	 */
+	if (may_be_reuse(rule, namesake->relid) && !(rule->template->verbatim && bms_is_member(rule->id, mlc_kept_followers())))
+	{
+		stay_in_doubt(rule, namesake->relid);
 		return;
 	}
 
@@ -167,6 +215,18 @@ attach_as_owner(void *arg)
 	mlc_disguise_take_off(&disguise);
 }
 
+/* The original of a copy keeps the name, by which the copy counts as its successor. */
+static void
+end_wait(const MlcNamesake *namesake)
+{
+	MlcRule    *original = mlc_rule_read(namesake->rule);
+
+	if (original && original->relid != namesake->relid && strcmp(original->key, namesake->key) == 0)
+		mlc_ended_stay(namesake->rule);
+	else
+		mlc_ended_forget(namesake->rule);
+}
+
 /* is_used: this transaction has had to do with the table. */
 static void
 arrive(const MlcNamesake *namesake, bool is_used)
@@ -180,11 +240,11 @@ arrive(const MlcNamesake *namesake, bool is_used)
 		return;
 	if (is_replaced(rule, namesake->relid))
 	{
-		mlc_ended_forget(namesake->rule);
+		end_wait(namesake);
 		return;
 	}
 
-	/* A restore may have given the id to another rule. */
+	/* This may be a copy, or a restore may have given the id to another rule. */
 	if (mlc_rule_exists(rule->id))
 		rule->id = mlc_attach_new_id();
 	arrival.attach = mlc_attach_describe(rule);
@@ -194,7 +254,7 @@ arrive(const MlcNamesake *namesake, bool is_used)
 	error = mlc_subxact_try_ddl(attach_as_owner, &arrival);
 	if (error == NULL)
 	{
-		mlc_ended_forget(namesake->rule);
+		end_wait(namesake);
 		mlc_ended_record(rule);
 		mlc_kept_set_follower(rule->id, true);
 		ereport(NOTICE, (errmsg("cache rule '%s' is attached to the new table %s", rule->key, mlc_hint_table(namesake->relid))));
@@ -312,6 +372,35 @@ mlc_follow_before_restore(const Node *statement)
 	mlc_follow_note(false);
 }
 
+static bool
+replaces_column(const AlterTableStmt *alter, const MlcRule *rule)
+{
+	foreach_ptr(AlterTableCmd, command, alter->cmds)
+	{
+		if ((command->subtype == AT_AlterColumnType || command->subtype == AT_DropColumn) && mlc_rule_names_column(rule, command->name))
+			return true;
+	}
+	return false;
+}
+
+/* Migrations that are replayed pass through tables that the last rule was never meant for. */
+void
+mlc_follow_before_alter(AlterTableStmt *alter)
+{
+	Oid			relid = RangeVarGetRelid(alter->relation, NoLock, true);
+
+	if (!OidIsValid(relid) || !mlc_objects_are_current() || mlc_rule_of_table(relid) == NIL || !mlc_is_table_owner(relid, GetUserId()))
+		return;
+	foreach_ptr(MlcRule, rule, mlc_rule_of_table(relid))
+	{
+		if (!replaces_column(alter, rule) || !bms_is_member(rule->id, mlc_kept_followers()))
+			continue;
+		LockRelationOid(relid, AccessExclusiveLock);
+		if (mlc_rule_exists(rule->id))
+			set_aside(rule, relid);
+	}
+}
+
 int
 mlc_follow_forget(Oid relid, const char *name)
 {
@@ -325,4 +414,22 @@ mlc_follow_forget(Oid relid, const char *name)
 		forgotten++;
 	}
 	return forgotten;
+}
+
+int
+mlc_follow_detach_departed(Oid relid, const char *name)
+{
+	Bitmapset  *departed = mlc_kept_departures(relid, name);
+	Bitmapset  *followers = bms_intersect(departed, mlc_kept_followers());
+
+	for (int id = -1; (id = bms_next_member(followers, id)) >= 0;)
+	{
+		MlcRule    *rule = mlc_rule_read(id);
+
+		if (rule == NULL || !mlc_is_table_owner(rule->relid, GetUserId()))
+			continue;
+		mlc_attach_remove_rule(rule);
+		mlc_ended_detached(list_make1(rule));
+	}
+	return bms_num_members(departed);
 }

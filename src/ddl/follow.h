@@ -28,9 +28,18 @@ extern void mlc_follow_after_prepared(void);
 extern void mlc_follow_before_restore(const Node *statement);
 
 /*
+ * Before ALTER TABLE.  A rule that has only followed refuses no change of its columns.  It steps aside,
+ * and returns with the first commit after which it fits.
+ */
+extern void mlc_follow_before_alter(AlterTableStmt *alter);
+
+/*
  * For detach() of a key or tag, or with NULL of all rules.  Forgets those that wait for this table to
  * fit, and returns how many.
  */
 extern int	mlc_follow_forget(Oid relid, const char *name);
+
+/* Likewise removes the rules that have left this table, if they have only followed.  Returns how many have left it. */
+extern int	mlc_follow_detach_departed(Oid relid, const char *name);
 
 #endif							/* MLC_DDL_FOLLOW_H */

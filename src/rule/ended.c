@@ -113,7 +113,8 @@ record_owner(const MlcRule *rule, const char *table, const char *condition)
  * Notes the names that the tables "c" of the rules "r" have left.  schema and table are expressions.
  *
  * A table may have got a name that its rule's keys wait for, as when it is renamed back, or was
- * attached under a temporary name.  That is its true name then, and its others are forgotten.
+ * attached under a temporary name.  That is its true name then.  The name that it leaves is only
+ * watched by health(), and its others are forgotten.
  */
 static void
 leave_names(const char *rules, const char *schema, const char *table)
@@ -126,7 +127,7 @@ leave_names(const char *rules, const char *schema, const char *table)
 								"  WHERE coalesce(r.loader, '') !~ '^" MLC_RULE_DOCUMENT "[0-9]+$' AND %s),"
 								" forgotten AS (DELETE FROM mlcache.attached_table a USING moved m"
 								"  WHERE a.rule = m.id AND (is_home OR (a.schema_name, a.table_name) = (m.nspname, m.relname)))"
-								" INSERT INTO mlcache.attached_table SELECT id, key, nspname, relname, owner FROM moved WHERE NOT is_home",
+								" INSERT INTO mlcache.attached_table SELECT id, key, nspname, relname, CASE WHEN NOT is_home THEN owner END FROM moved",
 								schema, table, rules));
 	add_names(rules);
 }
@@ -176,9 +177,9 @@ mlc_ended_wait_for(const MlcRule *rule, Oid relid)
 }
 
 void
-mlc_ended_stay(const MlcRule *rule)
+mlc_ended_stay(int32 id)
 {
-	(void) mlc_spi_run(psprintf("UPDATE mlcache.attached_table SET owner = NULL WHERE rule = %d", rule->id));
+	(void) mlc_spi_run(psprintf("UPDATE mlcache.attached_table SET owner = NULL, definition = NULL WHERE rule = %d", id));
 }
 
 void
@@ -227,6 +228,9 @@ mlc_ended_table(const MlcRule *rule)
 {
 	if (!rule->document)
 	{
+		/* A rule that has stayed with this table may now follow. */
+		record_owner(rule, "attached_table", psprintf("ctid IN (SELECT a.ctid FROM mlcache.attached_table a" WITH_NAMESAKE
+													  " WHERE a.rule = %d AND c.oid IS NOT NULL)", rule->id));
 		add_owned_name(rule, rule->relid);
 		keep_rule(rule);
 		if (rule->template->verbatim)

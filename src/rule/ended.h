@@ -39,8 +39,8 @@ extern void mlc_ended_forget_former_names(const MlcRule *rule);
 /* The rule is about to be removed.  Its definition is to wait for the name of this table alone. */
 extern void mlc_ended_wait_for(const MlcRule *rule, Oid relid);
 
-/* The rule is not to follow the names that its table has left. */
-extern void mlc_ended_stay(const MlcRule *rule);
+/* The rule is not to follow the names that its table has left, until that table is dropped. */
+extern void mlc_ended_stay(int32 id);
 
 /* Forgets all names of a rule's table, and its kept definition. */
 extern void mlc_ended_forget(int32 id);

@@ -182,16 +182,22 @@ mlc_kept_check_reader(const MlcRule *rule)
 
 /* ---- rules that have followed ---- */
 
-Bitmapset *
-mlc_kept_followers(void)
+static Bitmapset *
+followed_where(const char *condition)
 {
 	Bitmapset  *ids = NULL;
 
 	if (!can_keep())
 		return NULL;
-	foreach_ptr(void, row, mlc_spi_run("SELECT rule FROM mlcache.followed_rule WHERE rule IS NOT NULL"))
+	foreach_ptr(void, row, mlc_spi_run(psprintf("SELECT rule FROM mlcache.followed_rule WHERE %s", condition)))
 		ids = bms_add_member(ids, pg_strtoint32(((char **) row)[0]));
 	return ids;
+}
+
+Bitmapset *
+mlc_kept_followers(void)
+{
+	return followed_where("former_table IS NULL");
 }
 
 void
@@ -199,22 +205,19 @@ mlc_kept_set_follower(int32 id, bool has_followed)
 {
 	if (can_keep())
 		(void) mlc_spi_run(psprintf(has_followed ? "INSERT INTO mlcache.followed_rule (rule) VALUES (%d)" :
-									"DELETE FROM mlcache.followed_rule WHERE rule = %d", id));
+									"DELETE FROM mlcache.followed_rule WHERE rule = %d AND former_table IS NULL", id));
 }
 
 void
 mlc_kept_note_departure(const MlcRule *rule)
 {
 	(void) mlc_spi_run(psprintf("WITH dropped AS (DELETE FROM mlcache.followed_rule WHERE ctid IN (SELECT ctid FROM mlcache.followed_rule"
-								"  WHERE former_table NOT IN (SELECT oid FROM pg_class) FOR UPDATE SKIP LOCKED))"
-								" INSERT INTO mlcache.followed_rule (former_table, key) VALUES (%u::oid, %s)", rule->relid, mlc_spi_text(rule->key)));
+								"  WHERE former_table IS NOT NULL AND former_table NOT IN (SELECT oid FROM pg_class) FOR UPDATE SKIP LOCKED))"
+								" INSERT INTO mlcache.followed_rule VALUES (%d, %u::oid, %s)", rule->id, rule->relid, mlc_spi_text(rule->key)));
 }
 
-int
-mlc_kept_count_departures(Oid relid, const char *name)
+Bitmapset *
+mlc_kept_departures(Oid relid, const char *name)
 {
-	if (!can_keep())
-		return 0;
-	return list_length(mlc_spi_run(psprintf("SELECT DISTINCT key FROM mlcache.followed_rule WHERE former_table = %u::oid AND key = coalesce(%s, key)",
-											relid, mlc_spi_text(name))));
+	return followed_where(psprintf("former_table = %u::oid AND key = coalesce(%s, key)", relid, mlc_spi_text(name)));
 }

@@ -47,7 +47,7 @@ extern void mlc_kept_set_follower(int32 id, bool has_followed);
 /* The rule is about to leave its table for another. */
 extern void mlc_kept_note_departure(const MlcRule *rule);
 
-/* How many rules have left this table.  name is a key or a tag, or NULL for all. */
-extern int	mlc_kept_count_departures(Oid relid, const char *name);
+/* The ids of the rules that have left this table.  name is a key or a tag, or NULL for all. */
+extern Bitmapset *mlc_kept_departures(Oid relid, const char *name);
 
 #endif							/* MLC_RULE_KEPT_H */

@@ -76,7 +76,7 @@ for my $case (
 	[ $away, 'old', '' ],
 	[ "$away; CREATE TEMP TABLE t $columns", 'old', '' ],
 	[ "BEGIN; $away; $in; ROLLBACK; CREATE TABLE m.old $columns", 't', '' ],
-	[ "$away; ALTER TABLE m.old RENAME TO t; CREATE TABLE m.old $columns", 't', '' ],
+	[ "$away; ALTER TABLE m.old RENAME TO t; CREATE TABLE m.old $columns", 't', 'own:{id} t:{id}' ],
 	[ "$away; CREATE VIEW m.v AS TABLE m.old; CREATE VIEW m.t AS TABLE m.v", 'old', '' ],
 	[ "$away; CREATE VIEW m.t AS TABLE m.new", 'old', 'own:{id} t:{id}' ],
 	[ "$away; CREATE MATERIALIZED VIEW m.t AS TABLE m.old", 'old', 'own:{id} t:{id}' ],
@@ -96,6 +96,24 @@ start(q{SELECT mlcache.attach('m.t', 't:{id}', merge => '{"price": "sum"}')}, $s
 is(rules() . '|' . findings(), 'm.old t:{id}|t:{id}', 'a rule that merges stays, and is reported');
 start($deleting, q{SELECT mlcache.attach('m.new', 'own:{id}', action => 'delete')}, $swap, "CREATE TABLE m.new $columns");
 is(rules(), 'm.old own:{id}, m.t own:{id}', 'a rule that was attached ahead of the swap does not return to the temporary name');
+
+# ---------- a name that may only be used again ----------
+
+start($deleting, $storing, $away, table('m.t', 2));
+is(rules() . '|' . findings() . '|' . price(), 'm.old own:{id}, m.old t:{id}, m.t own:{id}|t:{id}|1',
+	'if a later transaction creates a table of the old name, both tables delete keys, and a rule that stores stays with an alert');
+$t->sql('DROP TABLE m.old');
+is(rules() . '|' . findings() . '|' . price(), 'm.t t:{id}, m.t own:{id}||2', '...until the old table is dropped');
+
+start($deleting, map { ("ALTER TABLE m.t RENAME TO old$_", table('m.t', 2)) } 1 .. 3);
+is(rules() . findings(), 'm.old1 own:{id}, m.t own:{id}', 'a name that is used often gives one copy');
+
+start($deleting, "SELECT mlcache.detach('m.t')", q{SELECT mlcache.attach('m.new', 'own:{id}', action => 'delete')}, $swap,
+	'BEGIN; ALTER TABLE m.t RENAME TO new; ALTER TABLE m.old RENAME TO t; COMMIT');
+is(findings(), 'own:{id}', 'a swap that is taken back does not leave the table without a rule in silence');
+
+start($storing, $swap, "SELECT mlcache.detach('m.old')", q{SELECT mlcache.attach('m.old', 't:{id}')});
+is(rules() . findings() . price(), 'm.old t:{id}1', 'a rule that has followed can be taken back');
 
 # ---------- a table that does not fit ----------
 
@@ -140,6 +158,20 @@ $t->unconfirm('own:{id}');
 $t->put('own:1', 'own:login');
 $t->apply("DROP TABLE m.t; CREATE TABLE m.t (id text PRIMARY KEY); INSERT INTO m.t VALUES ('1')");
 is($t->present('own:1', 'own:login'), 'own:login', 'an unconfirmed rule follows without a purge');
+
+start($deleting, $storing, $swap);
+$t->put('own:login');
+$t->apply('ALTER TABLE m.t ALTER id TYPE text');
+is(rules() . '|' . findings() . '|' . $t->present('own:login'), 'm.t t:{id}|own:{id}|own:login',
+	'a rule that has only followed refuses no migration, and does not become broad by it');
+$t->sql('ALTER TABLE m.t DROP id; ALTER TABLE m.t ADD id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY');
+is(rules() . findings(), $both, '...and returns when it fits');
+
+start('ALTER TABLE m.t ALTER id TYPE text', "SET mlcache.confirm_template = 'own:{id}'", $deleting);
+$t->unconfirm('own:{id}');
+$t->put('own:login');
+$t->apply("$away; CREATE TABLE m.t (id text PRIMARY KEY)");
+is(rules() . findings() . $t->present('own:login'), 'm.old own:{id}own:{id}own:login', 'an unconfirmed rule is not copied');
 
 # ---------- loaders, filters and strong rules ----------
 
