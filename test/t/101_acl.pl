@@ -112,7 +112,9 @@ is(join(' ', grep { !/select|role|zscore/ && $used !~ /^cmdstat_\Q$_\E:/m } map 
 # One right less, and a reader is refused something.
 my $id = 100;
 
-$t->sql("INSERT INTO i SELECT n, 0, 0 FROM generate_series(100, 130) n");
+# Only an entry that never expires is stored by MSET.
+$t->sql("INSERT INTO i SELECT n, 0, 0 FROM generate_series(100, 130) n; SELECT mlcache.alter_rule('i', ttl => '1000000 years')");
+$t->quiesce;
 for my $word (grep { /^\+/ } @{ $words{app} })
 {
 	my $off = $word =~ s/^\+/-/r;

@@ -78,6 +78,9 @@ is(left_after("SELECT mlcache.invalidate('page:a'), mlcache.invalidate('free')",
 	'...and one that invalidate() names, if a rule has it');
 is(left_after("SELECT mlcache.invalidate_pattern('page:N*')", 'page:New York', 'page:a'), 'page:a', '...and the keys of a pattern');
 is(left_after('ALTER TABLE page ADD extra int', @pages, 'bulk:1'), 'bulk:1', '...and those of a purge');
+$t->apply("CREATE TABLE swapped (id int PRIMARY KEY); CREATE TABLE other (id int PRIMARY KEY);" . attach('swapped', 'swapped:{id}'));
+is(left_after('BEGIN; ALTER TABLE swapped RENAME TO old; ALTER TABLE other RENAME TO swapped; COMMIT', 'swapped:1'), '',
+	'...also if the rule has followed its name');
 
 $t->apply(<<'SQL');
 CREATE TABLE shelf (id int PRIMARY KEY);
