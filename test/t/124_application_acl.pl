@@ -15,7 +15,8 @@ my ($peek, $fill, $tags, $locks, $stream) = map { /^ACL SETUSER app (.*)/ } <DAT
 my $id = 1;
 my $index = 'mlc:tag:untidied:t:a';		# the relay would take its dead member out
 
-$db->change("CREATE TABLE product AS SELECT 1 AS id; SELECT mlcache.attach('product', key => 'product:{id}')");
+# Only an entry that never expires is stored by MSET.
+$db->change("CREATE TABLE product AS SELECT 1 AS id; SELECT mlcache.attach('product', key => 'product:{id}', ttl => '1000000 years')");
 $db->change('UPDATE product SET id = 1');
 $db->fill_outside('product:1', '{}');
 
