@@ -13,7 +13,7 @@ $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
 CREATE TABLE q (id int PRIMARY KEY, v int);
 INSERT INTO q SELECT g, g FROM generate_series(1, 200) g;
-SELECT mlcache.attach('q', key => 'q:{id}', loader => 'SELECT v FROM q WHERE id = $1');
+SELECT mlcache.attach('q', key => 'q:{id}', loader => 'SELECT v FROM q WHERE id = $1', ttl => '1000000 years');
 SQL
 $t->quiesce;
 
@@ -46,6 +46,7 @@ is(read_around('q:42', sub { $t->sql('UPDATE q SET v = 0 WHERE id = 42'); $t->wa
 	'42 row', 'a load that a change has overtaken is not cached');
 is($reader->ask("SELECT mlcache.get('q:42')"), 0, 'so the next read is right');
 
+# Entries that never expire are stored by MSET, and leases are not.
 $t->redis->command('ACL', 'SETUSER', 'default', '-mset');
 $reader->ask("SELECT mlcache.get('q:' || g) FROM generate_series(100, 131) g");
 is($reader->ask("SELECT mlcache.get('q:132'); $source"), "132\nrow", 'a Redis that refuses all fills is noticed');

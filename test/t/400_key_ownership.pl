@@ -105,6 +105,9 @@ for my $size (qw(small large))
 			is($t->present('code_7', 'code_lock'), 'code_lock', "...$action: purges up to a wider type keep the old one");
 			$t->apply('DROP TABLE code; DELETE FROM mlcache.attached_table');
 			is($t->present('code_lock'), '', '...and later ones take the new one');
+
+			# While a deletion is pending, a new relay delivers that purge again.
+			$t->quiesce;
 		}
 		$t->put('code_lock');
 	}

@@ -43,9 +43,11 @@ CREATE TABLE tree (LIKE item INCLUDING ALL) PARTITION BY HASH (id);
 CREATE TABLE leaf0 PARTITION OF tree FOR VALUES WITH (MODULUS 2, REMAINDER 0);
 CREATE TABLE leaf1 (body text, n int, id int PRIMARY KEY);
 ALTER TABLE tree ATTACH PARTITION leaf1 FOR VALUES WITH (MODULUS 2, REMAINDER 1);
-CREATE TABLE typed (LIKE item, u uuid DEFAULT gen_random_uuid(), c char(3) DEFAULT 'a:b', d date DEFAULT '2020-02-29',
-	m numeric DEFAULT 1.50);
+CREATE TABLE typed (LIKE item, u uuid NOT NULL DEFAULT gen_random_uuid(), c char(4) NOT NULL DEFAULT 'a:b',
+	d date NOT NULL DEFAULT '2020-02-29', m numeric NOT NULL DEFAULT 1.50);
 ALTER TABLE typed REPLICA IDENTITY FULL;
+CREATE TABLE optional (LIKE item INCLUDING ALL);
+ALTER TABLE optional REPLICA IDENTITY FULL;
 CREATE TYPE color AS ENUM ('red');
 CREATE TABLE colored (LIKE item, c color DEFAULT 'red', PRIMARY KEY (id, c));
 CREATE TABLE named (name text PRIMARY KEY, n int);
@@ -57,8 +59,9 @@ SELECT mlcache.attach('deleted', 'deleted:{id}:{en|de}', action => 'delete');
 SELECT mlcache.attach('deleted', 'all_deleted', action => 'delete');
 SELECT mlcache.attach('valued', 'valued:{id}', action => 'update');
 SELECT mlcache.attach('captured', 'captured:{id}', capture => 'trigger');
-SET mlcache.confirm_template = 'typed:{n}:{u}:{c}:{d}:{m}';
-SELECT mlcache.attach('typed', 'typed:{n}:{u}:{c}:{d}:{m}', action => 'delete');
+SET mlcache.confirm_template = 'typed:{id}:{u}:{c}:{d}:{m}';
+SELECT mlcache.attach('typed', 'typed:{id}:{u}:{c}:{d}:{m}', action => 'delete');
+SELECT mlcache.attach('optional', 'optional:{n}', action => 'delete');
 SELECT mlcache.attach('colored', 'colored:{id}:{c}');
 SELECT mlcache.attach('named', 'named:{name}');
 SELECT pg_replication_origin_create('elsewhere');
@@ -80,7 +83,7 @@ pause($_) for @spares;
 sub pick { return $_[ rand @_ ] }
 sub lsn { return sprintf '%08s%08s', split '/', $_[0] }
 
-my @tables = ((qw(item deleted tree changing typed)) x 3, qw(unruled unruled valued captured colored));
+my @tables = ((qw(item deleted tree changing typed)) x 3, qw(unruled unruled valued captured colored optional));
 
 # Each writer has its own rows.
 sub change
@@ -275,7 +278,7 @@ for my $name (sort keys %passes)
 	is(join("\n", differences($passes{$name})), '', "commits give the same events $name");
 	cmp_ok(scalar @short, '>', keys(%$replayed) / 10, 'and many take the shortcut: ' . @short . ' of ' . keys %$replayed);
 	delete @prefixes{qw(late second unruled)};
-	is(join(' ', sort keys %prefixes), 'all_deleted changing deleted item tree typed weak', 'under all plain rules, and no others');
+	is(join(' ', sort keys %prefixes), 'all_deleted changing deleted item optional tree typed weak', 'under all plain rules, and no others');
 	is(scalar(grep { /outgrown/ } @short), 0, 'but none that is too large');
 }
 for my $safeguard (@safeguards)

@@ -87,6 +87,7 @@ sub is_deleted
 	$single->stop;
 }
 
+$t->quiesce;
 $t->put(@others);
 move_late_set($cluster->other_master('page:a'), sub {
 	is_deleted('a deletion follows a redirection');

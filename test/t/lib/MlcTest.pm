@@ -102,7 +102,7 @@ log_statement = none
 log_replication_commands = off
 CONF
 	$node->append_conf('postgresql.conf', 'deadlock_timeout = 50ms') unless $ENV{MLC_DEFAULTS};
-	$node->append_conf('postgresql.conf', 'mlcache.read_set_timeout = 0') if $self->{no_deadline};
+	$node->append_conf('postgresql.conf', 'mlcache.read_set_timeout = 0') if ref $self && $self->{no_deadline};
 	$node->append_conf('postgresql.conf', "include_if_exists = 'fault.conf'");
 	$node->append_conf('postgresql.conf', $conf) if $conf;
 	return $node;
