@@ -86,7 +86,9 @@ $t->clear_fault;
 
 # ---------- a master that has been replaced, and does not know ----------
 
-# The epoch is tried by itself, with an arming that does not run out.
+# The epoch is tried by itself, with an arming and hits that do not run out.
+$t->sql('ALTER SYSTEM SET mlcache.read_set_timeout = 0');
+$t->set_relay_fault;
 $position = $t->log_position;
 $t->sql("ALTER SERVER redis OPTIONS (ADD arming_timeout '0')");
 $t->wait_log(qr/server "redis" is connected/, $position);

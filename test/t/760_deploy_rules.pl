@@ -301,7 +301,7 @@ is($t->sql($drifted), '', "nor is a column's");
 $app->run('ALTER TABLE b RENAME m TO n; ALTER TABLE b RENAME TO away');
 is($t->sql($drifted), '', "...or a table's");
 $app->run('CREATE TABLE b (id int)');
-is($t->sql($drifted), 'l:{id}', '...until one that does not fit the loader takes its name');
+is($t->sql($drifted), 'l:{id} l:{id}', '...until one that does not fit takes its name');
 $app->run('DROP TABLE b; ALTER TABLE away RENAME TO b');
 
 @file = ({ relation => 'a', key => 'now:{id}', loader => "SELECT \$1, (SELECT timestamptz 'now')" });
@@ -331,7 +331,7 @@ my $lost = "SELECT string_agg(subject, ' ' ORDER BY subject) FROM mlcache.health
 $app->run($_) for deploy(\@file, 'prune'), 'DROP TABLE old_c; ' . swap('c', 5);
 is($t->sql("SELECT change FROM mlcache.apply_rules('" . encode_json([ $file[2] ]) . "', dry_run => true) WHERE relation = 'old_c'::regclass"),
 	"extra\nextra", 'apply_rules detaches nothing without prune');
-$app->run('DROP TABLE old_c');
+$app->run('BEGIN; DROP TABLE old_c; SELECT forget_owners(); COMMIT');
 is($t->sql($lost), 'l:{id} tag:{id}', 'dropping a table that was swapped out leaves a finding');
 $app->run($_) for deploy(\@file), "SELECT mlcache.detach('c')";
 is($t->sql($lost), '', '...which the same file ends for good');

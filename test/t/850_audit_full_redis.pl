@@ -72,7 +72,8 @@ evicts_nothing('the command', sub {
 }, qr/$count not comparable/);
 
 $redis->command(qw(ACL SETUSER default -strlen -hlen -memory));
-call_evicts_nothing("compare('article', '$_:{id}') -- without the right to ask for sizes") for qw(string hash);
+call_evicts_nothing("compare('article', 'string:{id}') -- without the right to ask for sizes");
+call_evicts_nothing("compare('article', 'hash:{id}') -- of which only some fields are read then", qr/: $count not comparable/);
 
 # The rows no longer tell how large the entries are, and each entry is read again as a suspect.
 $t->apply("UPDATE guarded SET body = ''");
