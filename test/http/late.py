@@ -32,6 +32,8 @@ class Late(Cdn, unittest.TestCase):
             CREATE TABLE model (id int PRIMARY KEY, maker int);
             INSERT INTO maker VALUES (1, 0), (2, 0), (3, 0);
             INSERT INTO model SELECT id, id FROM maker""")
+        self.addCleanup(sql, "DELETE FROM mlcache.attached_table"
+                             " WHERE table_name IN ('maker', 'model')")
         self.addCleanup(lambda: applied(commit("DROP TABLE maker, model CASCADE"), "redis"))
 
     def prepare(self, rules: str, **settings: str) -> None:

@@ -100,11 +100,11 @@ $t->quiesce;
 $t->node->backup('staging');
 $node->init_from_backup($t->node, 'staging');
 $t->put(@products, @posts);
-$redis->command('SET', 'mlc:{price:2}', '|||||||ffffffffff-1=0');
+$t->set_relay_fault('relay-sweep=skip');
+$redis->command('SET', 'mlc:{marked}', '|||||||ffffffffff-1=0');
 
 my ($position, $events) = ($t->log_position, events());
 
-$t->set_relay_fault('relay-sweep=skip');
 $node->start;
 is_guest($staging, qr/no rule is purged/, 'a copy is told that it does not purge');
 is_guest(database($node, 'blog'), qr/no rule is purged/, '...as is a copy of the second service');
@@ -117,7 +117,7 @@ $staging->("UPDATE stock SET n = 1; TRUNCATE stock; SELECT mlcache.set('free', '
 like($redis->command('GET', 'stock:1') . $t->present('free'), qr/"n":0\}\z/, 'it stores nothing');
 is($redis->command(qw(FCALL mlc_get 1 price:1 token 1000))->[0], 'hit', 'the holder keeps its hits');
 is(events() . ' ' . $t->purges($position), "$events 0", '...its stream and its arming');
-is($t->present('mlc:{price:2}'), 'mlc:{price:2}', '...and the marks of its commits');
+is($t->present('mlc:{marked}'), 'mlc:{marked}', '...and the marks of its commits');
 
 # A copy knows that it is one once it has heard its original speak.  Each has two namespaces.
 $t->wait_for('four refusals', sub { @{ [ glob $node->data_dir . '/mlcache/*.refused' ] } == 4 });
@@ -132,8 +132,8 @@ is(survivors($blog, 'TRUNCATE post', @posts), '', 'the second service purges, wh
 
 # Each safeguard is needed.
 restart_staging('guest-sweep');
-$redis->command('SET', 'mlc:{price:2}', '|||||||ffffffffff-1=0');
-$t->is_soon(sub { $t->present('mlc:{price:2}') }, '', 'a sweep by the copy would end the marks');
+$redis->command('SET', 'mlc:{marked}', '|||||||ffffffffff-1=0');
+$t->is_soon(sub { $t->present('mlc:{marked}') }, '', 'a sweep by the copy would end the marks');
 restart_staging('guest-events');
 $staging->('INSERT INTO stock VALUES (1, 7)');
 $t->ok_soon(sub { ($redis->command('GET', 'stock:1') // '') !~ /"n":0/ }, 'its other events would change entries');
