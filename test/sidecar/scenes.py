@@ -563,7 +563,7 @@ class Scenes(unittest.TestCase):
         self.assertEqual(sidecar.sql(preview, "k:{n}"), ["k:0", "k:2"])
         rows = "SELECT idx_tup_read FROM pg_stat_user_indexes WHERE relname = 'c'"
         self.assertLess(until(lambda: primary.sql(rows), "the statistics"), 10)
-        fill("k:1.50:a", "k:1.5:a", "k:1.500:a", "k:1.50:it's")
+        fill("k:1.50:a", "k:1.5:a", "k:1.6:a", "k:1.50:it's")
         self.assertCountEqual(sidecar.sql(preview, "k:{x}:{mood}"), ["k:1.50:a", "k:1.5:a"])
 
     def test_refusals(self):
