@@ -29,16 +29,12 @@
 #include "utils/pgstat_internal.h"
 #include "utils/rel.h"
 
-/* To read the rules for the first time costs a session as much as so many wake-ups of the relay. */
-#define FIRST_COMMITS 5
-
 static MlcConcern concern = MLC_CONCERN_NONE;
 static List *marked_rules = NIL;	/* their ids, in TopTransactionContext */
 static bool marked = false;
 static Oid	only_server = MLC_ALL_SERVERS;	/* of the rules so far */
 static bool any_server = false; /* it may concern others too */
 static bool tables_noted = false;
-static int	unexamined_commits = 0; /* of this session */
 
 void
 mlc_concern_note(MlcConcern part)
@@ -84,7 +80,6 @@ concerns_everything(void)
 	return concern == MLC_CONCERN_RELAY && any_server;
 }
 
-/* The first commits of a session, if they are flushed, wake the relay whatever they have written. */
 static pg_attribute_hot bool
 tables_matter(void)
 {
@@ -92,8 +87,7 @@ tables_matter(void)
 		return false;
 	if (concern == MLC_CONCERN_KEYS || commit_waits())
 		return true;
-	return mlc_segment_my_relay() != NULL &&
-		(unexamined_commits == FIRST_COMMITS || synchronous_commit == SYNCHRONOUS_COMMIT_OFF);
+	return mlc_segment_my_relay() != NULL;
 }
 
 static void
@@ -181,13 +175,8 @@ mlc_concern_rows_written(void)
 pg_attribute_hot void
 mlc_concern_before_commit(void)
 {
-	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
+	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()) || !tables_matter())
 		return;
-	if (!tables_matter())
-	{
-		unexamined_commits = Min(unexamined_commits + 1, FIRST_COMMITS);
-		return;
-	}
 	if (!OidIsValid(MyDatabaseId) || !OidIsValid(mlc_rule_relid()))
 		return;
 	if (!pgstat_track_counts)

@@ -43,8 +43,8 @@ $t->quiesce;
 my ($writer, $other) = map { MlcSession->new($t) } 1 .. 2;
 my $relay = $t->running_relay;
 
-# A session looks at the rules only after its first commits.
-$writer->ask("INSERT INTO later VALUES (-$_)") for 1 .. 10;
+# The session reads the rules before this table gets one.
+$writer->ask("INSERT INTO later VALUES (-1)");
 $t->set_relay_fault('relay-sleep-clock=skip');
 
 # How often the relay has gone to sleep, once it sleeps.

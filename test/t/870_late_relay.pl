@@ -80,9 +80,6 @@ sub peek { my ($key) = @_; return $t->redis->command('FCALL', 'mlc_peek', 1, $ke
 # ---------- a session's own commit ----------
 
 $t->set_relay_fault('relay-turn=wait');
-
-# A session's first commits count as if they had changed cached tables.
-$writer->ask('INSERT INTO uncached VALUES (1)') for 1 .. 5;
 cache_all();
 my $holder = hold_relay();
 
