@@ -51,6 +51,7 @@ LANGUAGE sql STABLE PARALLEL RESTRICTED
 SET search_path = pg_catalog, pg_temp
 SET IntervalStyle = postgres
 AS $$SELECT coalesce(jsonb_agg(entry || CASE WHEN mlcache.is_confirmed_broad(id) THEN '{"confirmed": true}'::jsonb ELSE '{}' END
+	|| CASE WHEN entry -> 'merge' <> '{}' THEN jsonb_build_object('merge', '{"insert": true}' || (entry -> 'merge')) ELSE '{}' END
 	|| CASE WHEN (entry ->> 'ttl')::interval >= '36600000 days' THEN '{"ttl": "infinity"}'::jsonb ELSE '{}' END ORDER BY id), '[]')
 FROM (SELECT DISTINCT ON (relation, entry -> 'key', entry -> 'tag') id, entry FROM mlcache.rule_entries
 	  ORDER BY relation, entry -> 'key', entry -> 'tag', id) e$$;

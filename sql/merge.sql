@@ -8,7 +8,7 @@ CREATE TABLE product (id int PRIMARY KEY, views bigint NOT NULL DEFAULT 0,
 	stock int DEFAULT 10 CHECK (stock >= 0), title text, note text DEFAULT 'new');
 INSERT INTO product VALUES (1, 0, 5, 'one'), (2, 0, 5, 'two');
 SELECT key FROM mlcache.attach('product', key => 'product:{id}',
-	merge => '{"views": "sum", "stock": "sum", "title": "last"}');
+	merge => '{"views": "sum", "stock": "sum", "title": "last", "insert": true}');
 SELECT mlcache.flush('product');
 SELECT column_name, merge FROM mlcache.merge_rules ORDER BY 1;
 
@@ -134,7 +134,7 @@ SELECT mlcache.attach('t', 't:{id}', merge => '{"s": "union"}');
 SELECT mlcache.attach('t', 't:{id}', merge => '{"p": "least"}');
 SELECT mlcache.attach('t', 't:{id}', merge => '{"id": "sum"}');
 SELECT mlcache.attach('t', 't:{id}', merge => '{"g": "sum"}');
-SELECT mlcache.attach('t', 't:{s}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('t', 't:{s}', merge => '{"n": "sum", "insert": true}');
 SELECT mlcache.attach('t', 't:{id}', merge => '{"n": "sum"}', loader => 'SELECT n FROM t WHERE id = $1');
 SELECT mlcache.attach('t', 'product:{id}', merge => '{"n": "sum"}');
 SELECT mlcache.attach('product', 'again:{id}', merge => '{"views": "sum"}');

@@ -9,7 +9,7 @@ CREATE TABLE t (id int PRIMARY KEY, a int, b int, s text) PARTITION BY RANGE (id
 CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (10);
 CREATE TABLE high PARTITION OF t DEFAULT;
 INSERT INTO t VALUES (1);
-SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"a": "sum", "b": "sum", "s": "last"}');
+SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"a": "sum", "b": "sum", "s": "last", "insert": true}');
 SELECT mlcache.flush('t');
 
 -- Changes and stamps follow new names and types.
@@ -45,7 +45,7 @@ TABLE u ORDER BY id;
 
 -- TRUNCATE drops the changes of its own rows, if it commits.
 CREATE TABLE other (id int PRIMARY KEY, n int);
-SELECT key FROM mlcache.attach('other', 'other:{id}', merge => '{"n": "sum"}', consistency => 'strong');
+SELECT key FROM mlcache.attach('other', 'other:{id}', merge => '{"n": "sum", "insert": true}', consistency => 'strong');
 SELECT armed();
 SELECT mlcache.merge('t:1', '{"n": 1}'), mlcache.merge('t:11', '{"n": 1}'), mlcache.merge('other:1', '{"n": 1}');
 BEGIN;
@@ -66,7 +66,7 @@ BEGIN;
 SELECT mlcache.merge('t:11', '{"n": 1}');
 SELECT mlcache.detach('u');
 SELECT n, (SELECT count(*) FROM pg_trigger WHERE tgname = 'mlcache_merge') FROM u;
-SELECT key FROM mlcache.attach('u', 't:{id}', merge => '{"n": "greatest"}');
+SELECT key FROM mlcache.attach('u', 't:{id}', merge => '{"n": "greatest", "insert": true}');
 COMMIT;
 SELECT mlcache.merge('t:11', '{"n": 7}'), mlcache.flush('u');
 SELECT n FROM u;

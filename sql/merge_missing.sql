@@ -9,7 +9,7 @@ CREATE TABLE post (id int PRIMARY KEY, comments int DEFAULT 0);
 CREATE TABLE comment (post int REFERENCES post ON DELETE CASCADE);
 CREATE TABLE loose (post int);
 CREATE TABLE late (post int REFERENCES post ON DELETE CASCADE);
-SELECT key FROM mlcache.attach('post', 'post:{id}', merge => '{"comments": "sum"}');
+SELECT key FROM mlcache.attach('post', 'post:{id}', merge => '{"comments": "sum", "insert": true}');
 SELECT mlcache.flush('post');
 CREATE FUNCTION tally() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -69,7 +69,7 @@ CREATE DOMAIN number AS int DEFAULT nextval('numbers');
 CREATE FUNCTION miss(definition text, key text, OUT shown text, OUT stored bigint, OUT error text) LANGUAGE plpgsql AS $$
 BEGIN
 	EXECUTE format('CREATE TABLE t (region int DEFAULT 1, n int, id %s, UNIQUE (region, id))', definition);
-	PERFORM mlcache.attach('t', 't:{region}:{id}', merge => '{"n": "sum"}');
+	PERFORM mlcache.attach('t', 't:{region}:{id}', merge => '{"n": "sum", "insert": true}');
 	IF definition = 'bigint' THEN
 		CREATE SEQUENCE drawn OWNED BY t.id;
 	END IF;
@@ -86,6 +86,31 @@ SELECT * FROM miss('number', '1');
 SELECT * FROM miss('bigint', '1');
 SELECT * FROM miss('uuid DEFAULT gen_random_uuid()', '00000000-0000-0000-0000-000000000001');
 SELECT * FROM miss('date DEFAULT current_date', '2026-01-01');
+
+-- The rules must say whether they insert, unless no change could.  Then they never will.
+CREATE TABLE profile (name text PRIMARY KEY, views int NOT NULL, about text NOT NULL DEFAULT '');
+\set entry '[{"relation": "profile", "key": "profile:{name}", "merge": {"views": "sum"}}]'
+\set VERBOSITY default
+SELECT mlcache.attach('profile', 'profile:{name}', merge => '{"views": "sum"}');
+\set VERBOSITY terse
+SELECT change FROM mlcache.apply_rules(:'entry', dry_run => true);
+ALTER TABLE profile ALTER about DROP DEFAULT;
+CREATE TRIGGER fill BEFORE INSERT ON profile FOR EACH ROW EXECUTE FUNCTION tsvector_update_trigger();
+SELECT change FROM mlcache.apply_rules(:'entry');
+DROP TRIGGER fill ON profile;
+SELECT change FROM mlcache.apply_rules(:'entry') WHERE key = 'profile:{name}';
+ALTER TABLE profile ALTER about DROP NOT NULL;
+SELECT change FROM mlcache.apply_rules(:'entry') WHERE key = 'profile:{name}';
+SELECT mlcache.merge('profile:ada', '{"views": 1}'), mlcache.flush('profile');
+DELETE FROM mlcache.rejected RETURNING error;
+SELECT mlcache.detach('profile');
+
+-- A file that leaves the word out keeps a stored rule that inserts, and may alter it.  An export says the word.
+SELECT key FROM mlcache.attach('profile', 'profile:{name}', merge => '{"views": "sum", "insert": true}');
+SELECT change FROM mlcache.apply_rules(jsonb_set(:'entry', '{0,ttl}', '"1 h"')) WHERE key = 'profile:{name}';
+SELECT mlcache.export_rules() -> -1 -> 'merge' AS merge;
+SELECT change FROM mlcache.apply_rules(jsonb_set(:'entry', '{0,merge,insert}', 'false'));
+DROP TABLE profile;
 
 -- A rule that only updates lists the changes of missing rows, also with a full queue.
 CREATE TABLE "Order" (id int PRIMARY KEY, n int);
@@ -127,7 +152,7 @@ BEGIN
 END $$;
 CREATE TRIGGER guard BEFORE INSERT OR UPDATE ON guarded FOR EACH ROW EXECUTE FUNCTION guard();
 CREATE TRIGGER idle BEFORE UPDATE ON guarded FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
-SELECT key FROM mlcache.attach('guarded', 'g:{id}', merge => '{"n": "sum", "top": "greatest"}');
+SELECT key FROM mlcache.attach('guarded', 'g:{id}', merge => '{"n": "sum", "top": "greatest", "insert": true}');
 SELECT count(mlcache.merge('g:' || id, '{"n": 1}')) FROM unnest('{1,2,55,66,77}'::int[]) id;
 SELECT mlcache.merge('g:3', '{"top": 4}'), mlcache.merge('g:4', '{"top": 6}');
 SET mlcache.merge_queue_limit = 0;
@@ -142,7 +167,7 @@ CREATE TABLE day (id int PRIMARY KEY, n int) PARTITION BY LIST (id);
 CREATE TABLE day1 PARTITION OF day FOR VALUES IN (1);
 CREATE TABLE day2 PARTITION OF day FOR VALUES IN (2);
 CREATE TABLE days PARTITION OF day DEFAULT;
-SELECT key FROM mlcache.attach('day', 'day:{id}', merge => '{"n": "sum"}');
+SELECT key FROM mlcache.attach('day', 'day:{id}', merge => '{"n": "sum", "insert": true}');
 SELECT mlcache.merge('day:1', '{"n": 1}'), mlcache.merge('day:3', '{"n": 1}');
 DROP TABLE day1;
 SELECT mlcache.merge('day:2', '{"n": 2}');
@@ -155,7 +180,7 @@ CREATE TABLE page (slug text, views int, deleted_at date);
 CREATE UNIQUE INDEX "Live" ON page (slug) WHERE deleted_at IS NULL;
 CREATE UNIQUE INDEX folded ON page (lower(slug));
 \set VERBOSITY default
-SELECT mlcache.attach('page', 'page:{slug}', filter => 'deleted_at IS NULL', merge => '{"views": "sum"}');
+SELECT mlcache.attach('page', 'page:{slug}', filter => 'deleted_at IS NULL', merge => '{"views": "sum", "insert": true}');
 :done
 \set end :abs_srcdir '/sql/include/end.psql'
 \i :end

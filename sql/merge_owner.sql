@@ -18,7 +18,7 @@ BEGIN
 	RETURN NULL;
 END $$;
 CREATE TRIGGER note AFTER INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION note();
-SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "at": "last"}');
+SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "at": "last", "insert": true}');
 RESET ROLE;
 \set seen 'DELETE FROM aside.seen RETURNING what'
 \set write 'SELECT mlcache.merge(''t:1'', ''{"at": "2026-06-01 12:00+00"}'')'
@@ -87,7 +87,7 @@ CREATE DOMAIN word AS text CHECK (shop.vet(VALUE));
 CREATE TYPE pair AS (w word, at timestamptz);
 CREATE TABLE route (steps word[] PRIMARY KEY, words word[], one word, two pair, name text NOT NULL DEFAULT '');
 SELECT key FROM mlcache.attach('route', 'route:{steps}',
-	merge => '{"words": "union", "one": "last", "two": "last", "name": "last"}');
+	merge => '{"words": "union", "one": "last", "two": "last", "name": "last", "insert": true}');
 RESET ROLE;
 SELECT mlcache.merge('route:%7Ba%7D', '{"words": ["b"], "one": "c", "two": {"w": "d", "at": "01/02/2026 10:00"}}');
 SELECT mlcache.get('route:%7Ba%7D');
@@ -105,7 +105,7 @@ SELECT mlcache.merge('route:%7Ba%7D', '{"one": "bad"}');
 SELECT mlcache.merge('route:%7Ba%7D', '{"name": null}');
 CREATE TABLE keyless (id int UNIQUE, n int);
 CREATE PUBLICATION mlctest FOR TABLE keyless;
-SELECT mlcache.attach('keyless', 'keyless:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('keyless', 'keyless:{id}', merge => '{"n": "sum", "insert": true}');
 DROP PUBLICATION mlctest;
 SELECT mlcache.merge('t:1', '{"n": 1}'), mlcache.flush('t');
 REVOKE UPDATE ON t FROM mlctest_owner;

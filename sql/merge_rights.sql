@@ -15,11 +15,11 @@ CREATE TABLE t (id int PRIMARY KEY, tenant text DEFAULT 'a', n int DEFAULT 0, s 
 INSERT INTO t VALUES (1, 'a'), (2, 'b');
 CREATE FUNCTION sign() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.writer = current_user; RETURN NEW; END';
 CREATE TRIGGER sign BEFORE INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION sign();
-SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "s": "last"}');
+SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "s": "last", "insert": true}');
 RESET ROLE;
 GRANT ALL ON FUNCTION :attach TO mlctest_owner;
 SET ROLE mlctest_owner;
-SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "s": "last"}');
+SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "s": "last", "insert": true}');
 
 -- Privileges, column by column.
 SET ROLE mlctest_app;

@@ -13,7 +13,7 @@ CREATE TABLE t (id int PRIMARY KEY, tenant text DEFAULT 'a', n int DEFAULT 0, s 
 CREATE FUNCTION sign() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.writer = current_user; RETURN NEW; END';
 CREATE TRIGGER sign BEFORE INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION sign();
 INSERT INTO t VALUES (1, 'a'), (2, 'b');
-SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "s": "last"}');
+SELECT key FROM mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "s": "last", "insert": true}');
 RESET ROLE;
 
 -- The role may see a rejected change of the table while that has no row security.

@@ -19,7 +19,7 @@ DECLARE
 	result text;
 BEGIN
 	EXECUTE format('CREATE TABLE v (id int PRIMARY KEY, "A "":}" %s); INSERT INTO v VALUES (1, %L)', type, start);
-	PERFORM mlcache.attach('v', 'v:{id}', merge => jsonb_build_object('A ":}', how));
+	PERFORM mlcache.attach('v', 'v:{id}', merge => jsonb_build_object('A ":}', how, 'insert', true));
 	PERFORM mlcache.merge('v:1', jsonb_build_object('A ":}', o)) FROM jsonb_array_elements(operands) o;
 	shown := mlcache.get('v:1');
 	PERFORM mlcache.flush('v');
@@ -64,7 +64,7 @@ CREATE TABLE "Hit s" (day date, "Page" text, n int NOT NULL DEFAULT 100, s text 
 	PARTITION BY RANGE (day);
 CREATE TABLE hits (s text, n int NOT NULL, "Page" text NOT NULL, day date NOT NULL);
 ALTER TABLE "Hit s" ATTACH PARTITION hits FOR VALUES FROM ('2026-01-01') TO ('2027-01-01');
-SELECT key FROM mlcache.attach('"Hit s"', 'hit:{day}:{Page}', merge => '{"n": "sum", "s": "last"}', columns => '{s,n}');
+SELECT key FROM mlcache.attach('"Hit s"', 'hit:{day}:{Page}', merge => '{"n": "sum", "s": "last", "insert": true}', columns => '{s,n}');
 SELECT mlcache.flush('hits');
 SELECT mlcache.merge('hit:2026-03-02:a%3A%27b', '{"n": 1}'), mlcache.merge('hit:2030-01-01:a', '{"n": 1}');
 SELECT mlcache.get('hit:2026-03-02:a%3A%27b');
@@ -79,7 +79,7 @@ SELECT key, sqlstate FROM mlcache.rejected;
 -- Two keys of one row.
 CREATE TABLE word (w citext PRIMARY KEY, n int, s text);
 INSERT INTO word VALUES ('old', 0);
-SELECT key FROM mlcache.attach('word', 'word:{w}', merge => '{"n": "sum", "s": "last"}');
+SELECT key FROM mlcache.attach('word', 'word:{w}', merge => '{"n": "sum", "s": "last", "insert": true}');
 SELECT count(mlcache.merge('word:' || w, '{"n": 1}')) FROM unnest('{old,OLD,Old}'::text[]) w;
 SELECT mlcache.flush('word');
 SELECT count(mlcache.merge('word:' || w, '{"n": 1}')) FROM unnest('{new,NEW}'::text[]) w;

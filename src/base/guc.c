@@ -55,7 +55,7 @@ int			mlc_document_timeout = 500;
 int			mlc_flush_interval = 100;
 int			mlc_flush_interval_max = 2000;
 int			mlc_merge_queue_limit = 1000000;
-int			mlc_buffer_keys = 100000;
+int			mlc_buffer_keys = 0;
 int			mlc_buffer_size = 32768;
 int			mlc_max_locks = 1024;
 int			mlc_lock_escalation_threshold = 100;
@@ -188,7 +188,7 @@ mlc_guc_define(void)
 	DefineCustomIntVariable("mlcache.buffer_keys",
 							"How many keys may have changes pending in one Redis.",
 							"Past it mlc_merge answers \"full\". With 0 Redis takes no changes.",
-							&mlc_buffer_keys, 100000, 0, PG_INT32_MAX,
+							&mlc_buffer_keys, 0, 0, PG_INT32_MAX,
 							PGC_SIGHUP, 0, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.buffer_size",

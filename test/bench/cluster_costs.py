@@ -203,7 +203,7 @@ OPERATIONS = [
     Case("`merge`, flushed", lambda setup: (
         setup.sql("""SELECT mlcache.merge('sum:1', '{"n": 1}')"""),
         setup.commit("SELECT mlcache.flush('sums')"), time.sleep(SETTLE)),
-         table("sums", """attach('sums', 'sum:{id}', merge => '{"n": "sum"}')"""),
+         table("sums", """attach('sums', 'sum:{id}', merge => '{"n": "sum", "insert": true}')"""),
          "DROP TABLE sums"),
     Case("Commit: with the stream", "UPDATE item SET n = n + 1 WHERE id = $n",
          "ALTER SERVER redis OPTIONS (stream '1000')",

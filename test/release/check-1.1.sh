@@ -83,6 +83,7 @@ buffered()						# COLUMN OPERAND...
 write_in_three_ways()
 {
 	round=$((round + 1)) views=$((views + 111))
+	queries "ALTER SYSTEM SET mlcache.buffer_keys = 100000" "SELECT FROM pg_reload_conf()"
 	mlc_until buffered views 100 peak "$round" title "round $round" ||
 		mlc_die "the Redis of $site takes no changes"
 	PGUSER=app query "SELECT FROM mlcache.merge('product:page:1', '{\"views\": 10, \"tags\": [$round]}')"
@@ -122,8 +123,9 @@ leave_pending()					# OTHER-SITE
 		"$((before + 1))|$((before + 111))" "changes wait at $site"
 }
 
-# The setting is not reloaded, so only the flusher of the next start finds what is pending.
-flush_after_restart() { query "ALTER SYSTEM SET mlcache.flush_interval = '100ms'"; }
+# The settings are not reloaded, so only the flusher of the next start finds what is pending.
+# It must collect the changes in Redis although nobody has asked for the buffer.
+flush_after_restart() { queries "ALTER SYSTEM SET mlcache.flush_interval = '100ms'" "ALTER SYSTEM RESET mlcache.buffer_keys"; }
 
 # A merged title loses a conflict, and a merged stock is rejected by the table's check.
 store_losers()

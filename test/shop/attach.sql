@@ -8,7 +8,7 @@ SELECT mlcache.attach('pgbench_tellers', key => 'teller:{tid}', action => 'repli
 -- removed, and read again by whoever needs it
 SELECT mlcache.attach('pgbench_branches', key => 'branch:{bid}') AS rule \gset
 -- views and stock also take changes that lock no row, in SQL and in Redis
-SELECT mlcache.attach('product', key => 'product:{id}', action => 'update', merge => '{"views": "sum", "stock": "sum"}') AS rule \gset
+SELECT mlcache.attach('product', key => 'product:{id}', action => 'update', merge => '{"views": "sum", "stock": "sum", "insert": true}') AS rule \gset
 -- a list: a product that moves is in the old and in the new category's
 SELECT mlcache.attach('product', key => 'category:{category_id}', loader => 'SELECT category_list($1)') AS rule \gset
 -- a document of two tables, reloaded after it was removed

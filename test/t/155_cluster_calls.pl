@@ -11,7 +11,7 @@ use MlcTest;
 use Test::More;
 
 my $t = MlcTest->new('cluster_calls', no_tables => 1, cluster => { replicas => 0 },
-	conf => "mlcache.l1_size = 0\nmlcache.flush_interval = 1000s");
+	buffer => 1, conf => "mlcache.l1_size = 0\nmlcache.flush_interval = 1000s");
 my $cluster = $t->redis;
 
 $t->sql(<<'SQL');
@@ -27,7 +27,7 @@ INSERT INTO m TABLE e;
 SELECT mlcache.attach('e', key => 'e:{id}');
 SELECT mlcache.attach('s', key => 's:{id}', consistency => 'strong');
 SELECT mlcache.attach('u', key => 'u:{id}', consistency => 'strong', action => 'update');
-SELECT mlcache.attach('m', key => 'm:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('m', key => 'm:{id}', merge => '{"n": "sum", "insert": true}');
 SQL
 $t->quiesce;
 

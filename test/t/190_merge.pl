@@ -26,7 +26,7 @@ $t->sql(<<'SQL');
 CREATE TABLE t (id int PRIMARY KEY, n int DEFAULT 0 CHECK (n >= 0), s text);
 CREATE TABLE u (LIKE t INCLUDING ALL);
 INSERT INTO t VALUES (1), (2);
-SELECT mlcache.attach(r::regclass, r || ':{id}', merge => '{"n": "sum", "s": "last"}') FROM unnest('{t,u}'::text[]) r;
+SELECT mlcache.attach(r::regclass, r || ':{id}', merge => '{"n": "sum", "s": "last", "insert": true}') FROM unnest('{t,u}'::text[]) r;
 SQL
 $t->wait_armed;
 my $other = MlcSession->new($t);
@@ -69,7 +69,7 @@ BEGIN
 	RETURN NEW;
 END $$;
 CREATE TRIGGER fail BEFORE INSERT ON v FOR EACH ROW EXECUTE FUNCTION fail_at_first();
-SELECT mlcache.attach('v', 'v:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('v', 'v:{id}', merge => '{"n": "sum", "insert": true}');
 SQL
 $t->sql(add('v:1'));
 $t->wait_for('the queue to empty', sub { $t->sql('SELECT count(*) FROM mlcache.merge_queue') == 0 });
@@ -141,11 +141,13 @@ becomes("SELECT count(*) $flushers", 0, 'the flusher leaves with the last merge 
 
 $t->sql(<<'SQL');
 CREATE TABLE t (id int PRIMARY KEY, n int CHECK (n < 0));
-SELECT mlcache.attach('t', 't:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "insert": true}');
 SQL
 $t->sql(add('t:1'));
 becomes(found('changes rejected'), 1, 'and comes back with the next');
-$t->sql('DROP EXTENSION mlcache CASCADE');
+like(($t->node->psql('postgres', 'DROP EXTENSION mlcache CASCADE'))[2], qr/would discard merged changes.*DELETE FROM mlcache.rejected;/s,
+	'the extension is not dropped with a rejected change');
+$t->sql('DELETE FROM mlcache.rejected; DROP EXTENSION mlcache CASCADE');
 becomes("SELECT count(*) $flushers", 0, 'it leaves with the extension');
 is($t->sql('CREATE EXTENSION mlcache;' . found('changes rejected')), 0, 'and takes its findings along');
 done_testing();

@@ -35,7 +35,7 @@ ALTER TABLE t OWNER TO shop;
 INSERT INTO t VALUES (1, 10);
 CREATE FUNCTION cache() RETURNS text RETURN (mlcache.attach('t', 'old:{id}', 'weak')).key;
 ALTER EXTENSION mlcache UPDATE;
-SELECT mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "s": "last"}');
+SELECT mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "s": "last", "insert": true}');
 SQL
 is($t->sql('SELECT cache()'), 'old:{id}', 'what depends on attach() of 1.0 goes on working');
 $t->wait_armed;

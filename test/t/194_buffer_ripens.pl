@@ -7,7 +7,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('buffer_ripens', no_tables => 1);
+my $t = MlcTest->new('buffer_ripens', no_tables => 1, buffer => 1);
 my ($redis, $ns) = ($t->redis, $t->ns);
 my ($holder, $next, $asker) = map { MlcSession->new($t) } 1 .. 3;
 my $lock = "(classid, objid) FROM mlcache.fault_lock('buffer-turn')";
@@ -52,7 +52,7 @@ sub change
 
 $t->sql(<<'SQL');
 CREATE TABLE counter (id int PRIMARY KEY, n bigint);
-SELECT mlcache.attach('counter', key => 'c:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('counter', key => 'c:{id}', merge => '{"n": "sum", "insert": true}');
 SQL
 $t->wait_for('Redis to take changes',
 	sub { $redis->try('FCALL', 'mlc_merge', 1, 'c:1', $ns, n => 0) eq 'ok' });

@@ -8,7 +8,7 @@ use MlcDatabase;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('buffer', no_tables => 1);
+my $t = MlcTest->new('buffer', no_tables => 1, buffer => 1);
 my $load = MlcBuffer->new($t);
 my ($redis, $ns) = ($t->redis, $t->ns);
 
@@ -25,7 +25,7 @@ INSERT INTO product SELECT g, 9007199254740992, 0.10, '2026-01-01 00:00Z', 5, '{
 FROM generate_series(1, 3) g;
 SELECT mlcache.attach('product', key => 'product:{id}', ttl => '1 h', merge => '{"views": "sum",
 	"price": "sum", "seen at": "greatest", "low": "least", "tags": "union", "doc": "union",
-	"title": "last", "word": "greatest", "spent": "sum"}');
+	"title": "last", "word": "greatest", "spent": "sum", "insert": true}');
 SQL
 $load->merge('product:3', views => 0);
 $load->pause;
@@ -82,7 +82,7 @@ $t->sql(<<'SQL');
 CREATE TABLE page (id int PRIMARY KEY, n int, title text) PARTITION BY RANGE (id);
 CREATE TABLE page_low PARTITION OF page FOR VALUES FROM (0) TO (10);
 CREATE TABLE page_high PARTITION OF page DEFAULT;
-SELECT mlcache.attach('page', key => 'page:{id}', merge => '{"n": "sum", "title": "last"}');
+SELECT mlcache.attach('page', key => 'page:{id}', merge => '{"n": "sum", "title": "last", "insert": true}');
 SQL
 $load->flush;
 
@@ -156,7 +156,7 @@ my $latin = MlcDatabase->new($t, 'latin', create => "ENCODING 'LATIN1'", ns => '
 
 $latin->sql(<<'SQL');
 CREATE TABLE word (w text PRIMARY KEY, n int, said text);
-SELECT mlcache.attach('word', key => 'w:{w}', merge => '{"n": "sum", "said": "last"}');
+SELECT mlcache.attach('word', key => 'w:{w}', merge => '{"n": "sum", "said": "last", "insert": true}');
 SQL
 {
 	local $load->{ns} = 'latin';

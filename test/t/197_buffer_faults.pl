@@ -7,7 +7,7 @@ use MlcBuffer;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('buffer_faults', no_tables => 1);
+my $t = MlcTest->new('buffer_faults', no_tables => 1, buffer => 1);
 my $load = MlcBuffer->new($t);
 my $redis = $t->redis;
 
@@ -18,7 +18,7 @@ sub batches { return scalar @{ $redis->command('KEYS', 'mlc:state:buffer/*/*') }
 $t->sql(<<'SQL');
 CREATE TABLE counter (id int PRIMARY KEY, n bigint);
 INSERT INTO counter VALUES (1, 0);
-SELECT mlcache.attach('counter', key => 'c:{id}', action => 'update', merge => '{"n": "sum"}');
+SELECT mlcache.attach('counter', key => 'c:{id}', action => 'update', merge => '{"n": "sum", "insert": true}');
 SQL
 $load->merge('c:1', n => 0);
 

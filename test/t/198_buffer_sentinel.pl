@@ -11,7 +11,7 @@ use Test::More;
 $MlcSentinel::down_after = 60_000;
 
 my $set = MlcSentinel->new('buffer')->start(2);
-my $t = MlcTest->new('buffer_sentinel', no_tables => 1, sentinel => $set, terms => 1);
+my $t = MlcTest->new('buffer_sentinel', no_tables => 1, sentinel => $set, terms => 1, buffer => 1);
 my $load = MlcBuffer->new($t);
 my $old = $t->redis;
 my ($sentinel) = $set->sentinels;

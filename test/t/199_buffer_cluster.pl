@@ -7,7 +7,7 @@ use MlcBuffer;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('buffer_cluster', no_tables => 1, cluster => {});
+my $t = MlcTest->new('buffer_cluster', no_tables => 1, cluster => {}, buffer => 1);
 my $load = MlcBuffer->new($t);
 my $cluster = $t->redis;
 
@@ -42,5 +42,6 @@ $t->wait_for('the replica', sub { $replica->info('replication', 'slave_repl_offs
 $cluster->fail_over($from);
 $load->transfer;
 $load->is_applied('a master has died');
+$load->is_collected_without_buffer('the buffer is turned off');
 $t->stop;
 done_testing();

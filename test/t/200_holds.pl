@@ -205,7 +205,7 @@ $x->listen;
 is("@{ $x->{told} }", 'drop lax:1', 'the row of a commit that has degraded ends the copies');
 
 $x->leave;
-$t->sql(q{CREATE TABLE m (LIKE e INCLUDING ALL); SELECT mlcache.attach('m', 'm:{id}', merge => '{"n": "sum"}')});
+$t->sql(q{CREATE TABLE m (LIKE e INCLUDING ALL); SELECT mlcache.attach('m', 'm:{id}', merge => '{"n": "sum", "insert": true}')});
 $s->ask(q{BEGIN; SELECT mlcache.merge('m:1', '{"n": 1}')});
 like(lines('m:1'), qr/queue Modified/, 'a change that the table lacks');
 $s->ask("COMMIT; SELECT mlcache.flush('m')");

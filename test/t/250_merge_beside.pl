@@ -9,7 +9,7 @@ use MlcTest;
 use Test::More;
 
 my $t = MlcTest->new('beside', no_tables => 1,
-	conf => "max_prepared_transactions = 1\ntimezone = 'Asia/Tokyo'");
+	buffer => 1, conf => "max_prepared_transactions = 1\ntimezone = 'Asia/Tokyo'");
 my $load = MlcBuffer->new($t);
 my ($one, $other) = map { MlcSession->new($t) } 1, 2;
 my $flushers = "FROM pg_stat_activity WHERE backend_type = 'mlcache flusher'";
@@ -35,9 +35,9 @@ CREATE TABLE t0 PARTITION OF t FOR VALUES WITH (MODULUS 2, REMAINDER 0);
 CREATE TABLE t1 PARTITION OF t FOR VALUES WITH (MODULUS 2, REMAINDER 1);
 INSERT INTO t SELECT generate_series(1, 100);
 SELECT mlcache.attach('t', 't:{id}', action => 'update',
-	merge => '{"n": "sum", "stock": "sum", "sold": "sum", "title": "last"}');
+	merge => '{"n": "sum", "stock": "sum", "sold": "sum", "title": "last", "insert": true}');
 CREATE TABLE thread (id serial PRIMARY KEY, title text NOT NULL, n int DEFAULT 0, zone text);
-SELECT mlcache.attach('thread', 'thread:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('thread', 'thread:{id}', merge => '{"n": "sum", "insert": true}');
 SQL
 $load->merge('t:1', n => 0);
 
@@ -56,7 +56,7 @@ SQL
 $t->wait_held('flusher-before-survey');
 $one->begin(<<'SQL' . add('late:1') . 'COMMIT');
 BEGIN; SET LOCAL mlcache.fault_points = 'commit-before-invalidations=wait';
-SELECT FROM mlcache.attach('late', 'late:{id}', merge => '{"n": "sum"}');
+SELECT FROM mlcache.attach('late', 'late:{id}', merge => '{"n": "sum", "insert": true}');
 SQL
 $t->wait_held('commit-before-invalidations');
 $flusher->quit;
@@ -226,11 +226,13 @@ is($load->offer('thread:1', n => 0), 'ok', '...while other tables go on');
 $one->ask('ROLLBACK');
 $load->merge('t:4', n => 1);
 
-$t->sql(add('t:4') . q{SELECT mlcache.merge('t:7', '{"stock": -9}')});
+like($one->ask(q{BEGIN; SELECT mlcache.merge('t:7', '{"stock": -9}'); DROP EXTENSION mlcache CASCADE; ROLLBACK}),
+	qr/ERROR: .*would discard merged changes/, 'DROP EXTENSION fails if a table refuses a queued change');
+$load->merge('t:4', n => 1);
+$t->sql(add('t:4'));
 $committer = $t->hold('commit-before-invalidations');
-like($one->ask('DROP EXTENSION mlcache CASCADE'), qr/WARNING: .* refused .*: 1\nDETAIL:  t:7 \{stock\} \{-9\}/,
-	'DROP EXTENSION lists what the table refuses');
-is($t->sql(n_of(4)), 11, '...and applies the rest, from Redis and the queue');
+unlike($one->ask('DROP EXTENSION mlcache CASCADE'), qr/ERROR/, '...and works otherwise');
+is($t->sql(n_of(4)), 12, '...and applies the changes from Redis and the queue');
 becomes("SELECT count(*) $flushers", 0, 'the flusher leaves');
 
 # A flusher that sees no extension would leave at its first look, which is before it sleeps.
@@ -238,7 +240,7 @@ $t->set_conf('');
 $one->ask(<<"SQL");
 BEGIN; CREATE EXTENSION mlcache;
 CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $t->redis->url ]}', $TIMEOUTS);
-SELECT mlcache.attach('t', 't:{id}', merge => '{"n": "sum"}')
+SELECT mlcache.attach('t', 't:{id}', merge => '{"n": "sum", "insert": true}')
 SQL
 becomes("SELECT count(*) $flushers AND wait_event = 'Extension'", 1, 'a flusher waits for the transaction that makes the extension');
 $one->begin("SET LOCAL mlcache.fault_points = 'commit-before-invalidations=wait'; COMMIT");

@@ -11,7 +11,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('update', bare => 1);
+my $t = MlcTest->new('update', bare => 1, buffer => 1);
 
 sub waits
 {
@@ -32,7 +32,7 @@ sub deadlocks
 	my $holder = $t->hold('flusher-before-prune');
 	my $admin = MlcSession->new($t);
 
-	$t->sql(q{SELECT mlcache.attach('counter', 'c:{id}', merge => '{"n": "sum"}');
+	$t->sql(q{SELECT mlcache.attach('counter', 'c:{id}', merge => '{"n": "sum", "insert": true}');
 		SELECT mlcache.merge('c:1', '{"n": 1}')});
 	$t->wait_held('flusher-before-prune');
 	$admin->begin("SET mlcache.fault_points = '$faults'; BEGIN; ALTER EXTENSION mlcache UPDATE");
@@ -85,7 +85,7 @@ for my $release ('1.7', '1.8')
 }
 
 $t->sql(q{CREATE EXTENSION mlcache VERSION '1.11'; CREATE TABLE counter (id int PRIMARY KEY, n int);
-	SELECT mlcache.attach('counter', 'c:{id}', merge => '{"n": "sum"}')});
+	SELECT mlcache.attach('counter', 'c:{id}', merge => '{"n": "sum", "insert": true}')});
 my ($admin, $monitor, $dump, $tool) = map { MlcSession->new($t) } 1 .. 4;
 my $advisory_waits = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
 
@@ -163,8 +163,8 @@ CREATE TABLE page_low PARTITION OF page FOR VALUES FROM (0) TO (10);
 CREATE TABLE counter (id int PRIMARY KEY, n int);
 INSERT INTO page VALUES (1, 0, 'old');
 INSERT INTO counter VALUES (1, 0);
-SELECT mlcache.attach('page', 'p:{id}', merge => '{"n": "sum", "title": "last"}');
-SELECT mlcache.attach('counter', 'c:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('page', 'p:{id}', merge => '{"n": "sum", "title": "last", "insert": true}');
+SELECT mlcache.attach('counter', 'c:{id}', merge => '{"n": "sum", "insert": true}');
 SQL
 $t->set_fault('outdated-objects=skip, flusher-turn=skip');
 $t->node->restart;

@@ -40,7 +40,7 @@ for (
 	[ 'TABLE reply', q{alter_query('page:{id}', 'SELECT n FROM post WHERE id = {id}')} ],
 	[ 'DELETE FROM reply_2', "alter_query('page:{id}', '$query')" ],
 	[ 'TABLE reply', q{detach_query('page:{id}')} ],
-	[ 'DELETE FROM post', q{attach('post', 'post:{id}', merge => '{"n": "sum"}')} ],
+	[ 'DELETE FROM post', q{attach('post', 'post:{id}', merge => '{"n": "sum", "insert": true}')} ],
 	[ 'TABLE post', q{detach('post')} ],
 	[ 'LOCK reply', q{attach('post', 'post:{id}', loader => 'SELECT count(*) FROM reply WHERE post = $1')} ],
   )

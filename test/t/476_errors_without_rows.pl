@@ -56,7 +56,7 @@ INSERT INTO tally SELECT 1, 0, body FROM note;
 CREATE FUNCTION give_up() RETURNS trigger LANGUAGE plpgsql AS
 	$$ BEGIN RAISE query_canceled USING MESSAGE = NEW.body, HINT = NEW.body; END $$;
 CREATE TRIGGER give_up BEFORE UPDATE ON tally FOR EACH ROW EXECUTE FUNCTION give_up();
-SELECT mlcache.attach('tally', 'tally:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('tally', 'tally:{id}', merge => '{"n": "sum", "insert": true}');
 SQL
 $t->quiesce;
 $t->sql(q{SELECT mlcache.merge('tally:1', '{"n": 1}')});

@@ -98,7 +98,7 @@ my %rules = (
 	refresh => q{action => 'refresh'},
 	strong => q{action => 'update', consistency => 'strong'},
 	filter => q{filter => $$state = 'live' AND wanted(id)$$},
-	merge => q{merge => '{"views": "sum"}'},
+	merge => q{merge => '{"views": "sum", "insert": true}'},
 	loader => q{loader => $$SELECT json_build_object('n', n, 'name', name) FROM TABLE LEFT JOIN listed USING (id), summary WHERE id = $1$$});
 my $document = 'SELECT t.*, place, wanted(t.id) FROM TABLE t LEFT JOIN listed l ON l.id = t.id WHERE t.id = {id}';
 

@@ -15,7 +15,7 @@ $t->sql(<<'SQL');
 CREATE ROLE app; CREATE ROLE nobody;
 GRANT CREATE ON SCHEMA public TO app; GRANT USAGE ON FOREIGN SERVER redis TO app;
 CREATE TABLE theirs (id int PRIMARY KEY, n int);
-SELECT mlcache.attach('theirs', 'theirs:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('theirs', 'theirs:{id}', merge => '{"n": "sum", "insert": true}');
 SELECT mlcache.attach_query('their:{n}', 'SELECT id FROM theirs WHERE n = {n}');
 SET ROLE app;
 CREATE TABLE a (id int PRIMARY KEY, n int, "it's, odd" int); CREATE TABLE "B b" (LIKE a INCLUDING ALL);

@@ -460,7 +460,7 @@ is($t->sql($rules), 'post:{id} post:{uid}', 'a rule stays if the types keep its 
 $app->run(deploy([ $deleting ], 'prune'));
 like($app->error_of(deploy([ { relation => 'a', key => 'm:{id}' } ])), qr/not in the file/, 'a rule that deletes is not replaced');
 
-my $merging = { relation => 'c', key => 'm:{id}', merge => { n => 'sum' } };
+my $merging = { relation => 'c', key => 'm:{id}', merge => { n => 'sum', insert => \1 } };
 
 $app->run(deploy([$merging], 'prune'));
 like($app->error_of(deploy([ { relation => 'a', key => 'm:{id}' } ])), qr/not in the file/, 'nor is one that merges');

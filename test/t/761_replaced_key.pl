@@ -155,8 +155,8 @@ for ([ 'ALTER TABLE t DROP id', \%row, { relation => 't', tag => 't:{id}' }, { %
 	[ 'CREATE TABLE child () INHERITS (t)', \%row ],
 	[ 'ALTER TABLE t DROP CONSTRAINT t_pkey', { %row, action => 'update' }, { %row, key => 'other:{id}', action => 'refresh' } ],
 	[ 'ALTER TABLE t RENAME id TO "{id}"', \%row ],
-	[ 'ALTER TABLE t DROP id', { %row, merge => { n => 'sum' } } ],
-	[ 'ALTER TABLE t ALTER n TYPE text', { %row, merge => { n => 'sum' } } ],
+	[ 'ALTER TABLE t DROP id', { %row, merge => { n => 'sum', insert => \1 } } ],
+	[ 'ALTER TABLE t ALTER n TYPE text', { %row, merge => { n => 'sum', insert => \1 } } ],
 	[ 'ALTER TABLE t ALTER id TYPE text, ALTER n TYPE text', { %row, key => 't:{id}-{n}' } ],
 	[ sprintf($function, "EXECUTE 'SELECT 1'"), { %$query, query => 'SELECT f(n) FROM t WHERE id = {id}' } ])
 {

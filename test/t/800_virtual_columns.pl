@@ -116,9 +116,9 @@ for my $statement ($raise, $new_expression)
 }
 
 start_with('');
-like($t->messages(q{SELECT mlcache.attach('item', 'item:{id}', merge => '{"total": "sum"}')}),
+like($t->messages(q{SELECT mlcache.attach('item', 'item:{id}', merge => '{"total": "sum", "insert": true}')}),
 	qr/ERROR: .*because it is generated/, 'a virtual column cannot merge');
-start_with(q{SELECT mlcache.attach('item', 'item:{id}', action => 'update', merge => '{"price": "sum"}')});
+start_with(q{SELECT mlcache.attach('item', 'item:{id}', action => 'update', merge => '{"price": "sum", "insert": true}')});
 is(read_after($total, q{SELECT mlcache.merge('item:1', '{"price": 2}'); SELECT mlcache.flush('item')}),
 	14, 'it follows a merged change');
 

@@ -23,7 +23,7 @@ INSERT INTO plain SELECT g, 0 FROM generate_series(1, 20) g;
 INSERT INTO parted TABLE plain;
 INSERT INTO link VALUES (7, 1);
 INSERT INTO actor VALUES (1, 0);
-SELECT mlcache.attach(name::regclass, name || ':{id}', merge => '{"n": "sum"}') FROM unnest('{plain,parted}'::text[]) name;
+SELECT mlcache.attach(name::regclass, name || ':{id}', merge => '{"n": "sum", "insert": true}') FROM unnest('{plain,parted}'::text[]) name;
 SELECT mlcache.attach_query('film:{film}', 'SELECT name FROM link JOIN actor ON id = actor WHERE film = {film}', shape => 'row')
 SQL
 

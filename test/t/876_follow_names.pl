@@ -92,7 +92,7 @@ is(rules() . findings(), $both, '...until the table has the same owner');
 
 start($storing, 'DROP TABLE m.t', 'ALTER TABLE m.new OWNER TO other', $in);
 is(rules() . findings(), 't:{id}', "a dropped rule does not pass to another role's table either");
-start(q{SELECT mlcache.attach('m.t', 't:{id}', merge => '{"price": "sum"}')}, $swap);
+start(q{SELECT mlcache.attach('m.t', 't:{id}', merge => '{"price": "sum", "insert": true}')}, $swap);
 is(rules() . '|' . findings(), 'm.old t:{id}|t:{id}', 'a rule that merges stays, and is reported');
 start($deleting, q{SELECT mlcache.attach('m.new', 'own:{id}', action => 'delete')}, $swap, "CREATE TABLE m.new $columns");
 is(rules(), 'm.old own:{id}, m.t own:{id}', 'a rule that was attached ahead of the swap does not return to the temporary name');

@@ -65,6 +65,16 @@ class Gateway {
   }
 
   /**
+   * Only PostgreSQL can tell that the buffer was turned on, so one call at a time asks it.
+   * @param {Server} server
+   */
+  async hasBuffer(server) {
+    if (server.buffers || performance.now() < this.#nextLookup) return server.buffers;
+    this.#nextLookup = performance.now() + this.settings.retryAfter;
+    return (await this.lookUp()).buffers;
+  }
+
+  /**
    * Only a call that is itself wrong throws. Reads of one moment share a round trip.
    * @param {Server} server @param {string} name @param {string[]} keys
    * @param {(string | number)[]} args

@@ -4,9 +4,10 @@ const { callLoader, currentLoan, isPool, mayBeInTransaction, withConnection } = 
 
 /** @import { Database, Loader } from './index' */
 /**
+ * buffers is true if Redis may take merged changes.
  * claim is how this database's name begins in Redis.
  * databaseNumbers are those of the databases of Redis that any server uses.
- * @typedef {{namespace: string, cluster: boolean, stream: boolean, claim: string,
+ * @typedef {{namespace: string, cluster: boolean, stream: boolean, buffers: boolean, claim: string,
  *   databaseNumbers: string[]}} Server
  */
 /**
@@ -23,6 +24,7 @@ const SERVER = `
 SELECT coalesce(o ->> 'namespace', 'db' || d.oid) AS namespace,
        coalesce((o ->> 'cluster')::boolean, false) AS cluster,
        coalesce((o ->> 'stream')::int, 0) > 0 AS stream,
+       coalesce(current_setting('mlcache.buffer_keys', true), '0') <> '0' AS buffers,
        ${DATABASE_NUMBERS} AS database_numbers
 FROM pg_foreign_server s JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, pg_database d,
      LATERAL (SELECT json_object_agg(option_name, option_value) AS o
@@ -49,9 +51,9 @@ async function hasOwnView(database) {
 const lookUpServer = (database, name) => withConnection(database, async (connection) => {
   const [row] = (await connection.query(SERVER, [name])).rows;
   if (!row && name) throw new Error(`${NO_SERVER} ${name}`);
-  if (!row) return { namespace: '', cluster: false, stream: false, claim: '', databaseNumbers: [] };
-  const { namespace, cluster, stream, database_numbers: databaseNumbers } = row;
-  return { namespace, cluster, stream, databaseNumbers, claim: await select(connection, 'mlcache.claim_prefix()') };
+  if (!row) return { namespace: '', cluster: false, stream: false, buffers: false, claim: '', databaseNumbers: [] };
+  const { namespace, cluster, stream, buffers, database_numbers: databaseNumbers } = row;
+  return { namespace, cluster, stream, buffers, databaseNumbers, claim: await select(connection, 'mlcache.claim_prefix()') };
 });
 
 /**

@@ -42,6 +42,13 @@ class Gateway:
         self.next_lookup = time.monotonic() + self.options.retry_after
         return server
 
+    async def has_buffer(self, server: Server) -> bool:
+        """Only PostgreSQL can tell that the buffer was turned on, so one call at a time asks it."""
+        if server.buffers or time.monotonic() < self.next_lookup:
+            return server.buffers
+        self.next_lookup = time.monotonic() + self.options.retry_after
+        return (await self.look_up(server.generation)).buffers
+
     async def fcall(self, server: Server, function: str, keys: list[str], *args: Argument) -> Any:
         """Only a call that is itself wrong raises."""
         if function in DIRECT and self._is_clear(server):

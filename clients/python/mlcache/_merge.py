@@ -65,6 +65,8 @@ async def _offer_all(group: tuple[Reader, str], changes: list[list[str]]) -> lis
     """Sends changes of one key on one connection."""
     reader, key = group
     gateway, server = reader.gateway, await reader.server()
+    if not await gateway.has_buffer(server):
+        return [False] * len(changes)
     try:
         if await gateway.obstacle(server, key):
             return [False] * len(changes)

@@ -10,7 +10,8 @@ from ._io import Io, Params
 SERVER = """
 SELECT coalesce(o ->> 'namespace', 'db' || d.oid) AS namespace,
        coalesce((o ->> 'cluster')::boolean, false) AS cluster,
-       coalesce((o ->> 'stream')::int, 0) > 0 AS stream
+       coalesce((o ->> 'stream')::int, 0) > 0 AS stream,
+       coalesce(current_setting('mlcache.buffer_keys', true), '0') <> '0' AS buffers
 FROM pg_foreign_server s JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, pg_database d,
      LATERAL (SELECT json_object_agg(option_name, option_value) AS o
               FROM pg_options_to_table(srvoptions)) options
@@ -34,6 +35,7 @@ class Server(NamedTuple):
     namespace: str      # empty if the database has no server
     cluster: bool
     stream: bool
+    buffers: bool       # Redis may take merged changes
     claim: str          # how this database's name begins in Redis
     generation: int     # of the near cache, when PostgreSQL was asked
 
@@ -106,9 +108,9 @@ async def look_up(io: Io, name: str | None, generation: int) -> Server:
     if not row and name:
         raise LookupError(f"this database has no mlcache server {name}")
     if not row:
-        return Server("", False, False, "", generation)
+        return Server("", False, False, False, "", generation)
     claim, = await select(io, "SELECT mlcache.claim_prefix()")
-    return Server(row[0], row[1], row[2], claim, generation)
+    return Server(row[0], row[1], row[2], row[3], claim, generation)
 
 
 async def has_own_view(io: Io) -> bool:

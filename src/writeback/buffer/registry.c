@@ -62,6 +62,12 @@ mlc_registry_all_open(void)
 	return rows;
 }
 
+bool
+mlc_registry_has_open(const MlcServer *server)
+{
+	return run(SELECT_RECORDS "WHERE state = 'open' AND place = %lld", (long long) server->place) != NIL;
+}
+
 MlcBufferRecord *
 mlc_registry_find(const char *id)
 {
@@ -105,6 +111,13 @@ void
 mlc_registry_close(const char *id, bool emptied)
 {
 	run("UPDATE mlcache.buffer SET state = '%s' WHERE id = %s", emptied ? "emptied" : "left", quoted(id));
+}
+
+void
+mlc_registry_close_inherited(const MlcServer *server)
+{
+	run("UPDATE mlcache.buffer SET state = 'left' WHERE state = 'open' AND place = %lld AND lineage <> %s",
+		(long long) server->place, quoted(mlc_registry_lineage()));
 }
 
 void

@@ -32,6 +32,9 @@ extern char *mlc_registry_lineage(void);
 /* The records of this lineage that are open. */
 extern List *mlc_registry_all_open(void);
 
+/* Has the server an open record of any lineage? */
+extern bool mlc_registry_has_open(const MlcServer *server);
+
 /* The record with this id, or NULL. */
 extern MlcBufferRecord *mlc_registry_find(const char *id);
 
@@ -45,6 +48,9 @@ extern MlcBufferRecord *mlc_registry_add(const char *id, const MlcServer *server
 extern void mlc_registry_open(const char *id, const MlcServer *server);
 extern void mlc_registry_close(const char *id, bool emptied);
 extern void mlc_registry_account(const char *id, int64 changes);
+
+/* Closes the server's records that came with a dump, and whose buffers were not found. */
+extern void mlc_registry_close_inherited(const MlcServer *server);
 
 /* The position of WAL that all standbys with a connection or a slot have. */
 extern XLogRecPtr mlc_registry_standbys(void);

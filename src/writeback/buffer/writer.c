@@ -6,7 +6,8 @@
  * Each server that a rule with merge rules goes to has a buffer.  In a cluster each
  * master has one, in one of its slots.  When that slot moves the buffer goes with it
  * and is emptied there, and the master gets another.  A buffer that no server leads
- * to any more is emptied over its old connection.
+ * to any more is emptied over its old connection.  While mlcache.buffer_keys is 0, a
+ * server has buffers only until the earlier ones are empty.
  *
  * Locks: none.
  *
@@ -15,6 +16,8 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "base/guc.h"
+#include "base/list.h"
 #include "writeback/buffer/describe.h"
 #include "writeback/buffer/drain.h"
 #include "writeback/buffer/registry.h"
@@ -233,6 +236,26 @@ open_records(void)
 	return mlc_objects_are_current() ? mlc_registry_all_open() : NIL;
 }
 
+static bool
+needs_buffers(const MlcServer *server)
+{
+	bool		is_emptied = false;
+
+	if (mlc_buffer_keys > 0)
+		return true;
+	foreach_ptr(MlcBuffer, buffer, buffers)
+	{
+		if (buffer->server->place != server->place)
+			continue;
+		if (!buffer->adopted || buffer->keeps)
+			return true;
+		is_emptied = true;
+	}
+	if (is_emptied)
+		mlc_registry_close_inherited(server);
+	return !is_emptied && mlc_registry_has_open(server);
+}
+
 static void
 survey(void)
 {
@@ -248,7 +271,7 @@ survey(void)
 	foreach(lc, mlc_server_all())
 	{
 		MlcServer  *server = mlc_server_find(lfirst_oid(lc));
-		List	   *words = server ? mlc_describe_columns(server->name) : NIL;
+		List	   *words = server && needs_buffers(server) ? mlc_describe_columns(server->name) : NIL;
 
 		if (words == NIL)
 			continue;

@@ -7,18 +7,22 @@
  */
 #include "postgres.h"
 
+#include "access/table.h"
 #include "access/xact.h"
 #include "catalog/partition.h"
 #include "catalog/pg_type.h"
 #include "writeback/ddl/declare.h"
+#include "writeback/merge/removal.h"
 #include "writeback/merge/rights.h"
 #include "writeback/merge/trigger.h"
 #include "writeback/merge/value.h"
 #include "writeback/merge/write.h"
 #include "ddl/unique.h"
+#include "rewrite/rewriteHandler.h"
 #include "rule/spi.h"
 #include "writeback/site/state.h"
 #include "utils/lsyscache.h"
+#include "utils/rel.h"
 
 static void
 check_kind(const MlcRule *rule)
@@ -114,14 +118,13 @@ refuse_form(void)
 			 errhint("merge => '{\"views\": \"sum\"}'")));
 }
 
-/* Calls visit for each column of merge, with its merge rule.  False if merge has "insert": false. */
-static bool
+/* Calls visit for each column of merge, with its merge rule. */
+static void
 visit_columns(const MlcRule *rule, Jsonb *merge, void (*visit) (const MlcRule *, const char *, const char *))
 {
 	JsonbIterator *iterator = JsonbIteratorInit(&merge->root);
 	JsonbValue	name;
 	JsonbValue	how;
-	bool		inserts = true;
 
 	if (JsonbIteratorNext(&iterator, &name, true) != WJB_BEGIN_OBJECT)
 		refuse_form();
@@ -133,19 +136,62 @@ visit_columns(const MlcRule *rule, Jsonb *merge, void (*visit) (const MlcRule *,
 		(void) JsonbIteratorNext(&iterator, &how, true);
 		if (how.type != jbvBool || strcmp(member, "insert") != 0)
 			visit(rule, member, mlc_value_from_json(TEXTOID, &how));
-		else
-			inserts = how.val.boolean;
 	}
-	return inserts;
+}
+
+/* Does every new row need a value that neither the key nor a change can give? */
+static bool
+lacks_required_column(const MlcRule *rule, Jsonb *merge)
+{
+	Relation	relation = table_open(rule->relid, AccessShareLock);
+	bool		lacks = false;
+
+	/* A trigger may give that value, also one that only a partition has. */
+	bool		may_be_filled = relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE ||
+	(relation->trigdesc && relation->trigdesc->trig_insert_before_row);
+
+	for (int i = 0; i < RelationGetNumberOfAttributes(relation); i++)
+	{
+		Form_pg_attribute column = TupleDescAttr(RelationGetDescr(relation), i);
+		const char *name = NameStr(column->attname);
+
+		lacks |= column->attnotnull && build_column_default(relation, column->attnum) == NULL &&
+			!mlc_rule_key_has_column(rule, name) &&
+			getKeyJsonValueFromContainer(&merge->root, name, (int) strlen(name), NULL) == NULL;
+	}
+	table_close(relation, NoLock);
+	return lacks && !may_be_filled;
+}
+
+/* May a change insert its missing row?  Either guess gives some program wrong results, so the rules must say it. */
+static bool
+inserts_rows(const MlcRule *rule, Jsonb *merge)
+{
+	JsonbValue *said = getKeyJsonValueFromContainer(&merge->root, "insert", (int) strlen("insert"), NULL);
+
+	if (said)
+		return said->type != jbvBool || said->val.boolean;
+
+	/* Without a column there are no changes. */
+	if (JB_ROOT_COUNT(merge) == 0)
+		return true;
+	if (mlc_removal_generated_column(rule) == NULL && !lacks_required_column(rule, merge))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the merge rules of '%s' do not say whether a change inserts its missing row", rule->key),
+				 errdetail("A counter for each day or word needs that. In other tables it brings deleted rows back."),
+				 errhint("Add \"insert\": true or \"insert\": false to the merge rules.")));
+	return false;
 }
 
 void
 mlc_declare_check(MlcRule *rule, Jsonb *merge)
 {
 	check_kind(rule);
-	(void) visit_columns(rule, merge, check_column);
+	visit_columns(rule, merge, check_column);
 	if (!mlc_unique_has_index(rule))
 		mlc_declare_refuse_key(rule);
+	(void) inserts_rows(rule, merge);
 }
 
 void
@@ -155,7 +201,8 @@ mlc_declare_merge(MlcRule *rule, Jsonb *merge)
 
 	check_kind(rule);
 	check_others(rule);
-	if (!visit_columns(rule, merge, declare_column))
+	visit_columns(rule, merge, declare_column);
+	if (!inserts_rows(rule, merge))
 		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.merge_update_only VALUES (%d)", rule->id));
 	declare_no_column(rule->id, NULL);
 	CommandCounterIncrement();

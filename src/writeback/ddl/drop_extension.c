@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * writeback/ddl/drop_extension.c
- *	  Applies pending merged changes before DROP EXTENSION.
+ *	  Applies pending merged changes before DROP EXTENSION, or refuses it.
  *
  * Once the statement has locked the extension the flusher cannot work, and the hooks for
  * dropped objects run when the queue may be gone.
@@ -71,27 +71,20 @@ drain_queue(void)
 			mlc_write_flush(table);
 }
 
-/* The values go to the client only. */
+/* The changes of a table that was dropped are given up with it. */
 static void
-list_unapplied(void)
+refuse_unapplied(void)
 {
 	const char *sql =
-	"SELECT count(*) OVER (), format('%s %s %s: %s', key, columns, operands, error) FROM"
-	" (SELECT id, key, columns, operands, error FROM mlcache.merge_rejected UNION ALL"
-	"  SELECT NULL, key COLLATE \"default\", columns, operands, 'queued' FROM mlcache.merge_queue) c ORDER BY id LIMIT 1000";
-	List	   *rows = mlc_spi_run(sql);
-	StringInfoData list;
-	ListCell   *lc;
+	"SELECT FROM mlcache.merge_rejected WHERE relation IS NULL OR relation IN (SELECT oid FROM pg_class)"
+	" UNION ALL SELECT FROM mlcache.merge_queue LIMIT 1";
 
-	if (rows == NIL)
-		return;
-	initStringInfo(&list);
-	foreach(lc, rows)
-		appendStringInfo(&list, "%s%s", list.len > 0 ? "\n" : "", ((char **) lfirst(lc))[1]);
-	ereport(WARNING,
-			(errmsg("merged changes that their tables have refused are dropped with the extension: %s", ((char **) linitial(rows))[0]),
-			 errdetail_internal("%s", list.data),
-			 errdetail_log("They were listed to the client.")));
+	if (mlc_spi_run(sql) != NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
+				 errmsg("dropping the extension would discard merged changes that their tables refuse"),
+				 errdetail("The view mlcache.rejected lists them, at the latest after mlcache.flush()."),
+				 errhint("Apply them with mlcache.retry(), or give them up: DELETE FROM mlcache.rejected;")));
 }
 
 void
@@ -102,5 +95,5 @@ mlc_drop_extension_before(Node *statement)
 		return;
 	drain_buffers();
 	drain_queue();
-	list_unapplied();
+	refuse_unapplied();
 }

@@ -169,24 +169,31 @@ is_generated(Relation relation, AttrNumber attnum)
 
 /* The rows of a partition mostly come through the tables above it. */
 const char *
-mlc_removal_is_final(const MlcMergeTable *table)
+mlc_removal_generated_column(const MlcRule *rule)
 {
-	Oid			relid = table->rule->relid;
-	const char *why = NULL;
+	const char *column = NULL;
 	ListCell   *lc;
 
-	if (table->update_only)
-		return "the row is missing, and the merge rules only update";
-	foreach(lc, lcons_oid(relid, get_rel_relispartition(relid) ? get_partition_ancestors(relid) : NIL))
+	foreach(lc, lcons_oid(rule->relid, get_rel_relispartition(rule->relid) ? get_partition_ancestors(rule->relid) : NIL))
 	{
 		Relation	relation = table_open(lfirst_oid(lc), AccessShareLock);
 
-		for (int i = 0; i < table->nkeys && why == NULL; i++)
-			if (is_generated(relation, get_attnum(lfirst_oid(lc), table->keys[i].name)))
-				why = psprintf("the row is missing, and the table generates its column \"%s\"", table->keys[i].name);
+		for (int i = 0; i < rule->template->ncolumns && column == NULL; i++)
+			if (is_generated(relation, get_attnum(lfirst_oid(lc), rule->template->columns[i])))
+				column = rule->template->columns[i];
 		table_close(relation, NoLock);
 	}
-	return why;
+	return column;
+}
+
+const char *
+mlc_removal_is_final(const MlcMergeTable *table)
+{
+	const char *column = mlc_removal_generated_column(table->rule);
+
+	if (column)
+		return psprintf("the row is missing, and the table generates its column \"%s\"", column);
+	return table->update_only ? "the row is missing, and the merge rules only update" : NULL;
 }
 
 bool

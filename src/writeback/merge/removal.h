@@ -37,6 +37,9 @@ extern MlcRemoval mlc_removal_time(List *truncations, const MlcChange *change, c
 /* The operands that may be older than that, or else the others. */
 extern List *mlc_removal_select(const MlcChange *change, MlcRemoval removed, bool older);
 
+/* A column of the rule's key whose values the table generates, or NULL. */
+extern const char *mlc_removal_generated_column(const MlcRule *rule);
+
 /* Why changes never insert rows of this table; NULL if they do. */
 extern const char *mlc_removal_is_final(const MlcMergeTable *table);
 

@@ -21,7 +21,7 @@ import uvloop
 from mlcache._io import PURPOSE
 from mlcproxy import Link, Proxy
 from mlctest import PATIENCE, TIMEOUTS, main, quiesce, until
-from rig import HERE, Agent, Failed, sql
+from rig import HERE, Agent, Failed, configure, sql
 from scenarios import CLIENTS, TIMES
 
 sys.path.append(str(HERE.parent / "history"))
@@ -104,7 +104,8 @@ def open_database(name: str, options: str) -> psycopg.Connection:
         CREATE SERVER redis FOREIGN DATA WRAPPER mlcache
             OPTIONS ({options}, stream '100', {TIMEOUTS});
         CREATE TABLE item (id int PRIMARY KEY, views int); INSERT INTO item VALUES (1, 0)""")
-    session.execute("""SELECT mlcache.attach('item', 'item:{id}', merge => '{"views": "sum"}')""")
+    session.execute("""SELECT mlcache.attach('item', 'item:{id}',
+                                             merge => '{"views": "sum", "insert": false}')""")
     quiesce(session.execute)
     return session
 
@@ -488,4 +489,5 @@ def tearDownModule() -> None:
         agent.stop()
 
 
+configure("mlcache.buffer_keys", "100000")
 main()

@@ -216,7 +216,9 @@ open_shop()
 sql("CREATE TABLE counter (id int PRIMARY KEY, n int); INSERT INTO counter VALUES (1, 0), (2, 0)")
 sql("CREATE TABLE share (id int PRIMARY KEY); INSERT INTO share VALUES (0), (1), (2)")
 sql("SELECT mlcache.attach('share', key => 'share:{id}', loader => 'SELECT (12 / $1)::text')")
-applied("""SELECT mlcache.attach('counter', key => 'counter:{id}', merge => '{"n": "sum"}')""")
+configure("mlcache.buffer_keys", "100000")
+applied("""SELECT mlcache.attach('counter', key => 'counter:{id}',
+                                 merge => '{"n": "sum", "insert": true}')""")
 for each, case in for_each_client(InCluster if CLUSTER else OnOneRedis).items():
     gathers = not CLUSTER and case.client != "blocking"
     globals()[each] = type(each, (Gathering, case), {}) if gathers else case

@@ -125,6 +125,16 @@ class OnOneRedis(Anywhere):
               and takers.append(self.add(1)) or "postgres" in takers)
         self.assertEqual(self.stored(), str(len(takers)))
 
+    def test_without_the_buffer_a_merge_is_a_commit_and_leaves_redis_alone(self):
+        configure("mlcache.buffer_keys", "0")
+        self.addCleanup(configure, "mlcache.buffer_keys", "100000")
+        Scenario.open(self)
+        WIRE.commands.clear()
+        self.assertEqual([self.add(1), WIRE.count(b"mlc_merge")], ["postgres", 0])
+        configure("mlcache.buffer_keys", "100000")
+        until(lambda: self.add(0) == "redis")
+        self.assertEqual(self.stored(), "1")
+
     def test_a_rollback_takes_the_change_back(self):
         self.open(pool=False)
         self.cache.sql("BEGIN")
@@ -141,6 +151,7 @@ class OnOneRedis(Anywhere):
 
 
 open_shop()
+configure("mlcache.buffer_keys", "100000")
 sql("""CREATE TABLE item (id serial PRIMARY KEY, name text, views int8 DEFAULT 0, price numeric,
                           seen timestamptz, tags text[])""")
 applied("SELECT mlcache.attach('item', key => 'item:{id}', merge => %s)", json.dumps(dict(

@@ -195,7 +195,7 @@ class Python(unittest.TestCase):
     def test_asyncpg_merges_despite_a_codec_for_jsonb(self):
         sql("CREATE TABLE page (id int PRIMARY KEY, views int, seen timestamptz)")
         applied("""SELECT mlcache.attach('page', 'page:{id}',
-                                         merge => '{"views": "sum", "seen": "greatest"}')""")
+                       merge => '{"views": "sum", "seen": "greatest", "insert": false}')""")
 
         async def merge():
             async with (asyncpg.create_pool(min_size=1) as pool, pool.acquire() as connection,

@@ -87,7 +87,7 @@ teardown		{ ALTER SYSTEM RESET mlcache.fault_points; }
 session w
 step change		{ UPDATE k SET v = v + 1 WHERE id = 1; }
 step settle		{ SELECT mlctest.quiesce(); }
-step attach		{ SET client_min_messages = warning; SELECT 1 FROM mlcache.attach('k', key => 'k:' || chr(123) || 'id' || chr(125), merge => jsonb_build_object('v', 'sum')); }
+step attach		{ SET client_min_messages = warning; SELECT 1 FROM mlcache.attach('k', key => 'k:' || chr(123) || 'id' || chr(125), merge => jsonb_build_object('v', 'sum', 'insert', true)); }
 step merge		{ SELECT mlcache.merge('k:1', jsonb_build_object('v', 1)); }
 step own		{ SELECT * FROM read(min_version => mlcache.last_commit_version()); }
 teardown

@@ -25,7 +25,7 @@ CREATE TABLE fence (n int);
 CREATE TABLE account (id int PRIMARY KEY, balance bigint, transfers int[]);
 INSERT INTO account SELECT g, 0, '{}' FROM generate_series(0, $accounts - 1) g;
 SELECT mlcache.attach('account', key => 'a:{id}', action => 'update',
-	merge => '{"balance": "sum", "transfers": "union"}');
+	merge => '{"balance": "sum", "transfers": "union", "insert": true}');
 SQL
 	return bless { t => $t, ns => $t->ns, last => 0, forgone => {} }, $class;
 }
@@ -136,6 +136,23 @@ sub is_applied
 	is($self->books('account'), $self->expected, "$name: each change is in the table once");
 	is($self->{t}->sql('SELECT sum(lost) FROM mlcache.stat_writers'),
 		2 * keys %{ $self->{forgone} }, "$name: the count of those lost");
+}
+
+# Restarts without mlcache.buffer_keys while changes wait in Redis.  After a dump, the records have another lineage.
+sub is_collected_without_buffer
+{
+	my ($self, $name) = @_;
+	my $t = $self->{t};
+
+	$self->pause('mlcache.buffer_keys = 100');
+	$self->transfer;
+	$t->sql("UPDATE mlcache.buffer SET lineage = 'of a dump'");
+	$t->set_conf("mlcache.buffer_keys = 0\nmlcache.redelivery_window = 0");
+	$t->node->restart;
+	delete $self->{pauses};
+	$t->is_soon("SELECT count(*) FROM mlcache.buffer WHERE state = 'open'", 0, "$name: no buffer is left");
+	$self->is_applied($name);
+	is($self->offer('a:1', balance => 0), 'unarmed', "$name: Redis takes no more");
 }
 
 sub finding { return $_[0]{t}->sql("SELECT detail FROM mlcache.health() WHERE finding = '$_[1]'") }

@@ -20,7 +20,8 @@ VACUUM_PID = """SELECT pid FROM pg_stat_progress_vacuum
 
 
 def attach(table: str, key: str = "{id}", **rules: str) -> str:
-    return f"SELECT mlcache.attach('{table}', '{table}:{key}', merge => '{json.dumps(rules)}');"
+    merge = json.dumps({**rules, "insert": True})
+    return f"SELECT mlcache.attach('{table}', '{table}:{key}', merge => '{merge}');"
 
 
 def no_audit(table: str) -> str:

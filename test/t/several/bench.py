@@ -12,7 +12,7 @@ CREATE TABLE shared (id int PRIMARY KEY, n bigint, title text);
 CREATE TABLE plain (LIKE shared INCLUDING ALL);
 INSERT INTO shared SELECT i, 0, md5(i::text) FROM generate_series(1, {ROWS}) i;
 INSERT INTO plain TABLE shared;
-SELECT mlcache.attach('shared', key => 'shared:{{id}}', merge => '{{"n": "sum"}}');
+SELECT mlcache.attach('shared', key => 'shared:{{id}}', merge => '{{"n": "sum", "insert": true}}');
 SELECT mlcache.attach('plain', key => 'plain:{{id}}');
 CREATE PUBLICATION plain FOR TABLE plain;
 """

@@ -18,7 +18,7 @@ CREATE TABLE item (id int PRIMARY KEY, n bigint DEFAULT 0, price numeric, high i
     title text);
 INSERT INTO item SELECT i, i, 1.5, 5, '{a}', 'old' FROM generate_series(1, 300) i;
 SELECT mlcache.attach('item', key => 'item:{id}',
-    merge => '{"n": "sum", "price": "sum", "high": "greatest", "tags": "union"}');
+    merge => '{"n": "sum", "price": "sum", "high": "greatest", "tags": "union", "insert": true}');
 """
 ALL = ams, fra, nyc = (Site("ams", SCHEMA), Site("fra", SCHEMA),
                        Site("nyc", SCHEMA, skew=30, encoding="LATIN1"))
@@ -57,8 +57,8 @@ def share(table, definition, key="id", fill="", sites=ALL, merge='{"n": "sum"}')
     template = ":".join(["t" + table.strip('"').lower()] + [f"{{{k}}}" for k in key.split()])
     for site in sites:
         site(f"CREATE TABLE {table} {definition}; {fill}")
-        site("SELECT mlcache.attach(%s::regclass, key => %s, merge => %s);" + no_audit(table),
-             table, template, merge)
+        site("SELECT mlcache.attach(%s::regclass, key => %s, merge => %s::jsonb || %s);"
+             + no_audit(table), table, template, merge, '{"insert": true}')
 
 
 def drop(table):

@@ -10,7 +10,7 @@ SCHEMA = """
 CREATE TABLE item (gone int, id int PRIMARY KEY, n int DEFAULT 0);
 ALTER TABLE item DROP gone;
 INSERT INTO item VALUES (1, 0), (2, 0);
-SELECT mlcache.attach('item', key => 'item:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('item', key => 'item:{id}', merge => '{"n": "sum", "insert": true}');
 """
 ams, fra = members = [Site("ams", SCHEMA), Site("fra", SCHEMA)]
 connect((ams, fra))

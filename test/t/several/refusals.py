@@ -20,7 +20,7 @@ CREATE TABLE item (id int PRIMARY KEY, n int NOT NULL DEFAULT 0, handle int UNIQ
     place int UNIQUE DEFERRABLE, low int DEFAULT 0, high int DEFAULT 9, tags text[],
     CONSTRAINT span CHECK (low <= high));
 INSERT INTO item (id, handle, place) SELECT i, i, i FROM generate_series(0, {LASTING - 1}) i;
-SELECT mlcache.attach('item', key => 'item:{{id}}', merge => '{{"n": "sum", "tags": "union"}}');
+SELECT mlcache.attach('item', key => 'item:{{id}}', merge => '{{"n": "sum", "tags": "union", "insert": true}}');
 """
 ADDITIONS = [
     "UPDATE item SET n = n + {d} WHERE id = {lasting}",
@@ -61,7 +61,8 @@ def attempt(site, statement):
 def migration(site, counters):
     """Adds this site's next counter."""
     counters[site] += 1
-    rules = {"n": "sum", "tags": "union", **{f"c{i + 1}": "sum" for i in range(counters[site])}}
+    rules = {"n": "sum", "tags": "union", "insert": True,
+             **{f"c{i + 1}": "sum" for i in range(counters[site])}}
     name = f"c{counters[site]}"
     until("the migration", lambda: attempt(
         site, f"ALTER TABLE item ADD {name} int NOT NULL DEFAULT 0; SELECT mlcache.detach('item');"

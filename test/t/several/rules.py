@@ -11,7 +11,7 @@ CREATE TABLE item (id int PRIMARY KEY, n bigint DEFAULT 100, price numeric, high
 INSERT INTO item (id, high, tags, title) SELECT generate_series(1, 30), 5, '{z,m}', 'old';
 SELECT mlcache.attach('item', key => 'item:{id}', action => 'replicate', merge => '{"n": "sum",
     "price": "sum", "high": "greatest", "low": "least", "tags": "union", "facts": "union",
-    "title": "last"}');
+    "title": "last", "insert": true}');
 """
 ALL = ams, fra, nyc = Site("ams", SCHEMA), Site("fra", SCHEMA), Site("nyc", SCHEMA, skew=30)
 connect((ams, fra))

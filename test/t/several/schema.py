@@ -10,7 +10,8 @@ connect(BOTH)
 
 
 def attach(table, rules='"n": "sum"'):
-    return f"SELECT mlcache.attach('{table}', key => '{table}:{{id}}', merge => '{{{rules}}}');"
+    merge = ", ".join(filter(None, [rules, '"insert": true']))
+    return f"SELECT mlcache.attach('{table}', key => '{table}:{{id}}', merge => '{{{merge}}}');"
 
 
 def share(table, more="", after="", group=BOTH):
@@ -32,7 +33,7 @@ def test_types_names_and_settings():
                 twice int GENERATED ALWAYS AS (2 * n) STORED,
                 serial int GENERATED ALWAYS AS IDENTITY, PRIMARY KEY ("Who", day));
             SELECT mlcache.attach('"S x"."T""y"', key => 'odd:{day}:{Who}',
-                merge => '{"n": "sum", "spent": "sum", "paid": "sum", "f": "sum"}')''')
+                merge => '{"n": "sum", "spent": "sum", "paid": "sum", "f": "sum", "insert": true}')''')
     table = '"S x"."T""y"'
     odd = ("SET LOCAL DateStyle = 'SQL, DMY'; SET LOCAL IntervalStyle = sql_standard;"
            "SET LOCAL extra_float_digits = -9;")

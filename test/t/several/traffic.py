@@ -32,7 +32,8 @@ INSERT INTO ledger SELECT generate_series(1, 600), 0;
 CREATE TABLE done (what text, id int, value int, over int);
 INSERT INTO account SELECT generate_series(0, 7), 100;
 INSERT INTO register SELECT generate_series(0, 7), 0;
-SELECT mlcache.attach(t::regclass, key => t || ':{id}', merge => m::jsonb, action => 'replicate')
+SELECT mlcache.attach(t::regclass, key => t || ':{id}', merge => m::jsonb || '{"insert": true}',
+    action => 'replicate')
 FROM (VALUES ('counter', '{"n": "sum"}'), ('bag', '{"members": "union"}'),
     ('account', '{"balance": "sum"}'), ('register', '{"value": "last"}'),
     ('churn', '{"n": "sum", "high": "greatest"}'), ('ledger', '{"n": "sum"}')) v (t, m);
