@@ -42,6 +42,12 @@ $t->wait_for('the replica', sub { $replica->info('replication', 'slave_repl_offs
 $cluster->fail_over($from);
 $load->transfer;
 $load->is_applied('a master has died');
+
+# This master's buffer is then not in its last slot, where a new one would be.
+my ($gainer) = grep { $_ != $cluster->owner(16382) && $_ != $cluster->owner(16383) } map { $cluster->owner($_) } 0, 8000;
+
+$load->flush;
+$cluster->move_slot(16381, $gainer);
 $load->is_collected_without_buffer('the buffer is turned off');
 $t->stop;
 done_testing();

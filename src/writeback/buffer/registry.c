@@ -51,21 +51,15 @@ mlc_registry_lineage(void)
 }
 
 List *
-mlc_registry_all_open(void)
+mlc_registry_all_open(bool inherited)
 {
-	List	   *rows = run(SELECT_RECORDS "WHERE state = 'open' AND lineage = %s ORDER BY slot DESC",
-						   quoted(mlc_registry_lineage()));
+	List	   *rows = run(SELECT_RECORDS "WHERE state = 'open' AND lineage %s %s ORDER BY slot DESC",
+						   inherited ? "<>" : "=", quoted(mlc_registry_lineage()));
 	ListCell   *lc;
 
 	foreach(lc, rows)
 		lfirst(lc) = record_of(lfirst(lc));
 	return rows;
-}
-
-bool
-mlc_registry_has_open(const MlcServer *server)
-{
-	return run(SELECT_RECORDS "WHERE state = 'open' AND place = %lld", (long long) server->place) != NIL;
 }
 
 MlcBufferRecord *

@@ -29,11 +29,8 @@ typedef struct MlcBufferRecord
 /* Names this database and its standbys, but no copy that was made from a dump. */
 extern char *mlc_registry_lineage(void);
 
-/* The records of this lineage that are open. */
-extern List *mlc_registry_all_open(void);
-
-/* Has the server an open record of any lineage? */
-extern bool mlc_registry_has_open(const MlcServer *server);
+/* The open records of this lineage, or those that came with a dump or pg_upgrade. */
+extern List *mlc_registry_all_open(bool inherited);
 
 /* The record with this id, or NULL. */
 extern MlcBufferRecord *mlc_registry_find(const char *id);
@@ -49,7 +46,7 @@ extern void mlc_registry_open(const char *id, const MlcServer *server);
 extern void mlc_registry_close(const char *id, bool emptied);
 extern void mlc_registry_account(const char *id, int64 changes);
 
-/* Closes the server's records that came with a dump, and whose buffers were not found. */
+/* Closes the server's inherited records, whose buffers were not found. */
 extern void mlc_registry_close_inherited(const MlcServer *server);
 
 /* The position of WAL that all standbys with a connection or a slot have. */

@@ -233,11 +233,11 @@ open_records(void)
 	while (registry != known && buffers != NIL)
 		forget(linitial(buffers));
 	known = registry;
-	return mlc_objects_are_current() ? mlc_registry_all_open() : NIL;
+	return mlc_objects_are_current() ? mlc_registry_all_open(false) : NIL;
 }
 
 static bool
-needs_buffers(const MlcServer *server)
+needs_buffers(const MlcServer *server, List *records)
 {
 	bool		is_emptied = false;
 
@@ -252,8 +252,16 @@ needs_buffers(const MlcServer *server)
 		is_emptied = true;
 	}
 	if (is_emptied)
+	{
 		mlc_registry_close_inherited(server);
-	return !is_emptied && mlc_registry_has_open(server);
+		return false;
+	}
+	foreach_ptr(MlcBufferRecord, record, records)
+	{
+		if (record->place == server->place)
+			return true;
+	}
+	return false;
 }
 
 static void
@@ -262,16 +270,18 @@ survey(void)
 	List	   *servers = NIL;
 	List	   *columns = NIL;
 	List	   *records;
+	List	   *with_inherited;
 	ListCell   *lc;
 	ListCell   *lc2;
 
 	mlc_transaction_begin();
 	records = open_records();
 	any_open = records != NIL;
+	with_inherited = list_concat_copy(records, mlc_objects_are_current() ? mlc_registry_all_open(true) : NIL);
 	foreach(lc, mlc_server_all())
 	{
 		MlcServer  *server = mlc_server_find(lfirst_oid(lc));
-		List	   *words = server && needs_buffers(server) ? mlc_describe_columns(server->name) : NIL;
+		List	   *words = server && needs_buffers(server, with_inherited) ? mlc_describe_columns(server->name) : NIL;
 
 		if (words == NIL)
 			continue;
@@ -288,7 +298,7 @@ survey(void)
 		MlcServer  *server = lfirst(lc);
 
 		if (server->options.nseeds > 0)
-			want_cluster(server, lfirst(lc2), records);
+			want_cluster(server, lfirst(lc2), with_inherited);
 		else
 			want(server, -1, NULL, lfirst(lc2));
 	}

@@ -146,9 +146,14 @@ sub is_collected_without_buffer
 
 	$self->pause('mlcache.buffer_keys = 100');
 	$self->transfer;
+
+	my $holder = $t->hold('buffer-watch');
+
+	$t->wait_held('buffer-watch');
 	$t->sql("UPDATE mlcache.buffer SET lineage = 'of a dump'");
-	$t->set_conf("mlcache.buffer_keys = 0\nmlcache.redelivery_window = 0");
+	$t->sql("ALTER SYSTEM SET mlcache.$_") for 'buffer_keys = 0', 'redelivery_window = 0', 'flush_interval = 100';
 	$t->node->restart;
+	$holder->quit;
 	delete $self->{pauses};
 	$t->is_soon("SELECT count(*) FROM mlcache.buffer WHERE state = 'open'", 0, "$name: no buffer is left");
 	$self->is_applied($name);
