@@ -15,6 +15,9 @@
 /* The longest time that the functions in Redis take: 100 years, in ms. */
 #define MLC_REDIS_TIME_MAX (INT64CONST(100) * 366 * 86400 * 1000)
 
+/* In ms.  redis/lua/keys.lua has the same for the fills of programs. */
+#define MLC_DEFAULT_EXPIRY (SECS_PER_DAY * INT64CONST(1000))
+
 /* So many ms can still be added to a timestamp as microseconds.  It also stands for infinity. */
 #define MLC_INTERVAL_MAX (1000 * MLC_REDIS_TIME_MAX)
 

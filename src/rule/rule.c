@@ -39,9 +39,6 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
-/* In ms.  redis/lua/keys.lua has the same for the fills of programs. */
-#define DEFAULT_EXPIRY (SECS_PER_DAY * INT64CONST(1000))
-
 typedef struct RuleById
 {
 	int32		id;				/* hash key */
@@ -294,7 +291,7 @@ expiry_of(const MlcRule *rule)
 		return 0;
 	if (rule->ttl > 0)
 		return Min(rule->ttl, MLC_REDIS_TIME_MAX);
-	return rule->action == MLC_OP_REPLICATE ? 0 : DEFAULT_EXPIRY;
+	return rule->action == MLC_OP_REPLICATE ? 0 : MLC_DEFAULT_EXPIRY;
 }
 
 MlcRule *

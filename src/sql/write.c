@@ -9,6 +9,7 @@
 #include "postgres.h"
 
 #include "base/compat.h"
+#include "base/interval.h"
 #include "commit/write.h"
 #include "fmgr.h"
 #include "queries/read/fetch.h"
@@ -16,6 +17,7 @@
 #include "shm/segment.h"
 #include "sql/arguments.h"
 #include "utils/builtins.h"
+#include "utils/timestamp.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_fetch);
 PG_FUNCTION_INFO_V1(mlc_sql_set);
@@ -72,7 +74,10 @@ mlc_sql_fetch(PG_FUNCTION_ARGS)
 	fetch.keylen = VARSIZE_ANY_EXHDR(key);
 	fetch.query = text_to_cstring(mlc_arg_text(fcinfo, 1, "query"));
 	fetch.nparams = mlc_arg_params(fcinfo, 2, &fetch.params);
-	fetch.ttl = mlc_arg_call_ttl(fcinfo, 3);
+	if (PG_ARGISNULL(3))
+		fetch.ttl = MLC_DEFAULT_EXPIRY;
+	else if (mlc_interval_ms(PG_GETARG_INTERVAL_P(3)) < MLC_INTERVAL_MAX)
+		fetch.ttl = mlc_arg_call_ttl(fcinfo, 3);
 	fetch.ntags = tags_arg(fcinfo, 4, &fetch.tags, &fetch.lens);
 	mlc_publisher_require_running(NULL, 0, NULL);
 	PG_RETURN_TEXT_P(mlc_fetch(&fetch));

@@ -85,5 +85,22 @@ $t->is_soon(after_read('plain:2'), 'ever ever', 'alter_rule makes entries stay')
 $t->is_soon(after_read('replicate:2'), '24 24', 'a rule that no longer replicates gets the default');
 is(after_fill('replicate:1'), '24 24', '...also for programs');
 
+# The hours that the results of fetch() under this key have left.
+sub after_fetch
+{
+	my ($key, $ttl) = @_;
+
+	return sub {
+		$t->sql("SELECT mlcache.fetch('$key', 'SELECT now()', ttl => $ttl, tags => '{t}')");
+		join ',', map { hours($_) } @{ $redis->command('KEYS', "#*:$key") };
+	};
+}
+
+$t->is_soon(after_fetch('day', 'NULL'), '24 24', 'a result of fetch lasts a day');
+$t->is_soon(after_fetch('always', "'$infinity'"), 'ever ever', '...unless its ttl is infinite');
+$t->apply("SELECT mlcache.invalidate_tag('t')");
+$t->quiesce;
+is_deeply($redis->command('KEYS', '#*'), [], 'their tag finds both');
+
 $t->stop;
 done_testing();

@@ -290,7 +290,7 @@ do
 		return find(token, '^mlcache%-refill%-')
 	end
 
-	local DAY_MS = 86400000		-- as DEFAULT_EXPIRY in rule/rule.c
+	local DAY_MS = 86400000		-- as MLC_DEFAULT_EXPIRY in base/interval.h
 
 	-- The ttl of a fill that names none.  PostgreSQL's own loaders know their rule, and mean it.
 	function keyspace.default_ttl(ns, key, token)
