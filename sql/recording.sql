@@ -12,6 +12,7 @@ SELECT FROM mlcache.watch('item');
 SELECT armed();
 
 -- the key is what the manual says, also where fields could be confused
+SET DateStyle = 'ISO, MDY'; SET IntervalStyle = postgres;
 CREATE FUNCTION key_of(VARIADIC fields text[]) RETURNS text LANGUAGE sql AS $$
 	SELECT left(encode(sha256(string_agg(convert_to(field, 'UTF8') || '\x00', '' ORDER BY i)), 'hex'), 32)
 	FROM unnest(fields) WITH ORDINALITY f(field, i)
@@ -129,6 +130,16 @@ SELECT reason FROM mlcache.end_recording(:'tokyo');
 COMMIT;
 SELECT count(*) FROM mlcache.explain_reads('SELECT to_timestamp(0)::date');
 RESET TimeZone;
+
+-- so it has the other formats, unless they print as PostgreSQL's defaults do
+SELECT refusal(ARRAY['SET LOCAL DateStyle = German', :day], NULL);
+SET DateStyle = 'ISO, MDY'; SET IntervalStyle = postgres; SET extra_float_digits = 3;
+SELECT right(mlcache.begin_recording('a', '{TimeZone=UTC}'), 32) = key_of('value', current_user, 'a', 'TimeZone=UTC');
+SET DateStyle = DMY; SET IntervalStyle = iso_8601; SET extra_float_digits = 0; SET bytea_output = escape;
+SELECT right(mlcache.begin_recording('a', '{TimeZone=UTC,IntervalStyle=iso_8601}'), 32) = key_of('value', current_user, 'a',
+	'TimeZone=UTC', 'IntervalStyle=iso_8601', 'DateStyle=ISO, DMY', 'extra_float_digits=0', 'bytea_output=escape');
+SELECT fill FROM mlcache.end_recording(mlcache.begin_recording('a'));
+SET DateStyle = 'ISO, MDY'; SET IntervalStyle = postgres; RESET extra_float_digits; RESET bytea_output;
 DROP FUNCTION day_in_tokyo, move_to, refusal;
 SELECT quiesce();
 

@@ -543,7 +543,7 @@ MLC_REASON(MLC_WHY_PARSED_EARLIER, CIRCUMSTANCE,
 		   "It has not run in the round trip that parsed it.", CURE_SEE_PROTOCOL)
 MLC_REASON(MLC_WHY_NOT_RECORDING, CIRCUMSTANCE,
 		   "No recording of this key is open. It has ended with its transaction or savepoint, or"
-		   " the key was made for another role, name, scope or time zone.",
+		   " the key was made for another role, name, scope, time zone or format.",
 		   CURE_SEE_PROTOCOL)
 
 /* Nothing needs to be done. */

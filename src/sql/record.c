@@ -40,6 +40,11 @@
 PG_FUNCTION_INFO_V1(mlc_sql_begin_recording);
 PG_FUNCTION_INFO_V1(mlc_sql_end_recording);
 
+/* A key holds these settings in this order, even if the scope does not list them. */
+static const char *const formats[] = {
+	"TimeZone", "DateStyle", "IntervalStyle", "extra_float_digits", "bytea_output", "standard_conforming_strings"
+};
+
 /* ---- arguments ---- */
 
 /* Adds an element "name=value", or "name", to a scope. */
@@ -132,8 +137,9 @@ open_recording(const MlcNamedLoad *load, List *scope, bool has_ttl, const char *
 	if (label)
 		named->label = mlc_queries_name(pstrdup(label), true);
 	MemoryContextSwitchTo(old);
-	if (mlc_scope_find(scope, "TimeZone") == NULL)
-		mlc_scope_check_keep(recording->scope_check, "TimeZone");
+	for (size_t i = 0; i < lengthof(formats); i++)
+		if (mlc_scope_find(scope, formats[i]) == NULL)
+			mlc_scope_check_keep(recording->scope_check, formats[i]);
 	recording->named = named;
 	recording->has_ttl = has_ttl;
 	if (recording->refusal == NULL && statement_reads_tables())
@@ -159,9 +165,10 @@ mlc_sql_begin_recording(PG_FUNCTION_ARGS)
 	foreach_ptr(char, element, elements)
 		scope = add_to_scope(scope, element);
 
-	/* Clients compute keys too, so the database's zone has no field. */
-	if (mlc_scope_find(scope, "TimeZone") == NULL && !mlc_scope_has_default_zone())
-		elements = lappend(elements, psprintf("TimeZone=%s", mlc_scope_setting("TimeZone")));
+	/* Clients compute keys too, so a default has no field. */
+	for (size_t i = 0; i < lengthof(formats); i++)
+		if (mlc_scope_find(scope, formats[i]) == NULL && !mlc_scope_has_default(formats[i]))
+			elements = lappend(elements, psprintf("%s=%s", formats[i], mlc_scope_setting(formats[i])));
 	compute_key(&load, role, name, elements);
 
 	mlc_segment_require();

@@ -57,10 +57,9 @@ static const char *const harmless_categories[] = {
 	"mlcache.* plpgsql.* auto_explain.* pg_stat_statements.* pgaudit.*"
 
 /*
- * Patterns of the settings that a recording's scope need not hold.  Drivers set those up to
- * standard_conforming_strings by themselves, and applications put them into the recording's
- * name.  The others choose among the results that a query can have, or what else the client is
- * told.
+ * Patterns of the settings that a recording's scope need not hold.  Its key holds those from
+ * TimeZone to standard_conforming_strings anyway (sql/record.c).  The others choose among the
+ * results that a query can have, or what else the client is told.
  */
 #define UNSCOPED \
 	"search_path TimeZone DateStyle IntervalStyle extra_float_digits bytea_output " \

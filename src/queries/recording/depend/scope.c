@@ -19,8 +19,10 @@
 #include "base/guc.h"
 #include "base/list.h"
 #include "miscadmin.h"
+#include "model/glob.h"
 #include "queries/recording/depend/keyed_settings.h"
 #include "queries/recording/depend/scope.h"
+#include "utils/builtins.h"
 
 MlcScopeItem *
 mlc_scope_item(const char *name, const char *value)
@@ -110,11 +112,18 @@ zone_name(const char *zone)
 }
 
 bool
-mlc_scope_has_default_zone(void)
+mlc_scope_has_default(const char *format)
 {
-	if (mlc_guc_find("TimeZone")->reset_source > PGC_S_DATABASE)
-		return false;
-	return strcmp(zone_name(GetConfigOptionResetString("TimeZone")), zone_name(mlc_scope_setting("TimeZone"))) == 0;
+	const char *value = mlc_scope_setting(format);
+
+	if (strcmp(format, "TimeZone") == 0)
+		return mlc_guc_find(format)->reset_source <= PGC_S_DATABASE &&
+			strcmp(zone_name(GetConfigOptionResetString(format)), zone_name(value)) == 0;
+
+	/* Every positive number means the shortest exact text. */
+	if (strcmp(format, "extra_float_digits") == 0)
+		return pg_strtoint32(value) > 0;
+	return strcmp(value, "ISO, MDY") == 0 || mlc_glob_match_any("postgres hex on", value);
 }
 
 /* Does the setting belong into the result of mlc_scope_any_name()? */

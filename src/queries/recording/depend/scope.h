@@ -69,8 +69,11 @@ extern const MlcReason *mlc_scope_mismatch(List *scope);
  */
 extern bool mlc_scope_is_own(const char *name);
 
-/* Has the session its database's time zone?  False if one from its role or its connection's options hides that. */
-extern bool mlc_scope_has_default_zone(void);
+/*
+ * May a recording's key leave this format out?  It may for PostgreSQL's built-in default, and for
+ * the database's time zone, unless one from the role or the connection's options hides that.
+ */
+extern bool mlc_scope_has_default(const char *format);
 
 /* Returns the item of this name, ignoring case, or NULL. */
 extern const MlcScopeItem *mlc_scope_find(List *scope, const char *name);
