@@ -12,6 +12,7 @@
 #include "base/compat.h"
 #include "base/strict.h"
 #include "document/demand.h"
+#include "document/view.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/clauses.h"
@@ -36,15 +37,19 @@ substitute(Node *node, void *arg)
 {
 	Substitution *by = arg;
 	Var		   *var = (Var *) node;
+	Node	   *value;
 
 	if (node == NULL)
 		return NULL;
 	mlc_tree_step(by->tree);
 	if (!IsA(node, Var) || var->varno != by->item->number)
 		return expression_tree_mutator(node, substitute, arg);
-	if (by->only_open && !bms_is_member(var->varattno, by->branch->open))
-		return mlc_tree_unknown(node);
-	return mlc_tree_replace(node, by->branch->targets, var->varattno);
+	value = mlc_tree_replace(node, by->branch->targets, var->varattno);
+	if (!by->only_open || bms_is_member(var->varattno, by->branch->open))
+		return value;
+	if (IsA(value, Var) && mlc_view_width(value) < 0)
+		mlc_tree_item(by->tree, ((Var *) value)->varno)->closed_type = var->vartype;
+	return mlc_tree_unknown(node);
 }
 
 /* Each level of subqueries could double a condition, so that is cut short. */

@@ -12,6 +12,7 @@
 
 #include "base/compat.h"
 #include "base/guc.h"
+#include "catalog/pg_type.h"
 #include "document/demand.h"
 #include "document/source.h"
 #include "document/way.h"
@@ -248,6 +249,9 @@ why_lost(MlcWay *way, const MlcTemplate *template)
 
 	if (way->item->named)
 		return "a function reads it, or the argument \"reads\" lists it";
+	if (OidIsValid(way->item->closed_type))
+		return psprintf("a condition on its column of type %s, whose equal values can be spelled differently,"
+						" is outside a subquery that groups, combines or limits rows", format_type_be(way->item->closed_type));
 	while (way->values[missing])
 		missing++;
 	return psprintf("no condition of the query ties its rows to {%s}", template->columns[missing]);
@@ -293,6 +297,10 @@ source_of(MlcWay *way, const MlcTemplate *template, bool recorded)
 		if (way->values[i])
 			values = lappend(values, way->values[i]);
 		plain &= way->values[i] && IsA(way->values[i], Var);
+
+		/* An integer column would not give the spelling 7.0. */
+		if (plain && ((1U << i) & template->decimal))
+			plain = getBaseType(exprType(way->values[i])) == NUMERICOID;
 	}
 	if (way->next == NULL)
 		note_given(source, way, template);

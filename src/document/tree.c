@@ -16,6 +16,7 @@
 #include "access/transam.h"
 #include "base/catalog.h"
 #include "base/compat.h"
+#include "catalog/pg_type.h"
 #include "document/tree.h"
 #include "document/view.h"
 #include "miscadmin.h"
@@ -23,6 +24,7 @@
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "parser/parsetree.h"
+#include "rule/equal.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
@@ -507,15 +509,18 @@ read_join(Node *node, Scope *scope)
 
 /* ---- queries ---- */
 
-/*
- * Do rows that this clause puts together have the very same value in the
- * column?  Equal is not enough: a condition can tell 1.5 from 1.50.
- */
+/* Are equal values of the column the very same?  A condition can tell 1.5 from 1.50. */
+static bool
+is_exact(TargetEntry *target)
+{
+	return mlc_view_width((Node *) target->expr) >= 0 && mlc_equal_is_exact(TEXTOID, exprCollation((Node *) target->expr));
+}
+
+/* Do rows that this clause puts together have the very same value in the column? */
 static bool
 separates(TargetEntry *target, List *clause)
 {
-	return get_sortgroupref_clause_noerr(target->ressortgroupref, clause) &&
-		mlc_view_is_exact((Node *) target->expr);
+	return get_sortgroupref_clause_noerr(target->ressortgroupref, clause) && is_exact(target);
 }
 
 /* Does filtering the input by this column equal filtering the output by it? */
@@ -563,7 +568,7 @@ read_branches(Query *query, Scope *scope)
 	{
 		TargetEntry *target = lfirst(lc);
 
-		if (is_open(query, target) && mlc_view_is_exact((Node *) target->expr))
+		if (is_open(query, target) && is_exact(target))
 			open = bms_add_member(open, target->resno);
 	}
 	foreach(lc, branches)

@@ -17,6 +17,7 @@
 #include "postgres.h"
 
 #include "document/function.h"
+#include "model/key.h"
 #include "nodes/parsenodes.h"
 
 /* One mention of a table, of a subquery, or of any other source of rows. */
@@ -26,6 +27,7 @@ typedef struct MlcItem
 	Oid			relid;			/* InvalidOid unless it is a table */
 	Bitmapset  *columns;		/* the attributes read; 0 is the whole row */
 	bool		named;			/* known only from the argument "reads" */
+	Oid			closed_type;	/* of an inexact column that is not open */
 	List	   *conditions;		/* see document/demand.h */
 	List	   *branches;		/* MlcBranch; several in a set operation */
 } MlcItem;
@@ -51,6 +53,7 @@ typedef struct MlcBranch
 typedef struct MlcTree
 {
 	MlcFunctionCheck functions;
+	int			widths[MLC_KEY_MAX_COLUMNS];	/* of the parameters */
 	List	   *items;			/* MlcItem, numbered from 1 */
 	List	   *roots;			/* MlcJoin of each query that is in no FROM */
 	List	   *relations;		/* Oids of all tables and views */

@@ -39,10 +39,57 @@
 #include "utils/lsyscache.h"
 #include "utils/ruleutils.h"
 
-bool
-mlc_view_is_exact(Node *expression)
+int
+mlc_view_width(Node *expression)
 {
-	return mlc_equal_is_exact(getBaseType(exprType(expression)), exprCollation(expression));
+	return mlc_equal_width(exprType(expression), exprTypmod(expression));
+}
+
+/* ---- what a parameter is compared with ---- */
+
+typedef struct ComparisonSearch
+{
+	int			parameter;
+	Node	   *value;			/* the last that it equals, but no constant */
+	bool		is_mixed;		/* another such value may be spelled otherwise */
+	Oid			loose_collation;	/* of any operator that takes it */
+} ComparisonSearch;
+
+static bool
+find_comparisons(Node *node, void *arg)
+{
+	ComparisonSearch *search = arg;
+	OpExpr	   *call = (OpExpr *) node;
+
+	if (node == NULL)
+		return false;
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, find_comparisons, arg, 0);
+	for (int side = 0; IsA(node, OpExpr) && side < list_length(call->args); side++)
+	{
+		Param	   *param = (Param *) strip_implicit_coercions(list_nth(call->args, side));
+		Node	   *other = strip_implicit_coercions(side == 0 ? llast(call->args) : linitial(call->args));
+
+		if (!IsA(param, Param) || param->paramkind != PARAM_EXTERN || param->paramid != search->parameter)
+			continue;
+		if (!OidIsValid(search->loose_collation) && !mlc_equal_is_exact(TEXTOID, call->inputcollid))
+			search->loose_collation = call->inputcollid;
+		if (IsA(other, Const) || strcmp(get_opname(call->opno), "=") != 0)
+			continue;
+		if (search->value && !equal(other, search->value))
+			search->is_mixed |= mlc_view_width(other) < 0 || mlc_view_width(other) != mlc_view_width(search->value);
+		search->value = other;
+	}
+	return expression_tree_walker(node, find_comparisons, arg);
+}
+
+Node *
+mlc_view_speller(Node *node, int parameter)
+{
+	ComparisonSearch search = {.parameter = parameter};
+
+	(void) find_comparisons(node, &search);
+	return search.is_mixed ? NULL : search.value;
 }
 
 /* ---- from text to a view ---- */
@@ -169,7 +216,14 @@ mlc_view_draft(const char *key, const char *text, bool verbatim)
 	mlc_disguise_take_off(&disguise);
 	error_context_stack = callback.previous;
 	for (int i = 0; i < Min(ntypes, draft->template->ncolumns); i++)
+	{
+		Node	   *speller = mlc_view_speller((Node *) draft->query, i + 1);
+
 		mlc_template_set_type(draft->template, i, draft->types[i], mlc_template_presumes_nulls(draft->template));
+		draft->widths[i] = mlc_equal_width(draft->types[i], -1);
+		if (speller && (draft->types[i] == NUMERICOID || (draft->types[i] == BPCHAROID && mlc_view_width(speller) > 0)))
+			draft->widths[i] = mlc_view_width(speller);
+	}
 	mlc_template_check(draft->template, key);
 	return draft;
 }
@@ -212,6 +266,8 @@ mlc_view_select(const MlcDraft *draft, const char *shape)
 		char	   *type = mlc_view_type_name(draft->types[i]);
 
 		calls[i] = psprintf("mlcache.parameter(%d, NULL::%s)", i + 1, type);
+		if (draft->widths[i] != mlc_equal_width(draft->types[i], -1))
+			type = psprintf("%s(%s%d)", type, draft->types[i] == NUMERICOID ? "1000, " : "", draft->widths[i]);
 		sql = psprintf("%s%s NULL::%s AS %s", sql, i > 0 ? "," : "", type,
 					   quote_identifier(draft->template->columns[i]));
 	}
@@ -322,44 +378,11 @@ mlc_view_selects_by_key(Oid view)
 	return query_contains_extern_params(query);
 }
 
-typedef struct CollationSearch
-{
-	int			parameter;
-	Oid			found;
-} CollationSearch;
-
-static bool
-find_loose_collation(Node *node, void *arg)
-{
-	CollationSearch *search = arg;
-	Oid			collation;
-
-	if (node == NULL)
-		return false;
-	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, find_loose_collation, arg, 0);
-	collation = IsA(node, OpExpr) ? ((OpExpr *) node)->inputcollid : InvalidOid;
-	if (OidIsValid(collation) && !get_collation_isdeterministic(collation))
-	{
-		foreach_ptr(Node, operand, ((OpExpr *) node)->args)
-		{
-			Node	   *bare = strip_implicit_coercions(operand);
-
-			if (IsA(bare, Param) && ((Param *) bare)->paramkind == PARAM_EXTERN && ((Param *) bare)->paramid == search->parameter)
-			{
-				search->found = collation;
-				return true;
-			}
-		}
-	}
-	return expression_tree_walker(node, find_loose_collation, arg);
-}
-
 Oid
 mlc_view_loose_collation(Oid view, int parameter)
 {
 	Relation	relation = try_relation_open(view, AccessShareLock);
-	CollationSearch search = {parameter, InvalidOid};
+	ComparisonSearch search = {.parameter = parameter};
 	Query	   *outer;
 
 	if (relation == NULL)
@@ -367,6 +390,6 @@ mlc_view_loose_collation(Oid view, int parameter)
 	outer = copyObject(get_view_query(relation));
 	relation_close(relation, AccessShareLock);
 	if (outer->jointree->quals && IsA(outer->jointree->quals, FuncExpr))
-		(void) find_loose_collation(restore_parameters((Node *) outer, outer->jointree->quals), &search);
-	return search.found;
+		(void) find_comparisons(restore_parameters((Node *) outer, outer->jointree->quals), &search);
+	return search.loose_collation;
 }

@@ -5,6 +5,7 @@
  *
  * The view has the query with its names resolved (see ddl/rebind.c), and no rows.
  * It is the relation of the document's rule, with a column for each parameter.
+ * That column's width says which spelling of a key may be cached.
  *
  *-------------------------------------------------------------------------
  */
@@ -24,6 +25,7 @@ typedef struct MlcDraft
 	const char *text;
 	Query	   *query;			/* analyzed; $n is the key's n-th parameter */
 	Oid		   *types;			/* of the parameters */
+	int			widths[MLC_KEY_MAX_COLUMNS];
 } MlcDraft;
 
 /* Parses both with the caller's search_path; raises 42xxx for bad input. */
@@ -54,8 +56,11 @@ extern Query *mlc_view_definition(Oid view);
 /* Is it the row of NULLs that a dump has until it can define the view? */
 extern bool mlc_view_is_stand_in(Query *query);
 
-/* Do equal values of this expression always have the same text? */
-extern bool mlc_view_is_exact(Node *expression);
+/* The width (rule/equal.h) of an expression. */
+extern int	mlc_view_width(Node *expression);
+
+/* A value that a query or expression equates with $parameter.  NULL unless all such are spelled alike. */
+extern Node *mlc_view_speller(Node *node, int parameter);
 
 /* Parses the key alone, and takes all that is in braces for parameters. */
 extern MlcTemplate *mlc_view_parse_key(const char *key, bool verbatim);

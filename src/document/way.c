@@ -16,6 +16,7 @@
 
 #include "access/transam.h"
 #include "base/compat.h"
+#include "base/list.h"
 #include "catalog/pg_operator.h"
 #include "catalog/pg_type.h"
 #include "document/view.h"
@@ -25,6 +26,8 @@
 #include "optimizer/clauses.h"
 #include "optimizer/optimizer.h"
 #include "parser/parse_coerce.h"
+#include "rule/equal.h"
+#include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 
@@ -37,6 +40,7 @@ typedef struct WaySearch
 	int			nparameters;
 	MlcWay	   *own;			/* by item: what its row alone tells */
 	List	  **ways;			/* by item; NIL while it has none */
+	List	   *spelling;		/* all conditions, under "delete" only */
 	bool		any_link;		/* links other than equalities will do */
 	int			needed;			/* parameters that a way must give */
 } WaySearch;
@@ -130,18 +134,18 @@ operands(Node *node, Oid *operator)
 }
 
 static bool
-is_integer(Oid type)
+is_number(Oid type)
 {
-	return type == INT2OID || type == INT4OID || type == INT8OID;
+	return type == INT2OID || type == INT4OID || type == INT8OID || type == NUMERICOID;
 }
 
-/* Do the same values of these two types have the same text? */
+/* Do the same values of these two types have the same text, if they have the same width? */
 static bool
 read_alike(Oid a, Oid b)
 {
 	a = getBaseType(a);
 	b = getBaseType(b);
-	return a == b || (is_integer(a) && is_integer(b)) ||
+	return a == b || (is_number(a) && is_number(b)) ||
 		((a == TEXTOID || a == VARCHAROID) && (b == TEXTOID || b == VARCHAROID));
 }
 
@@ -153,7 +157,8 @@ bare(Node *node)
 
 	if (IsA(node, RelabelType))
 		inner = (Node *) ((RelabelType *) node)->arg;
-	else if (IsA(node, FuncExpr) && is_integer(exprType(node)) &&
+	else if (IsA(node, FuncExpr) && is_number(exprType(node)) && list_length(((FuncExpr *) node)->args) == 1 &&
+			 getBaseType(exprType(linitial(((FuncExpr *) node)->args))) != NUMERICOID &&
 			 (((FuncExpr *) node)->funcformat == COERCE_IMPLICIT_CAST ||
 			  ((FuncExpr *) node)->funcformat == COERCE_EXPLICIT_CAST))
 		inner = linitial(((FuncExpr *) node)->args);
@@ -212,7 +217,7 @@ membership(Oid operator, List *args)
 	return NIL;
 }
 
-/* The two sides of a condition that proves their texts equal. */
+/* Sets the two sides of an equality.  True if it proves that their texts can differ only by their widths. */
 static bool
 same_text(WaySearch *search, Node *condition, Node **sides)
 {
@@ -220,36 +225,48 @@ same_text(WaySearch *search, Node *condition, Node **sides)
 	List	   *args = operands(condition, &operator);
 	Oid			collation = exprInputCollation(condition);
 	List	   *member = args != NIL && IsA(condition, OpExpr) ? membership(operator, args) : NIL;
+	bool		has_array = member != NIL || IsA(condition, ScalarArrayOpExpr);
 
 	if (member != NIL)
 		args = member;
-	if (args == NIL || operator >= FirstNormalObjectId ||
-		(member == NIL && strcmp(get_opname(operator), "=") != 0) ||
-		(OidIsValid(collation) && !get_collation_isdeterministic(collation)))
+	if (args == NIL || (member == NIL && strcmp(get_opname(operator), "=") != 0))
+		return false;
+
+	/* Two arrays in one select list would be unnested in step. */
+	if (has_array && (search->nparameters > 1 || !IsA(bare(linitial(args)), Param)))
 		return false;
 	sides[0] = bare(linitial(args));
 	sides[1] = bare(lsecond(args));
-	if (member != NIL || IsA(condition, ScalarArrayOpExpr))
-	{
-		/* Two arrays in one select list would be unnested in step. */
-		if (search->nparameters > 1 || !IsA(sides[0], Param))
-			return false;
+	if (has_array)
 		sides[1] = (Node *) makeFuncExpr(F_UNNEST_ANYARRAY,
 										 get_base_element_type(exprType(sides[1])),
 										 list_make1(sides[1]), collation, collation,
 										 COERCE_EXPLICIT_CALL);
-	}
-	return read_alike(exprType(sides[0]), exprType(sides[1]));
+	return operator < FirstNormalObjectId && mlc_equal_is_exact(TEXTOID, collation) &&
+		read_alike(exprType(sides[0]), exprType(sides[1]));
 }
 
-/* Equal values of some types have several texts, and a row tells only one of those keys. */
 static bool
 is_parameter(WaySearch *search, Node *node, int index)
 {
 	if (IsA(node, Param))
-		return ((Param *) node)->paramkind == PARAM_EXTERN &&
-			((Param *) node)->paramid == index + 1 && mlc_view_is_exact(node);
+		return ((Param *) node)->paramkind == PARAM_EXTERN && ((Param *) node)->paramid == index + 1;
 	return equal(node, search->own[only_item(node)].values[index]);
+}
+
+/*
+ * Is the value's text that of the key?  A key that we store has its parameter's width.  That of an
+ * application may instead have a usual spelling (model/spellings.h) of the only value that it equals.
+ */
+static bool
+spells_key(WaySearch *search, Node *value, int index)
+{
+	Oid			type = getBaseType(exprType(value));
+
+	if (search->tree->widths[index] >= 0)
+		return mlc_view_width(value) == search->tree->widths[index];
+	return (type == BPCHAROID || is_number(type)) &&
+		equal(strip_implicit_coercions(value), mlc_view_speller((Node *) search->spelling, index + 1));
 }
 
 /* Fills in the parameters that the conditions give.  True if one was new. */
@@ -271,7 +288,7 @@ learn_values(WaySearch *search, MlcWay *way, List *conditions)
 			if (only_item(sides[side]) != way->item->number || !is_strict(sides[side]))
 				continue;
 			for (int i = 0; i < search->nparameters; i++)
-				if (way->values[i] == NULL && is_parameter(search, sides[1 - side], i))
+				if (way->values[i] == NULL && is_parameter(search, sides[1 - side], i) && spells_key(search, sides[side], i))
 				{
 					way->values[i] = sides[side];
 					learned = true;
@@ -301,18 +318,26 @@ obstacle_in(Node *value)
 static void
 note_obstacles(WaySearch *search, MlcWay *way, Node *condition)
 {
-	Node	   *sides[2];
+	Node	   *sides[2] = {0};
+	bool		is_same = same_text(search, condition, sides);
 
-	if (!same_text(search, condition, sides))
-		return;
+	if (is_andclause(condition) || is_orclause(condition))
+	{
+		foreach_ptr(Node, arm, ((BoolExpr *) condition)->args)
+			note_obstacles(search, way, arm);
+	}
 	for (int side = 0; side < 2; side++)
 	{
 		if (!bms_is_member(way->item->number, mlc_tree_numbers(sides[side])))
 			continue;
 		for (int i = 0; i < search->nparameters; i++)
 		{
-			if (way->obstacles[i] == NULL && is_parameter(search, sides[1 - side], i))
-				way->obstacles[i] = obstacle_in(sides[side]);
+			if (way->obstacles[i] != NULL || !is_parameter(search, strip_implicit_coercions(sides[1 - side]), i))
+				continue;
+			way->obstacles[i] = obstacle_in(sides[side]);
+			if (way->obstacles[i] == NULL && !(is_same && spells_key(search, sides[side], i)))
+				way->obstacles[i] = psprintf("has type %s, and can equal keys that are spelled differently",
+											 format_type_with_typemod(exprType(sides[side]), exprTypmod(sides[side])));
 		}
 	}
 }
@@ -477,6 +502,8 @@ mlc_way_find(MlcTree *tree, int nparameters, bool takes_parts)
 
 	search.own = palloc0(sizeof(MlcWay) * (list_length(tree->items) + 1));
 	search.ways = palloc0(sizeof(List *) * (list_length(tree->items) + 1));
+	for (int i = 1; takes_parts && i <= list_length(tree->items); i++)
+		search.spelling = list_concat(search.spelling, mlc_tree_item(tree, i)->conditions);
 	foreach(lc, tree->items)
 	{
 		if (OidIsValid(((MlcItem *) lfirst(lc))->relid))

@@ -27,6 +27,17 @@ struct MlcPartsIndex
 	MlcKeyParts members[FLEXIBLE_ARRAY_MEMBER]; /* sorted */
 };
 
+/* Without padding and trailing decimal zeros.  A signature does not tell char(n) and numeric from text. */
+static int
+shortest_length(const char *text, size_t len)
+{
+	const char *point = memchr(text, '.', len);
+
+	while (len > 0 && (text[len - 1] == ' ' || (point && text[len - 1] == '0')))
+		len--;
+	return (int) (point && point + 1 == text + len ? len - 1 : len);
+}
+
 static MlcKeyParts
 hash_parts(const MlcTemplate *template, int mask, const char *const *values, const size_t *lens)
 {
@@ -38,13 +49,9 @@ hash_parts(const MlcTemplate *template, int mask, const char *const *values, con
 
 		if ((mask & (1 << i)) == 0)
 			continue;
-
-		/*
-		 * Of the types that a part can have, only this one has several
-		 * spellings.
-		 */
 		boolean = mlc_spellings_boolean(template, i, values[i], lens[i]);
-		hash = hash_bytes_extended((const unsigned char *) (boolean ? boolean : values[i]), boolean ? 1 : (int) lens[i], hash);
+		hash = hash_bytes_extended((const unsigned char *) (boolean ? boolean : values[i]),
+								   boolean ? 1 : shortest_length(values[i], lens[i]), hash);
 	}
 	return ((uint64) mask << HASH_BITS) | (hash >> MLC_KEY_MAX_COLUMNS);
 }

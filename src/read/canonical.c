@@ -32,19 +32,6 @@ typedef struct CanonicalKey
 	const char *result;
 } CanonicalKey;
 
-static bool
-equal_values_print_alike(Oid type, int32 typmod, Oid collation)
-{
-	/* The caller has trimmed the scale, unless the column fixes it. */
-	if (type == NUMERICOID)
-		return true;
-
-	/* A length pads all values alike. */
-	if (type == BPCHAROID && typmod >= 0)
-		return mlc_equal_is_exact(TEXTOID, collation);
-	return mlc_equal_is_exact(type, collation);
-}
-
 static char *
 canonical_value(const MlcRule *rule, int column, char *text)
 {
@@ -82,7 +69,7 @@ canonical_value(const MlcRule *rule, int column, char *text)
 	if (type == NUMERICOID && typmod < 0)
 		value = DirectFunctionCall1(numeric_trim_scale, value);
 	function = lookup_type_cache(type, TYPECACHE_HASH_EXTENDED_PROC)->hash_extended_proc;
-	if (OidIsValid(function) && !equal_values_print_alike(type, typmod, collation))
+	if (OidIsValid(function) && type != NUMERICOID && (mlc_equal_width(type, typmod) < 0 || !mlc_equal_is_exact(TEXTOID, collation)))
 	{
 		Datum		hash = OidFunctionCall2Coll(function, collation, value, UInt64GetDatum(0));
 

@@ -74,3 +74,16 @@ mlc_equal_is_exact(Oid type, Oid collation)
 			return get_typtype(type) == TYPTYPE_ENUM;
 	}
 }
+
+int
+mlc_equal_width(Oid type, int32 typmod)
+{
+	type = getBaseTypeAndTypmod(type, &typmod);
+	if (type == BPCHAROID && typmod >= 0)
+		return typmod - VARHDRSZ;
+
+	/* The low 11 bits are the scale, with a sign. */
+	if (type == NUMERICOID && typmod >= 0)
+		return Max((((typmod - VARHDRSZ) & 0x7ff) ^ 1024) - 1024, 0);
+	return mlc_equal_is_exact(type, InvalidOid) ? 0 : -1;
+}

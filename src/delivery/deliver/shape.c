@@ -17,7 +17,7 @@
 #include "delivery/decode/catalogs.h"
 #include "delivery/deliver/shape.h"
 #include "redis/calls_state.h"
-#include "rule/rule.h"
+#include "rule/equal.h"
 #include "utils/lsyscache.h"
 
 #define ALL_RULES (-1)
@@ -36,6 +36,7 @@ kind_of(Oid relid, const char *column, int *size)
 		return "row";
 	get_atttypetypmodcoll(relid, attnum, &type, &typmod, &collation);
 	type = getBaseTypeAndTypmod(type, &typmod);
+	*size = Max(mlc_equal_width(type, typmod), 0);
 	if (OidIsValid(collation) && !get_collation_isdeterministic(collation))
 		return "row";
 	switch (type)
@@ -46,8 +47,6 @@ kind_of(Oid relid, const char *column, int *size)
 		case OIDOID:
 			return "integer";
 		case NUMERICOID:
-			/* The low 11 bits are the scale, with a sign. */
-			*size = (((typmod - VARHDRSZ) & 0x7ff) ^ 1024) - 1024;
 			return typmod < 0 ? "number" : *size > 0 ? "decimal" : "integer";
 		case FLOAT4OID:
 		case FLOAT8OID:
@@ -57,7 +56,6 @@ kind_of(Oid relid, const char *column, int *size)
 		case NAMEOID:
 			return "text";
 		case BPCHAROID:
-			*size = typmod - VARHDRSZ;
 			return typmod < 0 ? "row" : "char";
 		case BOOLOID:
 			return "boolean";

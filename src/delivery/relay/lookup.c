@@ -125,9 +125,9 @@ lift_row_security(void)
 	mlc_guc_pin("row_security", "off");
 }
 
-/* Adds an event for each row of SPI's result, unless they take too much room. */
+/* Adds an event for each row of SPI's result, unless they take too much room.  Only the rule's template knows all spellings. */
 static bool
-add_documents(MlcRelayRule *document, MlcBatch *batch, MlcVersion version, Size room)
+add_documents(MlcRelayRule *document, const MlcRule *rule, MlcBatch *batch, MlcVersion version, Size room)
 {
 	Size		limit = batch->bytes + room;
 	const char *texts[MLC_KEY_MAX_COLUMNS];
@@ -144,7 +144,7 @@ add_documents(MlcRelayRule *document, MlcBatch *batch, MlcVersion version, Size 
 		for (int j = 0; j < document->template->ncolumns; j++)
 			texts[j] = SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, j + 1);
 		resetStringInfo(&key);
-		(void) mlc_key_render_all(document->template, texts, &key);
+		(void) mlc_key_render_all(rule->template, texts, &key);
 		for (char *at = key.data; at < key.data + key.len; at += strlen(at) + 1)
 			mlc_batch_add(batch, document, document->refresh ? MLC_OP_REFRESH : MLC_OP_INVALIDATE,
 						  at, strlen(at), NULL, 0, version);
@@ -203,8 +203,8 @@ search(MlcLookup *lookup, MlcBatch *batch, MlcVersion version)
 
 	/* The output function of a key's type may need a snapshot. */
 	PushActiveSnapshot(GetLatestSnapshot());
-	complete = SPI_processed < room / KEY_COST &&
-		add_documents(lookup->document, batch, version, room);
+	complete = SPI_processed < room / KEY_COST && (rule = mlc_rule_by_id(lookup->document->id)) != NULL &&
+		add_documents(lookup->document, rule, batch, version, room);
 	if (complete && lookup->stat)
 		pg_atomic_fetch_add_u64(&lookup->stat->events, SPI_processed);
 	PopActiveSnapshot();
