@@ -681,8 +681,6 @@ mlc_document_read(const MlcRule *rule)
 	 */
 	mlc_access_put_on(&disguise, rule);
 	mlc_tree_add_query(tree, mlc_view_query(rule->relid));
-	for (int i = 0; i < rule->template->ncolumns; i++)
-		tree->widths[i] = mlc_view_width((Node *) list_nth_node(TargetEntry, mlc_view_definition(rule->relid)->targetList, i)->expr);
 	add_json_casts(tree, mlc_uses_of_rule(rule));
 	add_function_reads(tree);
 	foreach(lc, named)
@@ -704,7 +702,6 @@ sources_of_draft(const MlcDeclaration *declaration, const MlcDraft *draft)
 	ListCell   *lc;
 
 	tree.functions.has_ttl |= mlc_template_is_verbatim(declaration->rule.action);
-	memcpy(tree.widths, draft->widths, sizeof(tree.widths));
 	mlc_tree_add_query(&tree, draft->query);
 	add_json_casts(&tree, mlc_uses_of_query((Node *) draft->query, namespace_search_path));
 	add_function_reads(&tree);

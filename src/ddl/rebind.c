@@ -285,11 +285,8 @@ static void
 compare(void *arg)
 {
 	Rebinding  *rebinding = arg;
-	Query	   *query = parse(rebinding);
 
-	/* The widths of the parameters change no value. */
-	query->targetList = stored_query(rebinding->rule->relid)->targetList;
-	rebinding->differs = differs(rebinding->rule->relid, query);
+	rebinding->differs = differs(rebinding->rule->relid, parse(rebinding));
 }
 
 static void

@@ -17,7 +17,6 @@
 #include "postgres.h"
 
 #include "document/function.h"
-#include "model/key.h"
 #include "nodes/parsenodes.h"
 
 /* One mention of a table, of a subquery, or of any other source of rows. */
@@ -53,7 +52,6 @@ typedef struct MlcBranch
 typedef struct MlcTree
 {
 	MlcFunctionCheck functions;
-	int			widths[MLC_KEY_MAX_COLUMNS];	/* of the parameters */
 	List	   *items;			/* MlcItem, numbered from 1 */
 	List	   *roots;			/* MlcJoin of each query that is in no FROM */
 	List	   *relations;		/* Oids of all tables and views */

@@ -216,14 +216,7 @@ mlc_view_draft(const char *key, const char *text, bool verbatim)
 	mlc_disguise_take_off(&disguise);
 	error_context_stack = callback.previous;
 	for (int i = 0; i < Min(ntypes, draft->template->ncolumns); i++)
-	{
-		Node	   *speller = mlc_view_speller((Node *) draft->query, i + 1);
-
 		mlc_template_set_type(draft->template, i, draft->types[i], mlc_template_presumes_nulls(draft->template));
-		draft->widths[i] = mlc_equal_width(draft->types[i], -1);
-		if (speller && (draft->types[i] == NUMERICOID || (draft->types[i] == BPCHAROID && mlc_view_width(speller) > 0)))
-			draft->widths[i] = mlc_view_width(speller);
-	}
 	mlc_template_check(draft->template, key);
 	return draft;
 }
@@ -266,8 +259,6 @@ mlc_view_select(const MlcDraft *draft, const char *shape)
 		char	   *type = mlc_view_type_name(draft->types[i]);
 
 		calls[i] = psprintf("mlcache.parameter(%d, NULL::%s)", i + 1, type);
-		if (draft->widths[i] != mlc_equal_width(draft->types[i], -1))
-			type = psprintf("%s(%s%d)", type, draft->types[i] == NUMERICOID ? "1000, " : "", draft->widths[i]);
 		sql = psprintf("%s%s NULL::%s AS %s", sql, i > 0 ? "," : "", type,
 					   quote_identifier(draft->template->columns[i]));
 	}

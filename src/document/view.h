@@ -5,7 +5,6 @@
  *
  * The view has the query with its names resolved (see ddl/rebind.c), and no rows.
  * It is the relation of the document's rule, with a column for each parameter.
- * That column's width says which spelling of a key may be cached.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,7 +24,6 @@ typedef struct MlcDraft
 	const char *text;
 	Query	   *query;			/* analyzed; $n is the key's n-th parameter */
 	Oid		   *types;			/* of the parameters */
-	int			widths[MLC_KEY_MAX_COLUMNS];
 } MlcDraft;
 
 /* Parses both with the caller's search_path; raises 42xxx for bad input. */

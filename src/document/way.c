@@ -40,6 +40,7 @@ typedef struct WaySearch
 	int			nparameters;
 	MlcWay	   *own;			/* by item: what its row alone tells */
 	List	  **ways;			/* by item; NIL while it has none */
+	Oid			types[MLC_KEY_MAX_COLUMNS]; /* of the parameters that were met */
 	List	   *spelling;		/* all conditions, under "delete" only */
 	bool		any_link;		/* links other than equalities will do */
 	int			needed;			/* parameters that a way must give */
@@ -249,24 +250,32 @@ same_text(WaySearch *search, Node *condition, Node **sides)
 static bool
 is_parameter(WaySearch *search, Node *node, int index)
 {
-	if (IsA(node, Param))
-		return ((Param *) node)->paramkind == PARAM_EXTERN && ((Param *) node)->paramid == index + 1;
-	return equal(node, search->own[only_item(node)].values[index]);
+	if (!IsA(node, Param))
+		return equal(node, search->own[only_item(node)].values[index]);
+	if (((Param *) node)->paramkind != PARAM_EXTERN || ((Param *) node)->paramid != index + 1)
+		return false;
+	search->types[index] = exprType(node);
+	return true;
 }
 
 /*
- * Is the value's text that of the key?  A key that we store has its parameter's width.  That of an
- * application may instead have a usual spelling (model/spellings.h) of the only value that it equals.
+ * Does the value tell all keys that it equals?  Equal values of some types have several texts, and
+ * mlcache stores any of them.  But an application's key has a usual spelling (model/spellings.h) of
+ * the columns that it is compared with.
  */
 static bool
 spells_key(WaySearch *search, Node *value, int index)
 {
 	Oid			type = getBaseType(exprType(value));
+	int			width = mlc_view_width(value);
+	Node	   *speller;
 
-	if (search->tree->widths[index] >= 0)
-		return mlc_view_width(value) == search->tree->widths[index];
-	return (type == BPCHAROID || is_number(type)) &&
-		equal(strip_implicit_coercions(value), mlc_view_speller((Node *) search->spelling, index + 1));
+	if (mlc_equal_width(search->types[index], -1) == 0)
+		return width == 0;
+	speller = mlc_view_speller((Node *) search->spelling, index + 1);
+	if (speller == NULL || (type != BPCHAROID && !is_number(type)))
+		return false;
+	return equal(strip_implicit_coercions(value), speller) || (width >= 0 && width == mlc_view_width(speller));
 }
 
 /* Fills in the parameters that the conditions give.  True if one was new. */

@@ -15,8 +15,8 @@
  * change of the row speaks of one of them only.  So besides the payload the
  * query returns the row's own key columns, from which the key is rendered
  * again; and of a key whose type knows several texts for one value it is never
- * said that it has no row.  A document's parameter of such a type has a width, which
- * admits one text, or else no way back, so that every spelling of its key is removed.
+ * said that it has no row.  A document with such a parameter has no way back, so every
+ * spelling of its key is removed.
  *
  * A row outside the rule's filter is read, but may not be cached, and neither
  * may be that there is no row: its changes are no events.
@@ -39,7 +39,6 @@
 #include "document/view.h"
 #include "executor/spi.h"
 #include "foreign/foreign.h"
-#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "read/load.h"
 #include "redis/server.h"
@@ -207,7 +206,9 @@ fill_loader(Loader *loader, MlcRule *rule, Relation relation, const MlcBinding *
 			bool		varlena;
 
 			loader->types[i] = att->atttypid;
-			loader->typmods[i] = att->atttypmod;
+
+			/* A parameter has no length, whatever a view made by 1.2 says. */
+			loader->typmods[i] = rule->document ? -1 : att->atttypmod;
 			loader->exact = loader->exact &&
 				(rule->document != 0 || mlc_equal_is_exact(att->atttypid, att->attcollation));
 			getTypeInputInfo(att->atttypid, &function, &loader->ioparams[i]);
@@ -304,17 +305,6 @@ static bool
 renders_again(MlcRule *rule, char **texts, const char *key, uint32 keylen)
 {
 	return mlc_key_renders(rule->template, (const char *const *) texts, key, keylen);
-}
-
-/* A document's query gets its parameter neither padded nor rounded, so its width is checked instead. */
-static bool
-has_width(Oid type, int32 typmod, const char *text)
-{
-	int			decimals = strchr(text, '.') ? (int) strlen(strchr(text, '.') + 1) : 0;
-
-	if (typmod < 0 || (type != BPCHAROID && type != NUMERICOID))
-		return true;
-	return mlc_equal_width(type, typmod) == (type == BPCHAROID ? pg_mbstrlen(text) : decimals);
 }
 
 /* Does the row satisfy the rule's filter, as the loader was asked? */
@@ -453,7 +443,7 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 	char	   *texts[MLC_KEY_MAX_COLUMNS];
 	Datum		values[MLC_KEY_MAX_COLUMNS];
 	MlcLoad		result = MLC_LOAD_FOREIGN;
-	bool		canonical = true;
+	bool		canonical;
 
 	*own = false;
 	if (!mlc_key_match(rule->template, key, keylen, texts))
@@ -475,11 +465,10 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 	for (int i = 0; i < rule->template->ncolumns; i++)
 	{
 		values[i] = InputFunctionCall(&loader->input[i], texts[i],
-									  loader->ioparams[i], rule->document ? -1 : loader->typmods[i]);
+									  loader->ioparams[i], loader->typmods[i]);
 		texts[i] = OutputFunctionCall(&loader->output[i], values[i]);
-		canonical &= !rule->document || rule->template->verbatim || has_width(loader->types[i], loader->typmods[i], texts[i]);
 	}
-	canonical = (canonical && renders_again(rule, texts, key, keylen)) ||
+	canonical = renders_again(rule, texts, key, keylen) ||
 		MLC_FAULT_SKIP("load-canonical");
 	if (canonical || anyway)
 	{
@@ -580,7 +569,7 @@ mlc_load_render(MlcRule *rule, char **texts, StringInfo key, bool *isnull)
 	{
 		Datum		value = InputFunctionCall(&loader->input[i], texts[i],
 											  loader->ioparams[i],
-											  rule->document ? -1 : loader->typmods[i]);
+											  loader->typmods[i]);
 
 		texts[i] = MemoryContextStrdup(caller,
 									   OutputFunctionCall(&loader->output[i],

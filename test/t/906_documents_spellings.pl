@@ -77,35 +77,18 @@ $t->apply("DELETE FROM shelf WHERE code = 'a' AND size = 10");
 $t->quiesce;
 is($t->present(@pages), 'shelf:b:10:0,shelf:a:1:0', 'a part of a key');
 
-# Of the spellings of a key, mlcache itself stores only the first.
-for my $case (
-	[ 'code', 'char(3)', "consistency => 'strong'", 'column, column', '%20%20', '', '%20', '%20%20%20' ],
-	[ 'char(3)', 'text', "capture => 'wal'", 'column, query', '%20%20', '' ],
-	[ 'numeric(9)', 'int', "consistency => 'strong'", 'column, column', '', '.0' ],
-	[ 'amount', 'numeric', "action => 'refresh'", 'column, query', '.00', '', '.0', '.000' ])
+# mlcache itself stores any spelling of a key, so read sets find them.
+for my $case ([ 'char(3)', '', '%20%20' ], [ 'amount', '', '.0', '.00' ])
 {
-	my ($id, $book, $options, $reaches, @ends) = @$case;
+	my ($type, @ends) = @$case;
 	my @keys = map { "k:7$_" } @ends;
-	my $other = "k:8$ends[0]";
 
-	is(attach($id, $book, $join, $options), $reaches, "$options: $id and $book");
-	$t->is_soon(sub { get(@keys, $other); $t->present(@keys, $other) }, "$keys[0],$other", '...one spelling is cached');
-	my (undef, $applied) = @{ $t->redis->command('FCALL', 'mlc_get', 1, $keys[1], 'token', 60_000, $t->ns) };
-
-	$t->redis->command('FCALL', 'mlc_fill', 1, $keys[1], 'token', '{"id":"' . substr($keys[1], 2) . '"}', 0, $applied,
-		$t->sql('SELECT mlcache.fill_version()'), 0, $t->ns);
-	is($t->present($keys[1]), '', '...and a program stores no other');
-	is($t->sql("SELECT count(*) FROM mlcache.audit('book')"), 0, '...an audit finds nothing');
+	is(attach($type, $type, $join, "action => 'invalidate'"), 'read set, read set', "invalidate: $type");
+	$t->is_soon(sub { get(@keys, 'k:8'); $t->present(@keys, 'k:8') }, join(',', @keys, 'k:8'), '...each spelling is cached');
 	$t->apply('UPDATE review SET n = 4 WHERE n = 1');
-	is(get(@keys), join(' ', (5) x @keys), '...all spellings show a change');
-	is($t->present($other), $other, '...which leaves the other key');
+	is($t->present(@keys, 'k:8'), 'k:8', '...and a change removes only its own');
 }
 
-$t->sql('ALTER TABLE book ALTER id TYPE numeric(9, 1)');
-$t->quiesce;
-$t->is_soon(sub { get('k:7.00', 'k:7.0'); $t->present('k:7.00', 'k:7.0') }, 'k:7.0', 'the spelling follows its column');
-
-is(attach('numeric', 'numeric', $join, "action => 'invalidate'"), 'read set, read set', 'a plain numeric has no spelling to store');
 for my $case (
 	[ 'char(3)', 'char(5)', $twice, qr/has type character\(\d\), and can equal keys that are spelled differently/ ],
 	[ 'float8', 'float8', $join, qr/has type double precision, and can equal/ ],
