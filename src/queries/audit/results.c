@@ -15,12 +15,12 @@
 #include "audit/compare/walk.h"
 #include "base/compat.h"
 #include "base/fault.h"
-#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "queries/audit/rerun.h"
 #include "queries/audit/results.h"
 #include "queries/resultcache/results/checksum.h"
 #include "queries/shared/queries.h"
+#include "queries/shared/query_text.h"
 #include "read/free.h"
 #include "read/read.h"
 #include "utils/builtins.h"
@@ -103,7 +103,7 @@ static void
 report(MlcAudit *audit, const MlcSampledCall *sample, const Comparison *now, int place, const char *server)
 {
 	const MlcCopy *copy = &now->copies[place];
-	const char *query = sample->call.text;
+	char		query[SHOWN_TEXT];
 	MlcFinding	finding = {
 		.server = server,.key = copy->key,.keylen = copy->keylen,.verdict = now->verdicts[place],
 		.has_cached = copy->kind == MLC_GUARD_ENTRY,.lo = copy->lo,.hi = copy->hi,
@@ -112,8 +112,9 @@ report(MlcAudit *audit, const MlcSampledCall *sample, const Comparison *now, int
 	const char *problem = finding.verdict == MLC_VERDICT_STALE ? "returns a result that differs from the cached one" :
 	finding.verdict == MLC_VERDICT_CORRUPT ? "has a cached result that is not valid JSON" : "has a cached result without the record that mlcache stores beside it";
 
+	mlc_text_mask(mlc_text_of(sample->call.text, 0, 0), query, sizeof(query));
 	finding.detail = mlc_queries_may_see(sample->role) ?
-		psprintf("The query \"%.*s\" %s.", pg_mbcliplen(query, (int) strlen(query), SHOWN_TEXT), query, problem) :
+		psprintf("The query \"%s\" %s.", query, problem) :
 		psprintf("A query of another role %s.", problem);
 	audit->counts[finding.verdict]++;
 	audit->report(audit->arg, &finding);

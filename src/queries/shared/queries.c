@@ -23,6 +23,7 @@
 #include "miscadmin.h"
 #include "port/atomics.h"
 #include "queries/shared/queries.h"
+#include "queries/shared/query_text.h"
 #include "utils/acl.h"
 
 #define SETS 128
@@ -159,7 +160,7 @@ take_cell(const MlcQueryName *name)
 	cell->dbid = MyDatabaseId;
 	cell->role = name->role;
 	cell->is_recording = name->is_recording;
-	copy_clipped(cell->text, name->text, sizeof(cell->text));
+	mlc_text_mask(mlc_text_of(name->text, 0, 0), cell->text, sizeof(cell->text));
 	pg_write_barrier();
 	pg_atomic_write_u32(&table->hashes[at], name->hash);
 	return cell;

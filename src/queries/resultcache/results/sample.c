@@ -18,7 +18,7 @@
 #include "queries/recording/depend/keyed_settings.h"
 #include "queries/recording/depend/scope.h"
 #include "queries/resultcache/results/sample.h"
-#include "queries/resultcache/store/query_text.h"
+#include "queries/shared/query_text.h"
 #include "queries/shared/samples.h"
 #include "queries/shared/watched.h"
 #include "utils/guc.h"

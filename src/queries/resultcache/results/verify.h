@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "queries/resultcache/store/entry.h"
-#include "queries/resultcache/store/query_text.h"
+#include "queries/shared/query_text.h"
 
 /* An entry that would have been served. */
 typedef struct MlcWithheld

@@ -13,7 +13,7 @@
 #include "queries/resultcache/stats/key_diff.h"
 #include "queries/resultcache/stats/reason_tally.h"
 #include "queries/resultcache/store/entry.h"
-#include "queries/resultcache/store/query_text.h"
+#include "queries/shared/query_text.h"
 
 typedef struct MlcShape MlcShape;
 

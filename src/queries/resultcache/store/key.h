@@ -12,7 +12,7 @@
 
 #include "nodes/params.h"
 #include "nodes/parsenodes.h"
-#include "queries/resultcache/store/query_text.h"
+#include "queries/shared/query_text.h"
 
 /* The part of a key that is the same for every run of a statement. */
 typedef struct MlcFingerprint

@@ -1,12 +1,12 @@
 /*-------------------------------------------------------------------------
  *
- * queries/resultcache/store/query_text.h
+ * queries/shared/query_text.h
  *	  The text of a statement without its comments, and without its literals.
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MLC_STORE_QUERY_TEXT_H
-#define MLC_STORE_QUERY_TEXT_H
+#ifndef MLC_QUERIES_SHARED_QUERY_TEXT_H
+#define MLC_QUERIES_SHARED_QUERY_TEXT_H
 
 #include "postgres.h"
 
@@ -47,9 +47,9 @@ extern uint64 mlc_text_shape(MlcText text);
 
 /*
  * Writes the start of the text as a string of at most "size" bytes.  Comments
- * are left out, and each literal, which may be a secret, becomes a question
- * mark.
+ * and hints are left out, and each literal, which may be a secret, becomes a
+ * question mark.  The text need not be SQL.
  */
 extern void mlc_text_mask(MlcText text, char *out, int size);
 
-#endif							/* MLC_STORE_QUERY_TEXT_H */
+#endif							/* MLC_QUERIES_SHARED_QUERY_TEXT_H */

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * queries/resultcache/store/query_text.c
+ * queries/shared/query_text.c
  *	  The text of a statement without its comments, and without its literals.
  *
  * PostgreSQL's scanner would cost as much again as parsing, and may raise
@@ -17,7 +17,7 @@
 
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
-#include "queries/resultcache/store/query_text.h"
+#include "queries/shared/query_text.h"
 
 typedef enum PieceKind
 {
@@ -359,11 +359,11 @@ mlc_text_mask(MlcText text, char *out, int size)
 
 		if (kind == PIECE_LITERAL && len < size - 1)
 			out[len++] = '?';
-		if (kind != PIECE_CODE)
+		if (kind != PIECE_CODE || strncmp(piece.start, "/*+", 3) == 0)
 			continue;
 		for (const char *p = piece.start; p < piece.end && len < size - 1; p++)
 		{
-			bool		starts_number = is_digit(*p) && (len == 0 || !is_word_char(out[len - 1]));
+			bool		starts_number = is_digit(*p) && (p == piece.start || !is_word_char(p[-1]));
 
 			if (starts_number)
 			{
