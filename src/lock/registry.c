@@ -166,6 +166,8 @@ mlc_registry_claim(MlcKeeper *keeper, bool is_alias, bool *start)
 		mlc_lock_shared->first_vacant += 1 + cell->skip;
 		cell->dbid = MyDatabaseId;
 		cell->pid = MyProcPid;
+		cell->role = GetUserId();
+		cell->login = GetSessionUserId();
 		cell->is_alias = is_alias;
 		cell->missed = 0;
 		pg_atomic_write_u64(&cell->token, 0);

@@ -49,6 +49,8 @@ typedef struct MlcLockCell
 	int			skip;			/* lock; cells up to the next vacant one */
 	Oid			dbid;
 	int			pid;
+	Oid			role;			/* that took the lock */
+	Oid			login;			/* of its session, which a policy may test */
 	char		name[MLC_LOCK_NAME_LEN];
 	char		owner[MLC_LOCK_OWNER_LEN];	/* in Redis */
 	Oid			serverid;		/* the lock server that was asked */

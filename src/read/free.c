@@ -20,6 +20,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "base/process.h"
 #include "l1/l1.h"
 #include "lock/barrier.h"
@@ -30,6 +31,7 @@
 #include "read/read.h"
 #include "redis/calls.h"
 #include "redis/cluster.h"
+#include "rule/match.h"
 #include "session/link.h"
 #include "session/standing.h"
 #include "shm/stats.h"
@@ -71,6 +73,23 @@ mlc_free_is_readable(void)
 
 	return superuser() ||
 		(OidIsValid(role) && has_privs_of_role(GetUserId(), role));
+}
+
+bool
+mlc_free_shows_key(const char *key)
+{
+	MlcRule    *rule = mlc_match_key(key, strlen(key));
+
+	if (rule != NULL)
+		return mlc_match_shows_keys(rule);
+
+	/* It may be a row's key that was cut, or the name of a lock below one. */
+	foreach_ptr(MlcRule, similar, mlc_match_rules(key))
+	{
+		if (!mlc_match_shows_keys(similar))
+			return false;
+	}
+	return mlc_free_is_readable();
 }
 
 MlcLink *

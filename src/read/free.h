@@ -25,6 +25,9 @@ extern void mlc_free_check_key(const char *key, uint32 keylen);
 /* May the current role read free keys?  It must be in mlcache_reader. */
 extern bool mlc_free_is_readable(void);
 
+/* May the current role learn this key or name of a lock, whether it is free or a rule gives it? */
+extern bool mlc_free_shows_key(const char *key);
+
 /*
  * What this transaction has made of a free key: *value, NULL where it is gone;
  * false: nothing.  Set by commit/xact, which knows.

@@ -320,12 +320,52 @@ column_is_readable(Oid relid, const char *name)
 							  ACL_SELECT) == ACLCHECK_OK;
 }
 
+static bool
+columns_are_readable(const MlcRule *rule)
+{
+	bool		fine = true;
+
+	if (pg_class_aclcheck(rule->relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK)
+		return true;
+	if (rule->loader || rule->ncolumns == 0)
+		fine = pg_attribute_aclcheck_all(rule->relid, GetUserId(), ACL_SELECT,
+										 ACLMASK_ALL) == ACLCHECK_OK;
+	for (int i = 0; i < rule->ncolumns && fine; i++)
+		fine = column_is_readable(rule->relid, rule->columns[i]);
+	for (int i = 0; i < rule->template->ncolumns && fine; i++)
+		fine = column_is_readable(rule->relid, rule->template->columns[i]);
+	return fine;
+}
+
+bool
+mlc_match_reaches_rows(Oid relid, Oid role)
+{
+	Oid			schema = get_rel_namespace(relid);
+
+	return OidIsValid(schema) && mlc_schema_aclcheck(schema, role, ACL_USAGE) == ACLCHECK_OK &&
+		check_enable_rls(relid, role, true) != RLS_ENABLED;
+}
+
+bool
+mlc_match_shows_keys(const MlcRule *rule)
+{
+	List	   *sources = rule->document ? mlc_rule_sources(rule->document) : NIL;
+
+	if (sources == NIL)
+		sources = list_make1(unconstify(MlcRule *, rule));
+	foreach_ptr(MlcRule, source, sources)
+	{
+		if (!mlc_match_reaches_rows(source->relid, GetUserId()) || !columns_are_readable(source))
+			return false;
+	}
+	return true;
+}
+
 static void
 check_rights(MlcRule *rule)
 {
 	Oid			schema = get_rel_namespace(rule->relid);
 	AclResult	usage = mlc_schema_aclcheck(schema, GetUserId(), ACL_USAGE);
-	bool		fine = true;
 
 	if (usage != ACLCHECK_OK)
 		aclcheck_error(usage, OBJECT_SCHEMA, get_namespace_name(schema));
@@ -334,16 +374,7 @@ check_rights(MlcRule *rule)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied for cache rule '%s'", rule->key),
 				 errdetail("Table \"%s\" has row security, and its policies cannot be applied to cached values that all roles share.", get_rel_name(rule->relid))));
-	if (pg_class_aclcheck(rule->relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK)
-		return;
-	if (rule->loader || rule->ncolumns == 0)
-		fine = pg_attribute_aclcheck_all(rule->relid, GetUserId(), ACL_SELECT,
-										 ACLMASK_ALL) == ACLCHECK_OK;
-	for (int i = 0; i < rule->ncolumns && fine; i++)
-		fine = column_is_readable(rule->relid, rule->columns[i]);
-	for (int i = 0; i < rule->template->ncolumns && fine; i++)
-		fine = column_is_readable(rule->relid, rule->template->columns[i]);
-	if (!fine)
+	if (!columns_are_readable(rule))
 		refuse(rule);
 }
 

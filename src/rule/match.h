@@ -44,6 +44,12 @@ extern MlcRule *mlc_match_relation(Oid relid, int ncolumns);
  */
 extern bool mlc_match_check(int32 rule);
 
+/* Can the role use the table's schema, and does no policy hide rows from it?  False if the table is gone. */
+extern bool mlc_match_reaches_rows(Oid relid, Oid role);
+
+/* May the current role read the rows whose values are in the rule's keys? */
+extern bool mlc_match_shows_keys(const MlcRule *rule);
+
 /*
  * For a caller that has found its rule gone.  A commit is visible a moment before
  * its invalidations arrive, so this has the next search read the catalog.

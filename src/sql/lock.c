@@ -23,9 +23,11 @@
 #include "lock/rival.h"
 #include "miscadmin.h"
 #include "read/canonical.h"
+#include "read/free.h"
 #include "rule/spi.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
+#include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/timestamp.h"
@@ -373,6 +375,7 @@ mlc_stat_get_locks(PG_FUNCTION_ARGS)
 		MlcLockCell *cell = &mlc_lock_shared->cells[i];
 		MlcLockCell copy;
 		uint32		state;
+		bool		is_own;
 		Datum		values[8];
 		bool		nulls[8] = {0};
 
@@ -383,6 +386,8 @@ mlc_stat_get_locks(PG_FUNCTION_ARGS)
 		if ((state != MLC_LOCK_HELD && state != MLC_LOCK_LOST) ||
 			copy.dbid != MyDatabaseId || pg_atomic_read_u64(&copy.token) == 0)
 			continue;
+		is_own = has_privs_of_role(GetUserId(), copy.role) && has_privs_of_role(GetSessionUserId(), copy.login);
+		nulls[0] = !is_own && !mlc_free_shows_key(copy.name);
 		values[0] = CStringGetTextDatum(copy.name);
 		values[1] = CStringGetTextDatum(copy.shared ? "shared" : "exclusive");
 		values[2] = CStringGetTextDatum(copy.xact ? "transaction" : "session");

@@ -91,6 +91,13 @@ mlc_sql_lines(PG_FUNCTION_ARGS)
 	rule = mlc_match_key(key, strlen(key));
 	if (rule == NULL)
 		mlc_free_check_key(key, strlen(key));
+
+	/* Any state would confirm a guess of the key. */
+	if (!mlc_free_shows_key(key))
+	{
+		put_line(rsinfo, "L1", "", "", "");
+		return (Datum) 0;
+	}
 	put_line(rsinfo, "L1", "", "", mlc_l1_peek(key, strlen(key), &hit) ? "Shared" : "Invalid");
 	if (mlc_merge_table_of_key(key, strlen(key)) && mlc_queue_of_key(key, 0, 0) != NIL)
 		put_line(rsinfo, "queue", "", "", "Modified");

@@ -11,6 +11,7 @@
 #include "funcapi.h"
 #include "l1/heat.h"
 #include "miscadmin.h"
+#include "read/free.h"
 #include "read/warm.h"
 #include "shm/segment.h"
 #include "sql/attach.h"
@@ -38,10 +39,10 @@ mlc_sql_hot_keys(PG_FUNCTION_ARGS)
 	for (int i = 0; i < n; i++)
 	{
 		Datum		values[2];
-		bool		nulls[2] = {false, false};
+		char	   *key = pnstrdup(keys[i].key, keys[i].keylen);
+		bool		nulls[2] = {!mlc_free_shows_key(key), false};
 
-		values[0] = PointerGetDatum(cstring_to_text_with_len(keys[i].key,
-															 keys[i].keylen));
+		values[0] = CStringGetTextDatum(key);
 		values[1] = Int64GetDatum((int64) keys[i].reads);
 		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
 	}

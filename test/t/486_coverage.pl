@@ -64,6 +64,8 @@ like($t->messages('SET ROLE app; SELECT mlcache.coverage()'), qr/names of the ke
 is(coverage('count(family) + count(example), count(DISTINCT template)', 'true', 'watcher'), '0|4', 'pg_monitor sees all rules');
 $t->apply('ALTER TABLE users ENABLE ROW LEVEL SECURITY');
 $t->put('shop:user:ann');
+is(coverage('count(*), count(example)', "template = 'shop:product/{id}'", 'admin'), '1|0', 'an admin sees no keys of a table that is closed to her');
+$t->sql('GRANT SELECT ON ALL TABLES IN SCHEMA public TO admin');
 is(coverage('count(*), count(example)', "template = 'shop:user:{name}' AND status = 'covered'", 'admin'), '1|0', 'nobody sees keys of rows that a policy hides');
 is(coverage('count(*), count(example)', "template = 'shop:product/{id}'", 'admin'), '1|1', '...while an admin sees the others');
 

@@ -34,11 +34,13 @@
 #include "l1/l1.h"
 #include "lock/registry.h"
 #include "miscadmin.h"
+#include "read/free.h"
 #include "redis/lineage.h"
 #include "redis/server.h"
 #include "delivery/remote/upstream.h"
 #include "rule/disabled.h"
 #include "rule/hint.h"
+#include "rule/match.h"
 #include "rule/objects.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
@@ -710,6 +712,25 @@ check_locks(Check *check)
 
 /* ---- what other processes have reported ---- */
 
+/* A role that may not learn a key gets its template.  Some reports have a template already. */
+static const char *
+key_or_template(const char *key)
+{
+	MlcRule    *rule;
+
+	if (mlc_objects_are_outdated())
+		return superuser() ? key : "a key";
+	foreach_ptr(MlcRule, each, mlc_rule_all())
+	{
+		if (strcmp(each->key, key) == 0)
+			return key;
+	}
+	if (mlc_free_shows_key(key))
+		return key;
+	rule = mlc_match_key(key, strlen(key));
+	return rule ? rule->key : "a key";
+}
+
 static void
 check_troubles(Check *check)
 {
@@ -728,7 +749,8 @@ check_troubles(Check *check)
 				pstrdup("The details may contain data from your tables, so only health() shows them."),
 				pstrdup("SELECT * FROM mlcache.health();"));
 		else
-			add(check, kind, trouble->subject, trouble->count == 1 ?
+			add(check, kind, kind == MLC_FINDING_VALUE_NOT_CACHED ? key_or_template(trouble->subject) : trouble->subject,
+				trouble->count == 1 ?
 				psprintf("%s (Seen at %s.)", trouble->detail, first) :
 				psprintf("%s (Seen %lld times from %s to %s.)", trouble->detail,
 						 (long long) trouble->count, first,
