@@ -417,31 +417,9 @@ COMMENT ON FUNCTION mlcache.site_note_names
 IS 'internal: brings site_name up to date';
 REVOKE ALL ON FUNCTION mlcache.site_note_names FROM PUBLIC;
 
--- Three tables hold the data of rows.  The database's owner needs them for a dump, and
--- has them while it can read all rows of all shared tables anyway.
-CREATE FUNCTION mlcache.site_fit_rights()
-RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
-SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-	dba pg_roles := (SELECT r FROM pg_roles r JOIN pg_database ON datdba = r.oid WHERE datname = current_database());
-	reads_all boolean := NOT dba.rolsuper AND NOT EXISTS (
-		SELECT FROM mlcache.site_name JOIN pg_class c ON c.oid = relation
-		WHERE attnum = 0 AND NOT (has_table_privilege(dba.oid, c.oid, 'SELECT')
-			AND has_schema_privilege(dba.oid, relnamespace, 'USAGE')
-			AND (NOT relrowsecurity OR dba.rolbypassrls
-				 OR NOT relforcerowsecurity AND pg_has_role(dba.oid, relowner, 'USAGE'))));
-BEGIN
-	IF reads_all = EXISTS (SELECT FROM pg_class, aclexplode(relacl)
-			WHERE oid = 'mlcache.site_batch'::regclass AND grantee = 'pg_database_owner'::regrole AND grantor = relowner) THEN
-		RETURN;
-	ELSIF reads_all THEN
-		GRANT SELECT ON mlcache.site_batch, mlcache.site_outbox, mlcache.site_stamp TO pg_database_owner;
-	ELSE
-		REVOKE ALL ON mlcache.site_batch, mlcache.site_outbox, mlcache.site_stamp FROM pg_database_owner CASCADE;
-	END IF;
-END
-$$;
+CREATE FUNCTION mlcache.site_fit_rights() RETURNS void
+AS 'MODULE_PATHNAME', 'mlc_sql_fit_rights'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.site_fit_rights
 IS 'internal: lets the owner of the database dump it, unless that would show it hidden rows';
 REVOKE ALL ON FUNCTION mlcache.site_fit_rights FROM PUBLIC;

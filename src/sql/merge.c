@@ -11,11 +11,13 @@
 #include "base/compat.h"
 #include "funcapi.h"
 #include "sql/arguments.h"
+#include "writeback/merge/rights.h"
 #include "writeback/merge/flush.h"
 #include "writeback/merge/trigger.h"
 #include "writeback/merge/wait.h"
 #include "writeback/merge/write.h"
 #include "miscadmin.h"
+#include "rule/objects.h"
 #include "writeback/site/outbox.h"
 #include "writeback/site/patch.h"
 #include "sql/attach.h"
@@ -34,6 +36,7 @@ PG_FUNCTION_INFO_V1(mlc_sql_retry);
 PG_FUNCTION_INFO_V1(mlc_sql_undo);
 PG_FUNCTION_INFO_V1(mlc_sql_stamp_write);
 PG_FUNCTION_INFO_V1(mlc_sql_merge_stored);
+PG_FUNCTION_INFO_V1(mlc_sql_fit_rights);
 PG_FUNCTION_INFO_V1(mlc_stat_get_writers);
 
 /* mlcache.merge(key, changes) */
@@ -142,7 +145,17 @@ mlc_sql_merge_stored(PG_FUNCTION_ARGS)
 	CacheInvalidateRelcacheByRelid(mlc_rule_relid());
 	if (mlc_shared)
 		mlc_flush_want();
+	if (mlc_objects_are_current())
+		(void) mlc_rights_fit();
 	PG_RETURN_POINTER(NULL);
+}
+
+/* mlcache.site_fit_rights() */
+Datum
+mlc_sql_fit_rights(PG_FUNCTION_ARGS)
+{
+	(void) mlc_rights_fit();
+	PG_RETURN_VOID();
 }
 
 /* What writers other than the queue have pending. */

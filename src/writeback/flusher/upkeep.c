@@ -17,6 +17,7 @@
 #include "base/list.h"
 #include "commands/vacuum.h"
 #include "ddl/locks.h"
+#include "writeback/merge/rights.h"
 #include "writeback/flusher/pass.h"
 #include "writeback/flusher/upkeep.h"
 #include "writeback/merge/flush.h"
@@ -25,6 +26,7 @@
 #include "writeback/merge/stamp.h"
 #include "writeback/merge/transaction.h"
 #include "miscadmin.h"
+#include "rule/inval.h"
 #include "rule/spi.h"
 #include "shm/trouble.h"
 #include "storage/lmgr.h"
@@ -133,12 +135,16 @@ look(void *horizon)
 	bool		restoring = mlc_queue_is_being_restored();
 	MlcStamp	oldest;
 	uint64		finished;
+	uint64		changes = mlc_inval_changes;
+	static uint64 fitted_after = PG_UINT64_MAX;
 
 	AcceptInvalidationMessages();
 	oldest = look_at_queue(restoring);
 	finished = pg_atomic_read_u64(&mlc_flush_here()->finished);
 	look_at_rejected();
 	look_at_conflicts();
+	if (fitted_after != changes && mlc_rights_fit())
+		fitted_after = changes;
 	MLC_FAULT("flusher-before-prune");
 	held_back = mlc_horizon_held_back() > 0;
 

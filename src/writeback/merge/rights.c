@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * writeback/merge/rights.c
- *	  Whether the current role may queue a change, and whether the owner can write it.
+ *	  Who may queue a change, write it to its table, and read it in our tables.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,6 +15,11 @@
 #include "writeback/merge/owner.h"
 #include "writeback/merge/rights.h"
 #include "miscadmin.h"
+#include "base/list.h"
+#include "rule/match.h"
+#include "rule/spi.h"
+#include "storage/lmgr.h"
+#include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -112,4 +117,46 @@ mlc_rights_require_value(const MlcMergeTable *table, const MlcMergeColumn *colum
 				(errcode(ERRCODE_NOT_NULL_VIOLATION),
 				 errmsg("column \"%s\" of table %s cannot be null", column->name, mlc_merge_table_name(table))));
 	table_close(relation, NoLock);
+}
+
+static bool
+database_owner_reads_all(void)
+{
+	const char *find_tables = "SELECT oid FROM pg_class WHERE oid IN (SELECT relation FROM mlcache.site_name"
+	" UNION SELECT relation FROM mlcache.rule WHERE id IN (SELECT rule FROM mlcache.merge_column)"
+	" UNION SELECT relation FROM mlcache.merge_rejected UNION SELECT relation FROM mlcache.merge_conflict)";
+	char	  **database = linitial(mlc_spi_run("SELECT datdba FROM pg_database WHERE datname = current_database()"));
+	Oid			owner = atooid(database[0]);
+
+	/* A site does not leave its batches to whoever may own the database next. */
+	if (superuser_arg(owner))
+		return mlc_spi_run("SELECT FROM mlcache.site_self") == NIL;
+	foreach_ptr(void, row, mlc_spi_run(find_tables))
+	{
+		Oid			relid = atooid(((char **) row)[0]);
+
+		if (!mlc_match_reaches_rows(relid, owner) || pg_class_aclcheck(relid, owner, ACL_SELECT) != ACLCHECK_OK)
+			return false;
+	}
+	return true;
+}
+
+bool
+mlc_rights_fit(void)
+{
+	const char *find_misfits = "SELECT string_agg(oid::regclass::text, ', ') FROM pg_class WHERE relnamespace = 'mlcache'::regnamespace"
+	" AND relname = ANY ('{merge_queue,merge_stamp,merge_rejected,merge_conflict,site_batch,site_outbox,site_stamp}')"
+	" AND %s EXISTS (SELECT FROM aclexplode(relacl) WHERE grantee = 'pg_database_owner'::regrole AND grantor = relowner)";
+	bool		reads_all = database_owner_reads_all();
+	char	  **misfits = linitial(mlc_spi_run(psprintf(find_misfits, reads_all ? "NOT" : "")));
+
+	if (misfits[0] == NULL)
+		return true;
+
+	/* Of two transactions that change the same privilege, one would fail. */
+	if (!ConditionalLockRelationOid(mlc_merge_relid("merge_id_seq"), ShareUpdateExclusiveLock))
+		return false;
+	(void) mlc_spi_run(psprintf(reads_all ? "GRANT SELECT ON %s TO pg_database_owner" :
+								"REVOKE ALL ON %s FROM pg_database_owner CASCADE", misfits[0]));
+	return true;
 }

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * writeback/merge/rights.h
- *	  Whether the current role may queue a change, and whether the owner can write it.
+ *	  Who may queue a change, write it to its table, and read it in our tables.
  *
  *-------------------------------------------------------------------------
  */
@@ -24,5 +24,11 @@ extern void mlc_rights_require_owner(MlcMergeTable *table);
 
 /* Raises an error if a "last" column can never hold its operand.  Call it as the owner. */
 extern void mlc_rights_require_value(const MlcMergeTable *table, const MlcMergeColumn *column, const MlcMergeValue *value);
+
+/*
+ * Lets the database's owner read our tables that hold values of rows, as a dump needs, only while
+ * it can read all those rows anyway.  False: another transaction is changing that privilege.
+ */
+extern bool mlc_rights_fit(void);
 
 #endif							/* MLC_MERGE_RIGHTS_H */

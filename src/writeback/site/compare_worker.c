@@ -14,6 +14,7 @@
 
 #include "base/guc.h"
 #include "base/process.h"
+#include "base/redact.h"
 #include "base/subxact.h"
 #include "miscadmin.h"
 #include "shm/trouble.h"
@@ -287,10 +288,11 @@ work_out(void *argument)
 }
 
 static const char *
-reason_of(const ErrorData *error)
+reason_of(ErrorData *error)
 {
 	if (error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE)
 		return "A transaction there has kept a lock that the audit needs.";
+	mlc_redact_error(error);
 	return psprintf("Error there: %s.%s%s", error->message, error->detail ? " " : "", error->detail ? error->detail : "");
 }
 

@@ -16,6 +16,7 @@
 #include "writeback/merge/flush.h"
 #include "rule/disguise.h"
 #include "rule/objects.h"
+#include "rule/spi.h"
 #include "writeback/site/altered.h"
 #include "writeback/site/definition.h"
 #include "writeback/site/migration.h"
@@ -115,31 +116,12 @@ renames_without_lock(const Node *statement)
 	return type == OBJECT_SCHEMA || type == OBJECT_TYPE || type == OBJECT_DOMAIN || type == OBJECT_EXTENSION;
 }
 
-static bool
-changes_privileges(const Node *statement)
-{
-	return IsA(statement, GrantStmt) || IsA(statement, AlterOwnerStmt) || IsA(statement, DropOwnedStmt);
-}
-
 /* A trigger or check may have stumbled over any object, but hardly over a temporary table. */
 static bool
 may_cure_refusals(const Node *statement)
 {
 	return IsA(statement, AlterTableStmt) || IsA(statement, AlterEnumStmt) || IsA(statement, AlterDomainStmt) ||
 		IsA(statement, GrantStmt) || (IsA(statement, DropStmt) && ((const DropStmt *) statement)->removeType != OBJECT_TABLE);
-}
-
-/* $1 is the present stamp. */
-static void
-run_as_extension_owner(const char *query)
-{
-	MlcDisguise disguise;
-
-	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
-	SPI_connect();
-	(void) mlc_site_query(query, "i", mlc_flush_stamp());
-	SPI_finish();
-	mlc_disguise_take_off(&disguise);
 }
 
 /* Other DDL may be that of an application, which has only locked the table. */
@@ -175,13 +157,10 @@ mlc_site_after_ddl(Node *statement)
 		note_migration(statement, altered);
 	if (concerns_tables)
 		follow_tables(statement, altered);
-	else if (changes_privileges(statement))
-		run_as_extension_owner("SELECT mlcache.site_fit_rights() FROM mlcache.site_self"
-							   " WHERE state = 'member' AND place = mlcache.site_place()");
 	if (statement && may_cure_refusals(statement))
-		run_as_extension_owner("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
-							   " SELECT DISTINCT relation, -1, $1, '', true, false FROM mlcache.site_stamp WHERE number = -1"
-							   " ON CONFLICT DO NOTHING");
+		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
+									" SELECT DISTINCT relation, -1, " INT64_FORMAT ", '', true, false FROM mlcache.site_stamp WHERE number = -1"
+									" ON CONFLICT DO NOTHING", mlc_flush_stamp()));
 }
 
 /* Also notes the names. */

@@ -184,7 +184,6 @@ tend(MlcSiteSelf *self)
 		if (DatumGetBool(mlc_site_field(result, 0, 0)))
 			tended_at = 0;
 		report_links();
-		(void) mlc_site_query("SELECT mlcache.site_fit_rights()", "");
 	}
 	else if (!self->takes_part && !self->is_copy)
 		(void) mlc_site_query("DELETE FROM mlcache.site_outbox", "");
