@@ -58,6 +58,11 @@ BEGIN
 	END LOOP;
 END $$;
 
+CREATE OR REPLACE FUNCTION mlcache.site_fit_rights() RETURNS void
+AS 'MODULE_PATHNAME', 'mlc_sql_fit_rights'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+SELECT mlcache.site_fit_rights();
+
 -- This call stays last, since the library repairs only beside today's objects.  It completes
 -- the rules of old releases, and makes up for the DDL that has run beside outdated objects.
 SELECT mlcache.repair_rules();

@@ -117,7 +117,7 @@ step read2		{ SELECT * FROM read(); }
 step young		{ SELECT * FROM read(max_age => '0'); }
 step random		{ SELECT mlcache.query('SELECT random() < 2 AS x'); }
 step inner		{ SELECT mlcache.query('SELECT mlcache.get(''k:1'')::json->>''v'' AS v'), (mlcache.last_read()).source; }
-step innerwhy	{ SELECT last_reason FROM mlcache.stat_queries WHERE query LIKE '%k:1%'; }
+step innerwhy	{ SELECT last_reason FROM mlcache.stat_queries WHERE query LIKE '%mlcache.get(?)%'; }
 step oldsnapshot { SELECT v, source FROM stopped_read(); }
 teardown		{ SELECT pg_reload_conf(); }
 
