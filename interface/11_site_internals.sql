@@ -352,7 +352,7 @@ IS 'internal: gives the shared tables their triggers, and takes them from all ot
 REVOKE ALL ON FUNCTION mlcache.site_refit FROM PUBLIC;
 
 -- A copy is left alone, since its triggers may be yet to come from the dump.
--- A site that was given up keeps its triggers, which warn those who write there.
+-- A site that was given up keeps its triggers, which refuse writes.
 CREATE FUNCTION mlcache.site_misfits(OUT relid oid, OUT to_drop oid, OUT to_make name)
 RETURNS SETOF record LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 SET search_path = pg_catalog, pg_temp

@@ -4,7 +4,7 @@
 -- anew, so it leaves this table out, and the copy begins with what it finds.
 CREATE TABLE mlcache.site_definition (
 	relation	regclass,
-	attnum		smallint,			-- 0: the table itself; -1 asks for a retry, -2 and -3 for a finding
+	attnum		smallint,			-- 0: the table itself; -1 asks for a retry, -3 for a finding
 	since		bigint,				-- microseconds since 1970
 	definition	text NOT NULL,		-- the column's type, or the table's rule and key
 	expression	text,				-- what gave the rows their values; $1 is the value before

@@ -47,7 +47,7 @@ mlc_sql_merge(PG_FUNCTION_ARGS)
 
 	PreventCommandIfReadOnly("mlcache.merge()");
 	mlc_segment_require();
-	mlc_outbox_warn();
+	mlc_outbox_require_member();
 	mlc_write_merge(key, DatumGetJsonbP(mlc_arg_datum(fcinfo, 1, "changes")));
 	PG_RETURN_VOID();
 }

@@ -87,6 +87,7 @@ mlc_sql_site_send(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the table is not shared with other sites"),
 				 errhint("Attach it with merge rules, and name this site with mlcache.site().")));
+	mlc_outbox_require_member();
 	LockRelationOid(relid, AccessShareLock);
 	foreach(lc, find_all_inheritors(relid, AccessShareLock, NULL))
 	{

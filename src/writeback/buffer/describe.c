@@ -14,6 +14,8 @@
 #include "writeback/merge/write.h"
 #include "utils/lsyscache.h"
 
+bool		mlc_describe_all_closed = false;
+
 static List *
 kind(char *name, char *size, char *scale)
 {
@@ -107,7 +109,7 @@ mlc_describe_columns(const char *server)
 		for (int i = 0; i < table->ncolumns; i++)
 			if (strchr(table->columns[i].name, '\1') == NULL)
 				words = list_concat(words, describe(table->rule, &table->columns[i]));
-		if (mlc_write_is_closed(table->rule->id))
+		if (mlc_describe_all_closed || mlc_write_is_closed(table->rule->id))
 			words = list_concat(words, list_concat(list_make3(psprintf("%d", table->rule->id), "", "closed"), kind("", "", "")));
 	}
 	return words;

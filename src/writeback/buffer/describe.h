@@ -19,4 +19,7 @@
  */
 extern List *mlc_describe_columns(const char *server);
 
+/* Has Redis refuse every new change, as at a site that was given up.  The flusher sets it. */
+extern bool mlc_describe_all_closed;
+
 #endif							/* MLC_BUFFER_DESCRIBE_H */

@@ -24,6 +24,7 @@
 #include "writeback/site/apply.h"
 #include "writeback/site/busy.h"
 #include "writeback/site/bytes.h"
+#include "writeback/site/compare_worker.h"
 #include "writeback/site/contention.h"
 #include "writeback/site/inbox.h"
 #include "writeback/site/loss.h"
@@ -495,6 +496,8 @@ mlc_site_apply(MlcSiteSelf *self)
 		MlcSiteBatch *batch = lfirst(lc);
 
 		(void) mlc_site_query("SELECT mlcache.site_advance($1, $2)", "ti", batch->source.origin, batch->source.number);
+		if (batch->source.number == 1)
+			mlc_compare_want_all();
 	}
 	if (work.wrote)
 		mlc_site_fault("site-applied");

@@ -17,11 +17,11 @@
 #include "base/redact.h"
 #include "base/subxact.h"
 #include "miscadmin.h"
+#include "rule/spi.h"
 #include "shm/trouble.h"
 #include "writeback/site/bytes.h"
 #include "writeback/site/compare_digest.h"
 #include "writeback/site/compare_worker.h"
-#include "writeback/site/rewrite.h"
 #include "writeback/site/state.h"
 #include "storage/dsm.h"
 #include "storage/ipc.h"
@@ -243,6 +243,14 @@ log_difference(const MlcDifference *difference, void *logged)
 						difference->key, difference->site, difference->class)));
 }
 
+/* A new note could come after that of a migration which is yet to commit, so this marks the old ones. */
+void
+mlc_compare_want_all(void)
+{
+	(void) mlc_spi_run("UPDATE mlcache.site_definition SET to_audit = true, seen_at = clock_timestamp()"
+					   " WHERE attnum = 0 AND EXISTS (SELECT FROM mlcache.site_self WHERE state = 'member')");
+}
+
 /* The attempt is recorded first, so that a table which fails is not due again. */
 static void
 take_due(void *argument)
@@ -339,14 +347,13 @@ follow_migrations(bool auditing)
 {
 	SPITupleTable *found;
 
-	mlc_rewrite_report();
 	found = mlc_site_query("SELECT format('%s at %s', relation, site), problem, format('Migrate and attach it at all sites, or remove the cause."
 						   " Then: SELECT * FROM mlcache.site_audit(%L);', relation) FROM mlcache.site_audits"
 						   " WHERE differing = 0 AND problem <> $1 AND relation IN (SELECT relation FROM mlcache.site_unverified)",
 						   "t", auditing ? UNFINISHED : "");
 	for (uint64 i = 0; i < found->numvals; i++)
 		(void) mlc_trouble_report(MyDatabaseId, MLC_FINDING_SITES_NOT_COMPARED, mlc_site_text(found, i, 0),
-								  psprintf("The table was altered or newly shared, and the audit could not compare it with that site. %s",
+								  psprintf("The table was altered or newly shared, or a site is new, and the audit could not compare it with that site. %s",
 										   mlc_site_text(found, i, 1)), mlc_site_text(found, i, 2));
 	return DatumGetBool(mlc_site_field(mlc_site_query("SELECT mlcache.site_follow_migrations()", ""), 0, 0));
 }

@@ -29,4 +29,7 @@ extern PGDLLEXPORT void mlc_compare_call_main(Datum arg);
 extern PGDLLEXPORT void mlc_compare_due_main(Datum arg);
 extern PGDLLEXPORT void mlc_compare_answer_main(Datum arg);
 
+/* Has every shared table audited, since this site or another is new.  Needs mlc_site_lock(). */
+extern void mlc_compare_want_all(void);
+
 #endif							/* MLC_SITE_COMPARE_WORKER_H */

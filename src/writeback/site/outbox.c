@@ -23,6 +23,7 @@
 #include "writeback/merge/value.h"
 #include "miscadmin.h"
 #include "parser/parse_relation.h"
+#include "postmaster/bgworker.h"
 #include "rule/disguise.h"
 #include "rule/objects.h"
 #include "writeback/site/bytes.h"
@@ -79,28 +80,35 @@ mlc_outbox_bypass(void (*work) (void *), void *argument)
 	PG_END_TRY();
 }
 
+/* Write-back and subscriptions cannot hand an error to whoever has made the change. */
+static bool
+applies_acknowledged_changes(void)
+{
+	const char *worker = MyBgworkerEntry ? MyBgworkerEntry->bgw_type : "";
+
+	return mlc_apply_writer || strcmp(worker, "mlcache flusher") == 0 || strstr(worker, "logical replication") == worker;
+}
+
 void
-mlc_outbox_warn(void)
+mlc_outbox_require_member(void)
 {
 	static TimestampTz read_at = 0;
-	static TimestampTz warned_in = 0;
 	static bool given_up = false;
-	TimestampTz now = GetCurrentStatementStartTimestamp();
+	TimestampTz now = GetCurrentTimestamp();
 
-	if (MyBackendType != B_BACKEND || warned_in == GetCurrentTransactionStartTimestamp())
+	if (applies_acknowledged_changes())
 		return;
 	if (given_up || now < read_at || TimestampDifferenceExceeds(read_at, now, STATE_LIFETIME))
 	{
 		given_up = mlc_site_is_given_up();
 		read_at = now;
 	}
-	if (!given_up)
-		return;
-	warned_in = GetCurrentTransactionStartTimestamp();
-	ereport(WARNING,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("this site was given up, and the change reaches no other site"),
-			 errhint("SELECT * FROM mlcache.health();")));
+	if (given_up)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot write a shared table, since this site was given up"),
+				 errdetail("The change would reach no other site."),
+				 errhint("Join again from a dump of another site, or go on alone: SELECT mlcache.site_leave();")));
 }
 
 /* Did the statement that has inserted a row allow for its being there? */
@@ -322,6 +330,7 @@ note_update(OutboxSource *source, MlcSiteRow *old, MlcSiteRow *new, const Bitmap
 		MlcSiteColumn *column = &source->table->columns[i];
 		StringInfo	out = bms_is_member(column->merge.attnum, source->introduced) ? filled : detail;
 		bool		is_named = bms_is_member(source->attnums[i] - FirstLowInvalidHeapAttributeNumber, named);
+		bool		changed = !mlc_value_is_unchanged(column->attribute, old->stored[i], new->stored[i]);
 		MlcStamp	called;
 
 		/*
@@ -330,8 +339,7 @@ note_update(OutboxSource *source, MlcSiteRow *old, MlcSiteRow *new, const Bitmap
 		 */
 		bool		restated = column->has_rule && column->merge.how == MLC_MERGE_LAST && !mlc_apply_writer && is_named;
 
-		if ((source->detached && out != filled) ||
-			(!restated && mlc_value_is_unchanged(column->attribute, old->stored[i], new->stored[i])))
+		if ((source->detached && out != filled) || (!restated && !changed))
 			continue;
 		if ((called = is_named ? merged_at(new, column) : 0) != 0)
 			out = makeStringInfo();
@@ -342,12 +350,14 @@ note_update(OutboxSource *source, MlcSiteRow *old, MlcSiteRow *new, const Bitmap
 		written = bms_add_member(written, i);
 
 		/*
-		 * To replace a NULL can be repeated, except in a sum.  Write-back is
-		 * no migration.
+		 * To replace a NULL can be repeated, except in a sum.  A column that
+		 * the statement does not name is a trigger's, such as updated_at.
 		 */
-		rewrites |= out != filled && !mlc_apply_writer && (!old->stored[i].isnull || column->merge.how == MLC_MERGE_SUM);
+		rewrites |= out != filled && is_named && changed && (!old->stored[i].isnull || column->merge.how == MLC_MERGE_SUM);
 	}
-	if (rewrites)
+
+	/* Write-back is no migration. */
+	if (rewrites && !mlc_apply_writer && !mlc_apply_direct)
 		mlc_rewrite_note(source->table->relid, MLC_REWRITE_UPDATED);
 	if (written)
 		mlc_site_row_require_size(new, written);
@@ -409,7 +419,7 @@ mlc_outbox_trigger(TriggerData *trigger, FmgrInfo *function)
 		return;
 	}
 	mlc_objects_require();
-	mlc_outbox_warn();
+	mlc_outbox_require_member();
 	if (TRIGGER_FIRED_BY_TRUNCATE(trigger->tg_event))
 	{
 		(void) mlc_outbox_note_all(trigger->tg_relation, MLC_OUTBOX_DELETE);

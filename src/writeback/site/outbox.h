@@ -60,8 +60,8 @@ extern void mlc_outbox_send(MlcSiteTable *table, StringInfo key);
  */
 extern void mlc_outbox_restate(MlcSiteTable *table, StringInfo key, const char *column);
 
-/* Warns a session, once in a transaction, if this site was given up. */
-extern void mlc_outbox_warn(void);
+/* Raises ERROR 55000 if this site was given up, unless the write was acknowledged before. */
+extern void mlc_outbox_require_member(void);
 
 /*
  * Runs work that writes what other sites have written.  Nothing is noted, and as in

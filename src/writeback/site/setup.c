@@ -18,12 +18,15 @@
 #include "rule/objects.h"
 #include "rule/spi.h"
 #include "writeback/site/altered.h"
+#include "writeback/site/compare_worker.h"
 #include "writeback/site/definition.h"
 #include "writeback/site/migration.h"
 #include "writeback/site/pending.h"
 #include "writeback/site/rewrite.h"
+#include "writeback/site/sequence.h"
 #include "writeback/site/setup.h"
 #include "writeback/site/state.h"
+#include "utils/lsyscache.h"
 #include "utils/tuplestore.h"
 
 /* SQL could not do this while attach() has the table open. */
@@ -124,6 +127,22 @@ may_cure_refusals(const Node *statement)
 		IsA(statement, GrantStmt) || (IsA(statement, DropStmt) && ((const DropStmt *) statement)->removeType != OBJECT_TABLE);
 }
 
+static bool
+alters_temporary_table(const Node *statement)
+{
+	Oid			relid = IsA(statement, AlterTableStmt) ? RangeVarGetRelid(((const AlterTableStmt *) statement)->relation, NoLock, true) : InvalidOid;
+
+	return OidIsValid(relid) && get_rel_persistence(relid) == RELPERSISTENCE_TEMP;
+}
+
+/* These take no lock by which a table counts as altered. */
+static bool
+may_add_plain_sequence(const Node *statement)
+{
+	return IsA(statement, AlterSeqStmt) || IsA(statement, AlterDomainStmt) ||
+		(IsA(statement, IndexStmt) && ((const IndexStmt *) statement)->unique);
+}
+
 /* Other DDL may be that of an application, which has only locked the table. */
 static void
 note_migration(const Node *statement, const List *altered)
@@ -135,7 +154,7 @@ note_migration(const Node *statement, const List *altered)
 		if (OidIsValid(relid) && mlc_merge_table_of_relation(relid))
 			mlc_rewrite_note(relid, MLC_REWRITE_ALTERED);
 	}
-	else if (altered != NIL && (IsA(statement, AlterTableStmt) || IsA(statement, RenameStmt)))
+	else if (altered != NIL && (IsA(statement, AlterTableStmt) || IsA(statement, RenameStmt)) && !alters_temporary_table(statement))
 		mlc_rewrite_note(linitial_oid(altered), MLC_REWRITE_ALTERED);
 }
 
@@ -155,6 +174,8 @@ mlc_site_after_ddl(Node *statement)
 		return;
 	if (statement)
 		note_migration(statement, altered);
+	if (concerns_tables || may_add_plain_sequence(statement))
+		mlc_sequence_refuse_new();
 	if (concerns_tables)
 		follow_tables(statement, altered);
 	if (statement && may_cure_refusals(statement))
@@ -196,8 +217,10 @@ fit_triggers(void)
 void
 mlc_site_refit(void)
 {
+	mlc_sequence_refuse_new();
 	fit_triggers();
 	mlc_definition_note(NULL, NIL);
+	mlc_compare_want_all();
 }
 
 static void

@@ -75,10 +75,10 @@ mlc_site_is_copy(void)
 bool
 mlc_site_is_given_up(void)
 {
-	int64		place;
+	int64		place = 0;
 	char	   *state = "";
 
-	return read_self(&place, &state) && (strcmp(state, "given up") == 0 || strcmp(state, "removed") == 0);
+	return read_self(&place, &state) && place == mlc_site_place() && (strcmp(state, "given up") == 0 || strcmp(state, "removed") == 0);
 }
 
 int64

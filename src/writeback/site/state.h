@@ -40,7 +40,7 @@ extern bool mlc_site_exists(void);
  */
 extern bool mlc_site_is_copy(void);
 
-/* Has it been given up or removed?  Needs no SPI. */
+/* Has it been given up or removed, and is no copy?  Needs no SPI. */
 extern bool mlc_site_is_given_up(void);
 
 /* A number that differs between a database and its restored dump. */

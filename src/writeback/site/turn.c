@@ -10,6 +10,7 @@
 #include "postgres.h"
 
 #include "base/guc.h"
+#include "writeback/buffer/describe.h"
 #include "writeback/merge/horizon.h"
 #include "writeback/merge/transaction.h"
 #include "writeback/merge/wait.h"
@@ -20,6 +21,7 @@
 #include "writeback/site/contention.h"
 #include "writeback/site/pages.h"
 #include "writeback/site/seal.h"
+#include "writeback/site/sequence.h"
 #include "writeback/site/sum.h"
 #include "writeback/site/turn.h"
 #include "utils/memutils.h"
@@ -61,6 +63,7 @@ run_task(void *argument)
 	SiteTask   *task = argument;
 	MlcSiteSelf self;
 
+	mlc_describe_all_closed = mlc_site_is_given_up();
 	if (!mlc_site_exists())
 		return;
 	mlc_site_fault("site-turn");
@@ -184,6 +187,7 @@ tend(MlcSiteSelf *self)
 		if (DatumGetBool(mlc_site_field(result, 0, 0)))
 			tended_at = 0;
 		report_links();
+		mlc_sequence_report();
 	}
 	else if (!self->takes_part && !self->is_copy)
 		(void) mlc_site_query("DELETE FROM mlcache.site_outbox", "");

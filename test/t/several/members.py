@@ -1,10 +1,10 @@
 """Sites that join, leave and are given up.  Each test goes on from the one before."""
 import shutil
 import signal
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 
-from world import (BIN, Session, Site, agreed, connect, heal, partition, refusal, run, same,
-                   settle, stop_at, until)
+from world import (BIN, Site, agreed, connect, heal, partition, refusal, run, same,
+                   settle, shorten_audits, stop_at, until)
 
 SCHEMA = """
 CREATE TABLE item (gone int, id int PRIMARY KEY, n int DEFAULT 0);
@@ -13,6 +13,7 @@ INSERT INTO item VALUES (1, 0), (2, 0);
 SELECT mlcache.attach('item', key => 'item:{id}', merge => '{"n": "sum", "insert": true}');
 """
 ams, fra = members = [Site("ams", SCHEMA), Site("fra", SCHEMA)]
+shorten_audits(*members)
 connect((ams, fra))
 
 
@@ -22,12 +23,6 @@ def add(site, amount):
 
 def items():
     return dict(agreed(members, "TABLE item ORDER BY 1"))
-
-
-def notices(site, statement):
-    with closing(Session(site.dsn)) as session:
-        session(statement)
-        return session.connection.notices
 
 
 def forgets_all():
@@ -50,6 +45,7 @@ def join(name, dump):
 def test_a_site_brings_rows_of_its_own():
     add(ams, 1)
     nyc = Site("nyc", SCHEMA + "INSERT INTO item VALUES (3, 3)")
+    shorten_audits(nyc)
     members.append(nyc)
     connect((nyc, fra))
     settle(members)
@@ -105,11 +101,13 @@ def test_a_site_that_is_away_beyond_the_limit():
     heal()
     assert "copy" in until("it to be told", lambda: nyc.finding("this site was given up"))
     same(items()[1], 11113)
-    nyc("CREATE TABLE after_the_end ()")
-    for statement in ("UPDATE item SET n = 0", "TRUNCATE item",
+    nyc("CREATE TABLE after_the_end (); INSERT INTO after_the_end DEFAULT VALUES")
+    nyc.close()     # A session remembers the site's state for a moment.
+    for statement in ("UPDATE item SET n = 0", "TRUNCATE item", "DELETE FROM item",
+                      "INSERT INTO item VALUES (9)", "SELECT mlcache.site_send('item')",
                       """SELECT mlcache.merge('item:1', '{"n": 1}')"""):
-        same(sum("given up" in notice for notice in notices(nyc, statement)), 1)
-    same(notices(ams, "UPDATE item SET n = n"), [])
+        same((statement, refusal(nyc, statement)), (statement, "55000"))
+    ams("UPDATE item SET n = n")
     disconnect(nyc)
     for site in fra, nyc:
         site.server.configure("mlcache.slot_max_retained", "1GB")
@@ -221,6 +219,7 @@ def test_a_site_goes_through_pg_upgrade():
         run("pg_upgrade", "-b", BIN, "-d", old, "-D", new, "-U", "postgres", "--no-sync",
             cwd=nyc.server.home)
         go_on_from(nyc, new)
+        shorten_audits(nyc)
         until("the finding", lambda: nyc.finding("copy of a site"))
         nyc("SELECT mlcache.site('nyc')")
         connect((nyc, fra))
@@ -252,6 +251,7 @@ def test_a_site_that_has_lost_what_it_sent():
 
 def test_a_stranger_that_comes_too_late():
     sfo = Site("sfo", SCHEMA)
+    shorten_audits(sfo)
     add(sfo, 7)
     sfo.subscribe(fra)
     add(fra, 1)

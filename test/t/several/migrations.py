@@ -1,6 +1,6 @@
 """Types, defaults and keys that change at ams first, while both sites write."""
 from application import attach, open_transaction
-from world import Site, agreed, connect, refusal, same, settle, until
+from world import Site, agreed, connect, error_of, refusal, same, settle, until
 
 BOTH = ams, fra = Site("ams"), Site("fra")
 connect(BOTH)
@@ -18,6 +18,12 @@ def old_site_writes(statements: str) -> None:
     fra(statements)
     batch = fra.sealed()
     until("the batch", lambda: ams.has(*batch))
+
+
+def before_sealing(site: Site, *transactions: str) -> None:
+    with open_transaction(site, "SELECT mlcache.site_lock()"):
+        for statements in transactions:
+            site(statements)
 
 
 def rows(table: str) -> list[str]:
@@ -43,23 +49,24 @@ def test_a_time_gets_the_zone_of_the_migration() -> None:
 
 def test_a_migration_that_is_rolled_back() -> None:
     migration = "ALTER TABLE talk ALTER at TYPE timestamp"
-    ams(migration + "; UPDATE talk SET at = '2024-07-01 10:00' WHERE id = 1")
+    before_sealing(ams, migration, "UPDATE talk SET at = '2024-07-01 10:00' WHERE id = 1")
     old_site_writes("UPDATE talk SET at = '2024-07-01 10:00' WHERE id = 2")
     fra(migration)
     same(rows("talk"), ['(1,"2024-07-01 10:00:00")', '(2,"2024-07-01 10:00:00")'])
 
 
 def test_using_converts_values_and_amounts() -> None:
-    migration = """UPDATE bill SET due = due + 1 WHERE id = 1;
+    charge = "UPDATE bill SET due = due + 1 WHERE id = 1"
+    migration = """
         ALTER TABLE bill ALTER due TYPE numeric(9, 2) USING due / 100.0,
             ALTER tags TYPE text[] USING string_to_array(tags, ' '),
             ALTER paid TYPE int USING CAST(paid AS int);
         ALTER TABLE bill ALTER paid TYPE text USING CASE paid WHEN 1 THEN 'yes' ELSE 'no' END;"""
     share("bill", "due int, tags text, paid boolean", "(1, 100, 'a', false)", due="sum")
-    ams(migration + "UPDATE bill SET due = due + 2")
+    before_sealing(ams, charge, migration, "UPDATE bill SET due = due + 2")
     old_site_writes("UPDATE bill SET due = due + 50, tags = 'b c', paid = true;"
                     "INSERT INTO bill VALUES (2, 250, NULL, NULL) ON CONFLICT DO NOTHING")
-    fra(migration)
+    before_sealing(fra, charge, migration)
     same(rows("bill"), ['(1,3.52,"{b,c}",yes)', "(2,2.50,,no)"])
 
 
@@ -140,35 +147,49 @@ def test_values_in_stamps_and_whole_amounts() -> None:
 
 
 def test_a_migration_that_rewrites_old_values() -> None:
-    def warnings(statements: str) -> list[str]:
-        del ams.connection.notices[:]
-        ams(statements)
-        return [notice for notice in ams.connection.notices if "rewrites the old" in notice]
-
     for table in "price", "safe":
-        share(table, "n int, m int", "(1, 5, NULL)")
-    same(warnings("ALTER TABLE safe ADD cents int; UPDATE safe SET cents = n * 100, m = 0;"
-                  "ALTER TABLE safe ALTER m SET NOT NULL"), [])
-    same(warnings("UPDATE price SET n = 6; CREATE TEMP TABLE t (id int) ON COMMIT DROP;"
-                  "CREATE INDEX ON t (id)"), [])
+        share(table, "n int, m int", "(1, 5, NULL)", n="last")
+    for site in BOTH:
+        site("CREATE TABLE parted (id int PRIMARY KEY, m int, n int) PARTITION BY LIST (id);"
+             "CREATE TABLE rest (n int, id int PRIMARY KEY, m int); INSERT INTO rest VALUES (5, 1);"
+             "ALTER TABLE parted ATTACH PARTITION rest DEFAULT;" + attach("parted"))
+    ams("ALTER TABLE safe ADD cents int; UPDATE safe SET cents = n * 100, m = 0;"
+        "ALTER TABLE safe ALTER m SET NOT NULL")
+    ams("LOCK price; UPDATE price SET n = 6; CREATE TEMP TABLE t (id int) ON COMMIT DROP;"
+        "CREATE INDEX ON t (id); ALTER TABLE t ADD n int")
     ams("ALTER TABLE price DROP m")
     fill = "ALTER TABLE price ADD {0} int; UPDATE price SET {0} = {1} * 100;".format
-    for count, migration in [
-            (1, "UPDATE safe SET n = 1; ALTER TABLE safe RENAME n TO o"),
-            (1, "ALTER TABLE safe ALTER id TYPE bigint; UPDATE safe SET id = id + 1000"),
-            (1, "UPDATE safe SET n = 1; ALTER TABLE price ADD o int"),
-            (1, "CREATE INDEX ON safe (n); UPDATE safe SET n = 1"),
-            (1, fill("o", "n") + "ALTER TABLE price DROP n; ALTER TABLE price RENAME o TO n"),
-            (1, "ALTER TABLE price RENAME n TO o;" + fill("n", "o")),
-            (0, fill("o", "n") + "ALTER TABLE price DROP n"),
-            (0, fill("m", "n"))]:
-        same((migration, len(warnings(f"BEGIN; {migration}; ROLLBACK"))), (migration, count))
-    warning, = warnings("ALTER TABLE price ALTER n TYPE bigint; UPDATE price SET n = n * 10;"
-                        "UPDATE price SET n = n * 10")
-    assert "at one site only" in warning
-    query = "SELECT advice FROM mlcache.health() WHERE finding ~ 'rewrites' AND subject = %s"
-    assert "at one site only" in until("the finding", lambda: ams(query, "public.price"))
-    same(ams(query, "public.safe"), None)
+    touch = ("CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS"
+             " 'BEGIN NEW.n = NEW.n + 1; RETURN NEW; END';"
+             "CREATE TRIGGER touch BEFORE UPDATE ON price FOR EACH ROW EXECUTE FUNCTION touch();")
+    for refused, migration in [
+            (True, "UPDATE safe SET n = 1; ALTER TABLE safe RENAME n TO o"),
+            (True, "ALTER TABLE safe ALTER id TYPE bigint; UPDATE safe SET id = id + 1000"),
+            (True, "UPDATE safe SET n = 1; ALTER TABLE price ADD o int"),
+            (True, "CREATE INDEX ON safe (n); UPDATE safe SET n = 1"),
+            (True, "CREATE INDEX ON safe (n); INSERT INTO safe VALUES (1, 0, 0)"
+                   " ON CONFLICT (id) DO UPDATE SET n = safe.n * 100"),
+            (True, "CREATE INDEX ON safe (n); MERGE INTO safe USING (SELECT) one ON true"
+                   " WHEN MATCHED THEN UPDATE SET n = n * 100"),
+            (True, "ALTER TABLE safe ADD o int; UPDATE parted SET n = n * 100"),
+            (True, fill("o", "n") + "ALTER TABLE price DROP n; ALTER TABLE price RENAME o TO n"),
+            (True, "ALTER TABLE price RENAME n TO o;" + fill("n", "o")),
+            (True, "CREATE INDEX ON safe (n); DO 'BEGIN UPDATE safe SET n = 1;"
+                   " EXCEPTION WHEN OTHERS THEN END'; UPDATE safe SET n = 1"),
+            (False, "SAVEPOINT s; UPDATE safe SET n = 1; ROLLBACK TO s; CREATE INDEX ON safe (n)"),
+            (False, "SAVEPOINT s; CREATE INDEX ON safe (n); ROLLBACK TO s; UPDATE safe SET n = 1"),
+            (False, "ALTER TABLE price ADD o int; UPDATE price SET o = 1, n = n"),
+            (False, touch + fill("o", "n")),
+            (False, fill("o", "n") + "ALTER TABLE price DROP n"),
+            (False, fill("m", "n"))]:
+        same((migration, refusal(ams, f"BEGIN; {migration}")),
+             (migration, "25000" if refused else None))
+        ams("ROLLBACK")
+    widen, multiply = "ALTER TABLE price ALTER n TYPE bigint;", "UPDATE price SET n = n * 100"
+    assert "at one site only" in error_of(ams, widen + multiply).message_hint
+    ams(widen)
+    ams(multiply)
+    same(agreed(BOTH, "SELECT n FROM price"), [(600,)])
 
 
 def test_an_audit_that_cannot_compare_says_so() -> None:
@@ -202,14 +223,14 @@ def test_only_ddl_on_a_shared_table_is_inspected() -> None:
 
 def test_a_wider_key() -> None:
     share("task", "tenant int NOT NULL, n int", "(1, 7, 0), (2, 8, 0), (3, 9, 0)", n="sum")
-    ams("UPDATE task SET n = n + 1; DELETE FROM task WHERE id = 3;" + rekey("task", "")
-        + "INSERT INTO task VALUES (5, 7, 0)")
+    before_sealing(ams, "UPDATE task SET n = n + 1; DELETE FROM task WHERE id = 3",
+                   rekey("task", "") + "INSERT INTO task VALUES (5, 7, 0)")
     with open_transaction(ams, "SELECT mlcache.site_lock()"):
         for statement in ("INSERT INTO task VALUES (4, 6, 0); DELETE FROM task WHERE id = 2",
                           "UPDATE task SET n = n + 10 WHERE id <> 3"):
             fra(statement)
             fra.sealed()
-    fra("UPDATE task SET n = n + 100 WHERE id = 1;" + rekey("task", ""))
+    before_sealing(fra, "UPDATE task SET n = n + 100 WHERE id = 1", rekey("task", ""))
     settle(BOTH)
     same(agreed(BOTH, "TABLE task ORDER BY id"), [(1, 7, 111), (4, 6, 10), (5, 7, 0)])
     same(agreed(BOTH, "SELECT key, error FROM mlcache.rejected"), [])
@@ -234,7 +255,7 @@ def test_a_deploy_of_several_migrations() -> None:
         share(table, "tenant int NOT NULL, n int", "(1, 7, 0)", n="sum")
         for site in BOTH:
             for step in steps:
-                site(step + f"; UPDATE {table} SET n = n + 1")
+                before_sealing(site, step, f"UPDATE {table} SET n = n + 1")
                 site.sealed()
         return rows(table)
 

@@ -69,9 +69,10 @@ def test_retry_writes_the_present_state():
 
     write(ams, "UPDATE shelf SET n = n + 10")
     same(fra.rows("SELECT n FROM shelf"), [(11,), (11,)])
-    fra("ALTER TABLE shelf ALTER label TYPE text;"
-        "UPDATE shelf SET n = n + 100, label = 'mine' WHERE id = 2;"
-        "SELECT mlcache.retry(id) FROM mlcache.rejected ORDER BY id DESC")
+    with stop_at(fra, "site-turn"):
+        fra("ALTER TABLE shelf ALTER label TYPE text")
+        fra("UPDATE shelf SET n = n + 100, label = 'mine' WHERE id = 2;"
+            "SELECT mlcache.retry(id) FROM mlcache.rejected ORDER BY id DESC")
     same(rows("shelf"), ["(1,11,longer)", "(2,111,mine)"])
     same(fra.rows("SELECT key, lost FROM mlcache.conflicts"), [("shelf:2", "long")])
 

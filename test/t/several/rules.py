@@ -3,7 +3,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 from world import (Session, Site, agreed, apart, connect, refusal, same, settle,
-                   stop_at, until)
+                   shorten_audits, stop_at, until)
 
 SCHEMA = """
 CREATE TABLE item (id int PRIMARY KEY, n bigint DEFAULT 100, price numeric, high int, low int,
@@ -14,6 +14,7 @@ SELECT mlcache.attach('item', key => 'item:{id}', action => 'replicate', merge =
     "title": "last", "insert": true}');
 """
 ALL = ams, fra, nyc = Site("ams", SCHEMA), Site("fra", SCHEMA), Site("nyc", SCHEMA, skew=30)
+shorten_audits(*ALL)
 connect((ams, fra))
 fra.subscribe(nyc, "binary = false")
 nyc.subscribe(fra, "binary = false")
@@ -254,8 +255,6 @@ def test_a_flusher_that_dies_counts_once():
 
 
 def test_a_refused_row_costs_only_itself():
-    # The audit after ALTER TABLE has stamps kept for twice this time.
-    fra.server.configure("mlcache.audit_timeout", "3s")
     fra("ALTER TABLE item ADD CONSTRAINT small CHECK (n < 5000)")
     ams("UPDATE item SET n = n + 9000 * (id - 15), note = 'both' WHERE id IN (15, 16)")
     settle(ALL)

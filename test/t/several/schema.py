@@ -101,7 +101,8 @@ def test_a_column_is_added_site_by_site():
     def add_columns(site):
         site("ALTER TABLE grown ADD word text, ADD likes int NOT NULL DEFAULT 10;"
              "SELECT mlcache.detach('grown');" + attach("grown", '"n": "sum", "likes": "sum"')
-             + "UPDATE grown SET likes = likes + 1, n = n + 1")
+             + "UPDATE grown SET likes = likes + 1")
+        site("UPDATE grown SET n = n + 1")
 
     share("grown")
     ams("INSERT INTO grown VALUES (1)")

@@ -207,6 +207,12 @@ def connect(*pairs):
         other.subscribe(one)
 
 
+def shorten_audits(*group):
+    """The audit of a new site or an altered table keeps stamps and batches for twice this time."""
+    for site in group:
+        site.server.configure("mlcache.audit_timeout", "2s")
+
+
 def partition(*sides):
     for side in sides:
         for site in side:
@@ -280,6 +286,15 @@ def stop_at(site, *points):
 
 def same(found, expected):
     assert found == expected, f"found {found!r}, expected {expected!r}"
+
+
+def error_of(session, query):
+    """Returns the fields of the error that the query must raise."""
+    try:
+        session(query)
+    except psycopg2.Error as error:
+        return error.diag
+    raise AssertionError(f"not refused: {query}")
 
 
 def refusal(session, query, *arguments):
