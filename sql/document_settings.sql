@@ -7,9 +7,10 @@
 CREATE TABLE event (id int PRIMARY KEY, at timestamptz, body text);
 INSERT INTO event VALUES (1, '2020-01-01 20:00+00', 'running foxes');
 SELECT current_database() AS db \gset
-ALTER DATABASE :db SET TimeZone = 'Asia/Tokyo';
+SET TimeZone = UTC;
 
 SELECT count(*) FROM mlcache.attach_query('utc:{id}', 'SELECT at::date FROM event WHERE id = {id}', shape => 'value');
+ALTER DATABASE :db SET TimeZone = 'Asia/Tokyo';
 SELECT count(*) FROM mlcache.attach_query('tokyo:{at}', $$
 	SET TIME ZONE 'Asia/Tokyo'; -- comment;
 	SET DateStyle = German, DMY;

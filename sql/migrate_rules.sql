@@ -106,7 +106,7 @@ SELECT count(*) FROM mlcache.alter_query('page:{id}', ttl => '1 h', shape => 'va
 SELECT shown('page:1');
 UPDATE item SET cents = 4;
 SELECT shown('page:1');
-SELECT count(*) FROM mlcache.alter_query('page:{id}', 'SELECT cents, now() > ''2000-01-01'' AS late FROM item WHERE id = {id}',
+SELECT count(*) FROM mlcache.alter_query('page:{id}', 'SELECT cents, now() > ''2000-01-01 00:00Z'' AS late FROM item WHERE id = {id}',
 	shape => 'row', action => 'invalidate', consistency => 'strong');
 SELECT shown('page:1');
 SELECT redis('TTL page:1')::int > 3000;

@@ -75,6 +75,7 @@ SELECT id FROM mlcache.attach('orders', key => 'order:{id}', action => 'refresh'
 -- otherwise the oldest loads, for the relay as for readers
 SELECT id FROM mlcache.attach('item', key => 'both:{id}', loader => $$SELECT 'oldest'$$);
 SELECT id FROM mlcache.attach('orders', key => 'both:{id}', action => 'refresh', loader => $$SELECT 'newest'$$);
+SELECT id FROM mlcache.attach('orders', key => 'both:{id}', action => 'refresh');
 SELECT quiesce();
 INSERT INTO orders VALUES (5);
 SELECT wait_for('GET both:5', 'oldest');

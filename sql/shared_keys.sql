@@ -42,7 +42,10 @@ RESET ROLE;
 -- the keys pass to the other rule, and then to a new one, while the relay lags
 SELECT FROM mlcache.pause('redis');
 SELECT paused();
-SELECT mlcache.detach('member');
+BEGIN;
+SELECT mlcache.detach('member'), mlcache.detach('employee');
+SELECT FROM mlcache.attach('employee', 'user:{id}');
+COMMIT;
 \i :another_session
 SET ROLE mlctest_payroll;
 SELECT mlcache.get('user:1');

@@ -29,7 +29,10 @@ SELECT redis('GET user:1');
 -- without the safeguard, the new rule's readers get the old rule's copy
 SELECT FROM mlcache.pause('redis');
 SELECT paused();
-SELECT mlcache.detach('member');
+BEGIN;
+SELECT mlcache.detach('member'), mlcache.detach('employee');
+SELECT FROM mlcache.attach('employee', 'user:{id}');
+COMMIT;
 \i :another_session
 SET ROLE mlctest_payroll;
 SELECT mlcache.get('user:1');

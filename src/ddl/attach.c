@@ -33,6 +33,7 @@
 #include "ddl/carrier.h"
 #include "ddl/depend.h"
 #include "ddl/firing.h"
+#include "ddl/formats.h"
 #include "ddl/holder.h"
 #include "ddl/locks.h"
 #include "ddl/long_values.h"
@@ -49,6 +50,7 @@
 #include "rule/detached.h"
 #include "rule/ended.h"
 #include "rule/kept.h"
+#include "rule/match.h"
 #include "rule/objects.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
@@ -460,6 +462,32 @@ mlc_attach_remove_followers(const MlcAttach *attach)
 	}
 }
 
+/* The follower or kept definition that a new rule replaces, if that has loaded the keys.  It passes on its id, and so its place. */
+static const MlcRule *
+find_predecessor(const MlcAttach *attach)
+{
+	Bitmapset  *ids = mlc_kept_followers();
+
+	foreach_ptr(MlcNamesake, namesake, mlc_kept_namesakes(false))
+	{
+		if (namesake->waits && namesake->relid == attach->relid)
+			ids = bms_add_member(ids, namesake->rule);
+	}
+	for (int id = -1; (id = bms_next_member(ids, id)) >= 0;)
+	{
+		uint32		confirmed;
+		MlcRule    *rule = mlc_rule_exists(id) ? mlc_rule_read(id) : mlc_kept_read(id, &confirmed);
+		List	   *sharers;
+
+		if (rule == NULL || rule->tag || rule->template->verbatim || (OidIsValid(rule->relid) && rule->relid != attach->relid))
+			continue;
+		sharers = mlc_match_sharers(rule->key, rule->template);
+		if (mlc_attach_replaces(attach, rule) && (sharers == NIL || ((MlcRule *) linitial(sharers))->id >= id))
+			return rule;
+	}
+	return NULL;
+}
+
 typedef struct AttachCall
 {
 	const MlcAttach *attach;
@@ -471,7 +499,8 @@ static void
 attach_rule(void *arg)
 {
 	AttachCall *call = arg;
-	const MlcAttach *attach = call->attach;
+	MlcAttach	arguments = *call->attach;
+	MlcAttach  *attach = &arguments;
 	Relation	relation;
 	MlcCapture	capture;
 	MlcRule    *rule;
@@ -483,7 +512,10 @@ attach_rule(void *arg)
 	/* one at a time, so that each sees the rules that are there */
 	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	if (attach->former == NULL && attach->kept == NULL)
+	{
+		attach->kept = find_predecessor(attach);
 		mlc_attach_remove_followers(attach);
+	}
 	capture = mlc_check_attach(attach, relation);
 	if (attach->former && attach->loader && mlc_extras_rule_merges(attach->former->id))
 		ereport(ERROR,
@@ -492,6 +524,8 @@ attach_rule(void *arg)
 
 	rule = store(attach, capture, call->view, &call->row);
 	CommandCounterIncrement();
+	if (mlc_check_has_new_loader(attach))
+		mlc_formats_check_zone(rule);
 	if (attach->merge)
 		mlc_extras_attach_merge(rule, attach->merge);
 	if (capture == MLC_CAPTURE_TRIGGER)

@@ -30,6 +30,7 @@
 #include "model/tag.h"
 #include "redis/claim.h"
 #include "rule/bound.h"
+#include "rule/ended.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
@@ -52,6 +53,14 @@ bool
 mlc_check_keeps_text(const MlcAttach *attach, MlcBoundKind kind)
 {
 	return attach->former && mlc_bound_text(attach->former, kind) == (kind == MLC_BOUND_LOADER ? attach->loader : attach->filter);
+}
+
+bool
+mlc_check_has_new_loader(const MlcAttach *attach)
+{
+	const MlcRule *stored = attach->former ? attach->former : attach->kept;
+
+	return attach->loader && (stored == NULL || stored->loader == NULL || strcmp(stored->loader, attach->loader) != 0);
 }
 
 /* ---- words ---- */
@@ -417,12 +426,12 @@ report_loaders(int elevel, MlcRule *rule, MlcRule *other)
 			 errmsg("rule '%s' of \"%s\" loads a different value for the keys of '%s'",
 					other->key, get_rel_name(other->relid), rule->key),
 			 errdetail("If several rules have the same key, reads use only the oldest rule's loader."),
-			 errhint("Give both rules the same loader, or use another prefix.")));
+			 errhint("Give both rules the same loader, or use another prefix. Or attach the loader first, in a file as the first item of its key.")));
 }
 
 /* A key has one document, that of the oldest rule that gives it. */
 static void
-check_one_loader(MlcRule *rule)
+check_one_loader(MlcRule *rule, bool is_new_loader)
 {
 	MlcRule    *oldest = NULL;
 	ListCell   *lc;
@@ -442,7 +451,7 @@ check_one_loader(MlcRule *rule)
 			report_loaders(ERROR, rule, other);
 	}
 	if (oldest && (rule->id == 0 || oldest->id < rule->id) && !same_loader(rule, oldest))
-		report_loaders(WARNING, rule, oldest);
+		report_loaders(is_new_loader && !mlc_ended_is_planned ? ERROR : WARNING, rule, oldest);
 }
 
 static void
@@ -704,7 +713,7 @@ check_alone(const MlcAttach *attach, Relation relation)
 	mlc_check_sizes(attach);
 	mlc_check_delete(attach);
 
-	rule->id = attach->former ? attach->former->id : 0;
+	rule->id = attach->former ? attach->former->id : attach->kept ? attach->kept->id : 0;
 	rule->relid = attach->relid;
 	check_key_or_tag(attach);
 	rule->key = pstrdup(attach->key ? attach->key : attach->tag);
@@ -748,7 +757,7 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	{
 		check_others(rule);
 		if (!mlc_check_keeps_text(attach, MLC_BOUND_LOADER) || rule->action != attach->former->action)
-			check_one_loader(rule);
+			check_one_loader(rule, mlc_check_has_new_loader(attach));
 	}
 	return pick_capture(attach, rule, relation);
 }

@@ -67,6 +67,9 @@ extern void mlc_check_table(Oid relid, bool stores_rows);
 /* Is the loader or filter of an altered rule the same as before? */
 extern bool mlc_check_keeps_text(const MlcAttach *attach, MlcBoundKind kind);
 
+/* Does it bring a loader other than the stored one, which a deploy passes again? */
+extern bool mlc_check_has_new_loader(const MlcAttach *attach);
+
 extern const char *mlc_check_capture_name(MlcCapture capture);
 
 /* Under the action "delete", refuses the options that do not go with it. */

@@ -20,8 +20,8 @@
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "rule/ended.h"
+#include "rule/match.h"
 #include "rule/rule.h"
-#include "rule/spi.h"
 #include "utils/lsyscache.h"
 
 static bool
@@ -132,23 +132,6 @@ tables_of_rule(const MlcFileEntry *stored)
 }
 
 static bool
-have_same_columns(Oid a, Oid b)
-{
-	const char *columns = "ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = %u::oid AND NOT attisdropped ORDER BY 1)";
-
-	return mlc_spi_run(psprintf("SELECT 1 WHERE %s = %s", psprintf(columns, a), psprintf(columns, b))) != NIL;
-}
-
-/* Is the entry's table a copy of the rule's, and has had the same keys beside it? */
-static bool
-is_on_copy(const MlcDeployStep *step, const MlcFileEntry *extra)
-{
-	if (step->stored == NULL || mlc_rule_file_has_loader(step->entry) || mlc_rule_file_has_loader(extra))
-		return false;
-	return have_same_columns(step->entry->relid, extra->relid);
-}
-
-static bool
 shows_whole_rows(const MlcFileEntry *entry)
 {
 	return !deletes(entry) && !mlc_rule_file_has_loader(entry) && entry->values[MLC_ENTRY_COLUMNS] == NULL;
@@ -185,9 +168,7 @@ may_detach(const MlcDeployStep *extra, const MlcDeployStep *step, List *listed, 
 		return true;
 
 	/* A rule that only invalidates is of use only to a loader. */
-	if (only_invalidates)
-		return !has_loader;
-	return is_on_copy(step, rule);
+	return only_invalidates && !has_loader;
 }
 
 /* ---- the decision ---- */
@@ -240,59 +221,44 @@ mlc_deploy_extra_resolve(List *listed, List *unlisted, bool moves_keys)
 	}
 }
 
-/* ---- the rules of other roles ---- */
+/* ---- who inherits a key ---- */
 
-static bool
-is_later_and_foreign(const MlcRule *rule, int32 id)
+/* The oldest rule of a key loads it.  Returns the rule of another table that takes the place of one that goes, or NULL. */
+static MlcRule *
+find_heir(const MlcRule *going, const Bitmapset *detached)
 {
-	return rule->id > id && !mlc_is_table_owner(rule->relid, GetUserId());
+	foreach_ptr(MlcRule, rule, mlc_match_sharers(going->key, going->template))
+	{
+		if (!bms_is_member(rule->id, detached))
+			return rule->id > going->id && rule->relid != going->relid ? rule : NULL;
+	}
+	return NULL;
 }
 
 /*
- * The oldest rule of a key loads it.  Returns another role's rule that takes the place of the rule
- * with this id and template, once the rules in detached are gone.  NULL if there is none.
+ * The caller's own rule may inherit if it has a loader, or if the file only puts the other behind it.
+ * Another role's may if the file gives the keys up, and then reads fail.
  */
-static MlcRule *
-find_heir(int32 id, const char *key, const MlcTemplate *template, const Bitmapset *detached)
+static bool
+may_inherit(const MlcRule *heir, const MlcDeployStep *going, List *steps)
 {
-	MlcRule    *oldest = NULL;
+	bool		is_own = mlc_is_table_owner(heir->relid, GetUserId());
+	bool		has_loader = heir->loader != NULL;
 
-	foreach_ptr(MlcRule, rule, mlc_rule_near(key))
-	{
-		if (bms_is_member(rule->id, detached) || rule->template->verbatim || !mlc_keytype_overlap(template, rule->template))
-			continue;
-
-		/* A rule with other literals leaves some of the keys to later rules. */
-		if (!is_later_and_foreign(rule, id) && !mlc_keytype_same_literals(template, rule->template))
-			continue;
-		if (oldest == NULL || rule->id < oldest->id)
-			oldest = rule;
-	}
-	return oldest && is_later_and_foreign(oldest, id) ? oldest : NULL;
-}
-
-static void
-refuse_entries_behind(const MlcRule *heir, List *steps)
-{
 	foreach_ptr(MlcDeployStep, step, steps)
 	{
-		const MlcFileEntry *entry = step->entry;
-
-		if (entry->number > 0 && entry->template && types_overlap(step, heir->id))
-			ereport(ERROR,
-					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("entry %d, field \"key\": another role's rule on \"%s\" would supply the values of '%s'",
-							entry->number, get_rel_name(heir->relid), entry->values[MLC_ENTRY_KEY]),
-					 errdetail("If several rules share a key, reads take its value from the oldest rule. This deploy would detach your older rule, so reads would show the other role's table."),
-					 errhint("Give this entry a key with another prefix, or have that role detach its rule until this deploy is done.")));
+		if (step->entry->number > 0 && shares_pattern(step, going) && (!is_own || step->stored == going->entry))
+			return is_own;
+		if (step->stored && step->stored->rule == heir->id)
+			has_loader = step->entry->values[MLC_ENTRY_LOADER] != NULL;
 	}
+	return has_loader || !is_own;
 }
 
 void
-mlc_deploy_extra_check_roles(List *steps)
+mlc_deploy_extra_check_heirs(List *steps)
 {
 	Bitmapset  *detached = NULL;
-	List	   *ended = mlc_ended_rules();
 
 	foreach_ptr(MlcDeployStep, step, steps)
 	{
@@ -301,24 +267,11 @@ mlc_deploy_extra_check_roles(List *steps)
 	}
 	foreach_ptr(MlcDeployStep, step, steps)
 	{
-		const MlcFileEntry *entry = step->entry;
-		const char *key = entry->values[MLC_ENTRY_KEY];
-		MlcRule    *going = key && step->change == MLC_DEPLOY_DETACH ? mlc_rule_read(entry->rule) : NULL;
+		MlcRule    *going = step->entry->values[MLC_ENTRY_KEY] && step->change == MLC_DEPLOY_DETACH ? mlc_rule_read(step->entry->rule) : NULL;
+		MlcRule    *heir = going ? find_heir(going, detached) : NULL;
 
 		CHECK_FOR_INTERRUPTS();
-		if (going)
-			step->heir = find_heir(going->id, key, going->template, detached);
-		if (step->heir)
-			refuse_entries_behind(step->heir, steps);
-
-		/*
-		 * A migration that has dropped the entry's former table has handed
-		 * the keys over already.
-		 */
-		foreach_ptr(MlcEndedRule, lost, ended)
-		{
-			if (lost->is_gone && lost->namesake == entry->relid && entry->template && strcmp(lost->key, key) == 0)
-				step->heir = find_heir(lost->id, key, entry->template, detached);
-		}
+		if (heir && !may_inherit(heir, step, steps))
+			mlc_ended_refuse_heir(heir);
 	}
 }

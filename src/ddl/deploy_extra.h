@@ -18,11 +18,8 @@
  */
 extern void mlc_deploy_extra_resolve(List *listed, List *unlisted, bool moves_keys);
 
-/*
- * Takes all steps of a plan.  Raises 55000 if they would leave a key of the file to another role's
- * rule.  Sets the heir of each step whose keys go to such a rule in another way.
- */
-extern void mlc_deploy_extra_check_roles(List *steps);
+/* Takes all steps of a plan.  Raises 55000 if they would leave a shared key to another table's rows. */
+extern void mlc_deploy_extra_check_heirs(List *steps);
 
 /* Could two rules with these options not have the same keys? */
 extern bool mlc_deploy_extra_conflicts(const MlcFileEntry *a, const MlcFileEntry *b);

@@ -458,7 +458,7 @@ mlc_deploy_plan(Jsonb *file, bool prune, bool moves_keys)
 	pair_merging_rules(listed, unlisted);
 	steps = list_concat(list_concat(unlisted, renewed), listed);
 	check_steps(steps, moves_keys);
-	mlc_deploy_extra_check_roles(steps);
+	mlc_deploy_extra_check_heirs(steps);
 	assign_groups(steps);
 	return steps;
 }
@@ -552,11 +552,6 @@ mlc_deploy_warn(List *steps)
 					(errmsg("entry %d ('%s') replaces the rule '%s', which is not in the file", step->successor->number,
 							mlc_rule_file_name(step->successor), mlc_rule_file_name(entry)),
 					 errhint("If a program still needs the replaced rule, add it to the file, and give the entry a key with another prefix.")));
-		if (step->heir)
-			ereport(WARNING,
-					(errmsg("another role's rule on \"%s\" supplies the values of '%s' from now on", get_rel_name(step->heir->relid), mlc_rule_file_name(entry)),
-					 errdetail("If several rules share a key, reads take its value from the oldest rule. Your older rule is gone, so reads now show the other role's table."),
-					 errhint("If that rule is only meant to invalidate the key, have its owner detach it.")));
 		if (step->unfit)
 			ereport(WARNING,
 					(errmsg("entry %d ('%s') does not fit the schema: %s", entry->number, mlc_rule_file_name(entry), step->unfit->message),

@@ -31,8 +31,6 @@ typedef struct MlcDeployStep
 								 * way, or NULL */
 	MlcFileEntry *next_merging; /* the entry that gives merge rules to the
 								 * table of a rule that goes, or NULL */
-	const MlcRule *heir;		/* another role's rule that loads the keys in
-								 * place of the caller's former one, or NULL */
 	MlcRule    *draft;			/* what is attached or altered, or NULL */
 	const char *group;			/* a pattern, the same for steps that are
 								 * committed together */

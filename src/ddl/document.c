@@ -946,6 +946,7 @@ mlc_document_attach(const MlcDeclaration *declaration, int how)
 	AtEOXact_GUC(true, nestlevel);
 	sources = complete(rule, tables, how);
 	mlc_capacity_warn();
+	mlc_formats_check_zone(rule);
 	mlc_formats_warn(rule, draft->query);
 	mlc_depend_warn_of_shared_names(rule);
 	return sources;
@@ -1046,6 +1047,8 @@ mlc_document_alter(const MlcDeclaration *declaration, int how)
 	AtEOXact_GUC(true, nestlevel);
 	sources = complete(rule, tables, anew ? MLC_FOLLOW_ANEW : how);
 	mlc_document_empty(rule);
+	if (draft && strcmp(declaration->query, written->text) != 0)
+		mlc_formats_check_zone(rule);
 	if (draft)
 		mlc_formats_warn(rule, draft->query);
 	mlc_depend_warn_of_shared_names(rule);

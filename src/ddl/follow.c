@@ -285,7 +285,7 @@ static List *
 find_namesakes(void)
 {
 	CommandCounterIncrement();
-	return !XactReadOnly && mlc_objects_are_current() ? mlc_kept_namesakes() : NIL;
+	return !XactReadOnly && mlc_objects_are_current() ? mlc_kept_namesakes(false) : NIL;
 }
 
 static void
@@ -406,7 +406,7 @@ mlc_follow_forget(Oid relid, const char *name)
 {
 	int			forgotten = 0;
 
-	foreach_ptr(MlcNamesake, namesake, mlc_kept_namesakes())
+	foreach_ptr(MlcNamesake, namesake, mlc_kept_namesakes(false))
 	{
 		if (!namesake->waits || namesake->relid != relid || (name && strcmp(namesake->key, name) != 0))
 			continue;

@@ -1,19 +1,22 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/formats.c
- *	  Warns where a document's pinned formats are not the database's.
+ *	  Tells where a rule's pinned formats and time zone are not the database's.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "base/compat.h"
+#include "base/list.h"
 #include "catalog/pg_type.h"
 #include "ddl/formats.h"
+#include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "pgtime.h"
 #include "rule/disguise.h"
 #include "rule/settings.h"
+#include "rule/spi.h"
 #include "rule/uses.h"
 #include "rule/written.h"
 #include "utils/builtins.h"
@@ -27,7 +30,6 @@ static const struct
 	const char *name;
 	Oid			type;
 }			formats[] = {
-	{"TimeZone", TIMESTAMPTZOID},
 	{"IntervalStyle", INTERVALOID},
 	{"bytea_output", BYTEAOID},
 	{"lc_monetary", MONEYOID},
@@ -71,12 +73,9 @@ is_pinned_value(const char *name, const char *value)
 {
 	int			nestlevel = mlc_disguise_pin_formats();
 	bool		same = pg_strcasecmp(GetConfigOption(name, false, false), value) == 0;
-	pg_tz	   *zone = strcmp(name, "TimeZone") == 0 ? pg_tzset(value) : NULL;
-	long		offset;
 
 	mlc_disguise_unpin(nestlevel);
-	return same || (zone && pg_get_timezone_offset(zone, &offset) && offset == 0) ||
-		strncmp(value, "C.", 2) == 0;
+	return same || strncmp(value, "C.", 2) == 0;
 }
 
 void
@@ -90,26 +89,86 @@ mlc_formats_warn(const MlcRule *rule, const Query *query)
 		Oid			type = formats[i].type;
 		char	   *value;
 
-		if (mlc_settings_has(given, name) ||
-			!(shows_type((Node *) query, &type) || (type == TIMESTAMPTZOID && mlc_uses_of_rule(rule)->zone)))
+		if (mlc_settings_has(given, name) || !shows_type((Node *) query, &type))
 			continue;
 		value = mlc_settings_of_database(name);
 		if (value && !is_pinned_value(name, value))
 			ereport(WARNING,
 					(errcode(ERRCODE_WARNING),
-					 type == TIMESTAMPTZOID ?
-					 errmsg("attached query '%s' runs in UTC, but the database's time zone is %s", rule->key, value) :
 					 errmsg("attached query '%s' does not run with the database's %s, which is %s", rule->key, name, value),
 					 errhint("Begin its query with the value that it should have: SET %s = %s;",
 							 name, quote_literal_cstr(value))));
 	}
 }
 
-char *
-mlc_formats_zone_drift(const MlcRule *rule)
-{
-	char	   *zone = mlc_uses_of_rule(rule)->zone ? mlc_settings_of_database("TimeZone") : NULL;
+/* A body in quotes has no types.  It counts if it names no zone, and has both something of the calendar and a timestamptz. */
+#define BODIES_WITH_ZONE \
+	"WITH used AS (SELECT unnest(%s)::oid) SELECT FROM pg_proc p, concat(prosrc, ' ', oidvectortypes(proargtypes)) body" \
+	" WHERE p.oid IN (TABLE used) AND prosrc <> '' AND concat(prosrc, proconfig) !~* 'at\\s+time\\s+zone|timezone\\s*[(=]'" \
+	" AND body ~* '::\\s*time(stamp)?\\M(?! with )|\\m(date|date_trunc|date_part|to_char)\\M|\\mextract\\s*\\((?!\\s*epoch)|\\d\\s*(day|week|mon|year)'" \
+	" AND (body ~* 'timestamptz|with time zone|now\\s*\\(|current_timestamp' OR EXISTS (SELECT FROM pg_attribute WHERE attrelid IN (TABLE used)" \
+	"  AND atttypid = 'timestamptz'::regtype AND lower(attname) = ANY (regexp_split_to_array(lower(prosrc), '\\W+'))))"
 
-	return zone && !is_pinned_value("TimeZone", zone) ?
-		psprintf("it runs in UTC, but the database's time zone is %s", zone) : NULL;
+#define LITERAL_WITHOUT_OFFSET "SELECT WHERE %s ~* '''(\\d{4}-\\d+-\\d+([ T][0-9:.]+)?|today|tomorrow|yesterday)'''"
+
+char *
+mlc_formats_zone_hint(const MlcRule *rule, const char *zone)
+{
+	MlcWritten *written = rule->document ? mlc_written_read(rule->id) : NULL;
+	MlcUses    *uses;
+	List	   *objects = NIL;
+
+	if (rule->document && (written == NULL || mlc_settings_has(written->given, "TimeZone")))
+		return NULL;
+	uses = mlc_uses_of_rule(rule);
+
+	/*
+	 * A loader's literals are read in UTC, and a query's in the zone that
+	 * attached it.
+	 */
+	if (uses->has_instant && !(written && strstr(mlc_spi_texts(written->parser), psprintf("'TimeZone=%s'", zone))))
+		uses->zone |= mlc_spi_run(psprintf(LITERAL_WITHOUT_OFFSET, mlc_spi_text(written ? written->select : rule->loader))) != NIL;
+	foreach_ptr(MlcUse, use, uses->all)
+		objects = lappend_oid(objects, use->object);
+	if (!uses->zone && (!uses->has_body || mlc_spi_run(psprintf(BODIES_WITH_ZONE, mlc_spi_relations(objects))) == NIL))
+		return NULL;
+	return psprintf(rule->document ? "Begin the query with the zone that it should have: SET TimeZone = %s;" :
+					"Name the zone that it should have, as in: (created_at AT TIME ZONE %s)::date, or by an offset in each literal.", quote_literal_cstr(zone));
+}
+
+static bool
+is_utc(const pg_tz *zone)
+{
+	long		offset;
+
+	return zone && pg_get_timezone_offset(zone, &offset) && offset == 0;
+}
+
+const char *
+mlc_formats_other_zone(void)
+{
+	const char *zones = "SELECT %s UNION ALL SELECT substr(s, 10) FROM pg_db_role_setting, unnest(setconfig) s"
+	" WHERE s ILIKE 'TimeZone=%%' AND setrole <> 0 AND setdatabase IN (0, %u)";
+
+	foreach_ptr(void, row, mlc_spi_run(psprintf(zones, mlc_spi_text(mlc_settings_of_database("TimeZone")), MyDatabaseId)))
+	{
+		if (!is_utc(pg_tzset(((char **) row)[0])))
+			return ((char **) row)[0];
+	}
+	return NULL;
+}
+
+void
+mlc_formats_check_zone(const MlcRule *rule)
+{
+	const char *zone = mlc_formats_other_zone();
+	char	   *hint = zone || !is_utc(session_timezone) ? mlc_formats_zone_hint(rule, zone ? zone : "UTC") : NULL;
+
+	if (hint)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_OBJECT_DEFINITION),
+				 errmsg("the %s of '%s' computes with the time zone, but names none", rule->document ? "query" : "loader", rule->key),
+				 errdetail("It would run in UTC, but %s has the zone %s.", zone ? "the database or a role" : "this session",
+						   zone ? zone : pg_get_timezone_name(session_timezone)),
+				 errhint("%s", hint)));
 }

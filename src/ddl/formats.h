@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/formats.h
- *	  Warns where a document's pinned formats are not the database's.
+ *	  Tells where a rule's pinned formats and time zone are not the database's.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,7 +16,13 @@
 /* One warning for each format that the document's query depends on and does not set. */
 extern void mlc_formats_warn(const MlcRule *rule, const Query *query);
 
-/* If the document computes in UTC and the database does not, a clause that says so. */
-extern char *mlc_formats_zone_drift(const MlcRule *rule);
+/* A time zone other than UTC that the database or a role has, or NULL. */
+extern const char *mlc_formats_other_zone(void);
+
+/* If the rule's query or loader computes with the time zone and names none, how to give it this one.  Otherwise NULL. */
+extern char *mlc_formats_zone_hint(const MlcRule *rule, const char *zone);
+
+/* Raises 42P17 for such a rule if there is another zone, or the session has one. */
+extern void mlc_formats_check_zone(const MlcRule *rule);
 
 #endif							/* MLC_DDL_FORMATS_H */

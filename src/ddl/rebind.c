@@ -34,7 +34,6 @@
 #include "ddl/broad.h"
 #include "ddl/carrier.h"
 #include "ddl/clock.h"
-#include "ddl/formats.h"
 #include "ddl/locks.h"
 #include "ddl/rebind.h"
 #include "document/source.h"
@@ -430,7 +429,7 @@ mlc_rebind(const MlcRule *rule, const MlcViewAside *aside)
 	{
 		if ((error = try_replace(&rebinding)) == NULL)
 		{
-			record_drift(rule, written, follows ? NULL : mlc_formats_zone_drift(rule), NULL);
+			record_drift(rule, written, NULL, NULL);
 			return rebinding.differs;
 		}
 		drift = error->message;
@@ -439,8 +438,6 @@ mlc_rebind(const MlcRule *rule, const MlcViewAside *aside)
 	error = last_query ? try_replace(&rebinding) : NULL;
 	if (drift == NULL)
 		drift = error ? error->message : find_drift(rebinding);
-	if (drift == NULL)
-		drift = mlc_formats_zone_drift(rule);
 	record_drift(rule, written, drift, error ? last_query : NULL);
 	return aside || (last_query && error == NULL);
 }

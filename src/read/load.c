@@ -46,6 +46,7 @@
 #include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/equal.h"
+#include "rule/kept.h"
 #include "rule/match.h"
 #include "rule/rule.h"
 #include "rule/trust.h"
@@ -534,6 +535,7 @@ mlc_load_key(MlcRule *rule, const char *key, uint32 keylen, MlcFillIntent *inten
 	/* Readers are checked against the oldest rule, so only that one may load. */
 	if (oldest)
 		rule = oldest;
+	mlc_kept_check_reader(rule);
 	result = load(rule, key, keylen, false, intent, payload, payloadlen, &own);
 	return own ? result : MLC_LOAD_FOREIGN;
 }

@@ -13,16 +13,20 @@
  * follows the name (ddl/follow.c), and health() reports the rest.
  *
  * A rule with another action gets a row only when its table leaves a name, or when DDL drops it.
- * That row counts once a relation has its name, or while another rule loads the keys in its place.
+ * That row counts once a relation has its name, or while another rule would load the keys in its
+ * place.  Reads of those keys fail (rule/kept.c), since a restore must be able to drop the table.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "base/commit.h"
+#include "base/compat.h"
 #include "base/list.h"
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "rule/ended.h"
+#include "rule/hint.h"
 #include "rule/kept.h"
 #include "rule/match.h"
 #include "rule/rule.h"
@@ -51,6 +55,11 @@
 /* Pairs of a rule "a" and a later one "b" that has had its template on a table of the same name. */
 #define SUCCESSIONS "mlcache.attached_table a JOIN mlcache.attached_table b" \
 	" ON (b.key, b.schema_name, b.table_name) = (a.key, a.schema_name, a.table_name) AND b.rule > a.rule"
+
+bool		mlc_ended_is_planned = false;
+
+/* The ids of the rules that stood behind one which this transaction has detached, in TopTransactionContext. */
+static List *heirs = NIL;
 
 static bool
 lock_if_free(const char *name)
@@ -196,6 +205,18 @@ mlc_ended_dropped(const MlcRule *rule)
 	forget_if_attached(rule);
 }
 
+/* Returns the rule that was behind the one with this id, and has come to serve its own rows under the keys.  NULL if none. */
+static const MlcRule *
+find_taker(int32 id, const char *key)
+{
+	MlcKeyError error;
+	const MlcTemplate *template = mlc_key_parse_any(key, &error);
+	List	   *sharers = template ? mlc_match_sharers(key, template) : NIL;
+	const MlcRule *oldest = sharers != NIL ? linitial(sharers) : NULL;
+
+	return oldest && oldest->id > id && oldest->loader == NULL ? oldest : NULL;
+}
+
 static bool
 have_same_literals(const char *key, const char *other)
 {
@@ -209,15 +230,18 @@ have_same_literals(const char *key, const char *other)
 void
 mlc_ended_replaced(Oid relid, const char *key)
 {
-	const char *query = psprintf("SELECT a.rule, a.key, bool_or(c.oid = %u::oid), count(c.oid) = 0 FROM mlcache.attached_table a" WITH_NAMESAKE
-								 " WHERE NOT a.deletes GROUP BY a.rule, a.key", relid);
+	const char *query = psprintf("SELECT a.rule, a.key, bool_or(c.oid = %u::oid), count(c.oid) = 0 OR count(to_jsonb(a) ->> 'definition') = 0"
+								 " FROM mlcache.attached_table a" WITH_NAMESAKE " WHERE NOT a.deletes GROUP BY a.rule, a.key", relid);
 
 	foreach_ptr(void, values, mlc_spi_run(query))
 	{
 		char	  **row = values;
 		bool		is_on_namesake = row[2] && row[2][0] == 't' && strcmp(row[1], key) == 0;
 		bool		has_moved = row[3][0] == 't' && have_same_literals(row[1], key);
+		const MlcRule *taker = is_on_namesake || has_moved ? find_taker(pg_strtoint32(row[0]), row[1]) : NULL;
 
+		if (taker && taker->relid != relid && (!is_on_namesake || !mlc_is_table_owner(taker->relid, GetUserId())))
+			continue;
 		if (is_on_namesake || has_moved)
 			mlc_ended_forget(pg_strtoint32(row[0]));
 	}
@@ -328,28 +352,47 @@ mlc_ended_attached(const MlcRule *rule)
 	forget_succeeded(psprintf("b.rule = %d AND " IS_GONE, rule->id));
 }
 
-/* Returns the rule that was behind the one with this id, and has come to serve its own rows under the keys.  NULL if none. */
-static const MlcRule *
-find_taker(int32 id, const char *key)
+/* The caller could not detach an heir of another role.  That one gets a row instead, so that reads fail. */
+static void
+note_heirs(const MlcRule *detached)
 {
-	MlcKeyError error;
-	const MlcTemplate *template = mlc_key_parse_any(key, &error);
-	List	   *sharers = template ? mlc_match_sharers(key, template) : NIL;
-	const MlcRule *oldest = sharers != NIL ? linitial(sharers) : NULL;
+	if (detached->tag || list_member_int(heirs, detached->id) || find_taker(detached->id, detached->key) == NULL)
+		return;
+	foreach_ptr(MlcRule, heir, mlc_match_sharers(detached->key, detached->template))
+	{
+		MemoryContext old = MemoryContextSwitchTo(mlc_commit_context());
 
-	return oldest && oldest->id > id && oldest->loader == NULL ? oldest : NULL;
+		if (!mlc_is_table_owner(heir->relid, GetUserId()))
+			add_owned_name(detached, detached->relid);
+		else if (heir->relid != detached->relid)
+			heirs = lappend_int(heirs, heir->id);
+		MemoryContextSwitchTo(old);
+	}
 }
 
-static void
-warn_if_taken(const MlcRule *detached)
+void
+mlc_ended_xact_event(bool committing)
 {
-	const MlcRule *taker = detached->tag ? NULL : find_taker(detached->id, detached->key);
+	for (int i = 0; committing && i < list_length(heirs); i++)
+	{
+		const MlcRule *heir = mlc_rule_read(list_nth_int(heirs, i));
+		const MlcRule *taker = heir ? find_taker(0, heir->key) : NULL;
 
-	if (taker && taker->relid != detached->relid)
-		ereport(WARNING,
-				(errmsg("the keys '%s' show the rows of \"%s\" from now on", detached->key, get_rel_name(taker->relid)),
-				 errdetail("If several rules share a key, reads take its value from the oldest rule. A rule that is attached again counts as the newest."),
-				 errhint("If that table should only invalidate the keys, detach its rule too, and attach it last.")));
+		if (taker && taker->id == heir->id)
+			mlc_ended_refuse_heir(heir);
+	}
+	heirs = NIL;
+	mlc_ended_is_planned = false;
+}
+
+void
+mlc_ended_refuse_heir(const MlcRule *heir)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("the keys '%s' would show the rows of \"%s\"", heir->key, get_rel_name(heir->relid)),
+			 errdetail("If several rules share a key, reads take its value from the oldest rule. A rule that is attached again counts as the newest."),
+			 errhint("Detach its rule too, or leave it out of the file for one deploy with prune: %s", mlc_hint_detach(heir))));
 }
 
 void
@@ -360,7 +403,7 @@ mlc_ended_detached(List *rules)
 		if (mlc_rule_exists(rule->id))
 			continue;
 		if (!rule->template->verbatim)
-			warn_if_taken(rule);
+			note_heirs(rule);
 		if (!rule->template->verbatim)
 			continue;
 		forget_succeeded(psprintf("b.rule = %d", rule->id));
@@ -378,8 +421,14 @@ is_callers(const char *name)
 void
 mlc_ended_prune(void)
 {
-	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM mlcache.attached_table a" WITH_NAMESAKE
-								" WHERE " IS_GONE " AND %s)", is_callers("coalesce(a.owner, pg_get_userbyid(c.relowner))")));
+	foreach_ptr(void, values, mlc_spi_run(psprintf("SELECT a.rule, a.key FROM mlcache.attached_table a" WITH_NAMESAKE " WHERE " IS_GONE " AND %s",
+												   is_callers("coalesce(a.owner, pg_get_userbyid(c.relowner))"))))
+	{
+		char	  **row = values;
+
+		if (find_taker(pg_strtoint32(row[0]), row[1]) == NULL)
+			mlc_ended_forget(pg_strtoint32(row[0]));
+	}
 	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.dropped_query WHERE %s", is_callers("owner")));
 }
 

@@ -58,7 +58,14 @@ extern void mlc_ended_detached(List *rules);
 /* A user has attached this key or tag to a table, which may have the name of a dropped one. */
 extern void mlc_ended_replaced(Oid relid, const char *key);
 
-/* Forgets the current role's rules that DDL has dropped. */
+/* Both raise 55000 for a rule that would inherit shared keys.  If not committing, the second forgets such rules. */
+extern void mlc_ended_refuse_heir(const MlcRule *heir);
+extern void mlc_ended_xact_event(bool committing);
+
+/* In this transaction a deploy attaches a rule before it detaches the older ones. */
+extern bool mlc_ended_is_planned;
+
+/* Forgets the current role's rules that DDL has dropped, unless another rule would then load their keys. */
 extern void mlc_ended_prune(void);
 
 /* The templates of the dropped queries, as rows of mlc_spi_run(). */

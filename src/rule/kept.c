@@ -51,7 +51,7 @@ column(SysScanDesc scan, HeapTuple row, const char *name, bool *isnull)
 
 /* The table that has the name in this row of mlcache.attached_table, if the row's rule is to follow. */
 static MlcNamesake *
-find_namesake(SysScanDesc scan, HeapTuple row)
+find_namesake(SysScanDesc scan, HeapTuple row, bool only_lost)
 {
 	bool		isnull;
 	Datum		owner = column(scan, row, "owner", &isnull);
@@ -66,14 +66,16 @@ find_namesake(SysScanDesc scan, HeapTuple row)
 	schema = get_namespace_oid(NameStr(*DatumGetName(column(scan, row, "schema_name", &isnull))), true);
 	relid = get_relname_relid(NameStr(*DatumGetName(column(scan, row, "table_name", &isnull))), schema);
 	kind = get_rel_relkind(relid);
-	if (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE && kind != RELKIND_FOREIGN_TABLE)
-		return NULL;
 	found = palloc(sizeof(MlcNamesake));
 	found->relid = relid;
 	found->rule = DatumGetInt32(column(scan, row, "rule", &isnull));
 	found->key = TextDatumGetCString(column(scan, row, "key", &isnull));
 	(void) column(scan, row, "definition", &isnull);
 	found->waits = !isnull;
+	if (only_lost)
+		return DatumGetBool(column(scan, row, "deletes", &isnull)) ? NULL : found;
+	if (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE && kind != RELKIND_FOREIGN_TABLE)
+		return NULL;
 
 	/*
 	 * A loader or filter runs as the table's owner, who must be the role that
@@ -93,7 +95,7 @@ compare_ages(const ListCell *a, const ListCell *b)
 
 /* Every transaction with DDL asks this, and so do readers.  So it runs no query. */
 List *
-mlc_kept_namesakes(void)
+mlc_kept_namesakes(bool only_lost)
 {
 	List	   *namesakes = NIL;
 	SysScanDesc scan;
@@ -104,7 +106,7 @@ mlc_kept_namesakes(void)
 	scan = mlc_catalog_begin(own_table("attached_table"), InvalidOid, NULL, 0, InvalidOid);
 	while (HeapTupleIsValid(row = systable_getnext(scan)))
 	{
-		MlcNamesake *namesake = find_namesake(scan, row);
+		MlcNamesake *namesake = find_namesake(scan, row, only_lost);
 
 		if (namesake)
 			namesakes = lappend(namesakes, namesake);
@@ -154,30 +156,31 @@ mlc_kept_read(int32 id, uint32 *confirmed)
 void
 mlc_kept_check_reader(const MlcRule *rule)
 {
-	static uint64 none_wait_at = PG_UINT64_MAX;
+	static uint64 none_lost_at = PG_UINT64_MAX;
 	uint64		changes = mlc_rule_changes;
-	bool		any_waits = false;
+	List	   *lost;
 
-	if (none_wait_at == changes || rule->loader || rule->template->verbatim)
+	if (none_lost_at == changes || rule->loader || rule->template->verbatim)
 		return;
-	foreach_ptr(MlcNamesake, namesake, mlc_kept_namesakes())
+	lost = mlc_kept_namesakes(true);
+	foreach_ptr(MlcNamesake, namesake, lost)
 	{
 		MlcKeyError error;
-		MlcTemplate *template = namesake->waits ? mlc_key_parse_any(namesake->key, &error) : NULL;
-		MlcRule    *older = NULL;
+		MlcTemplate *template = namesake->rule < rule->id ? mlc_key_parse_any(namesake->key, &error) : NULL;
+		MlcRule    *older;
 		uint32		confirmed;
 
-		any_waits |= namesake->waits;
-		if (template && namesake->rule < rule->id && mlc_keytype_same_literals(template, rule->template))
-			older = mlc_kept_read(namesake->rule, &confirmed);
-		if (older && older->tag == NULL && !older->template->verbatim)
+		if (template == NULL || !mlc_keytype_same_literals(template, rule->template) || mlc_rule_exists(namesake->rule))
+			continue;
+		older = mlc_kept_read(namesake->rule, &confirmed);
+		if (older == NULL || older->tag == NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("cache rule '%s' does not fit the new table \"%s\"", namesake->key, get_rel_name(namesake->relid)),
-					 errhint("Finish the migration, or deploy a rule that fits.")));
+					 errmsg("the keys '%s' have lost the rule that loads them", namesake->key),
+					 errhint("Finish the migration. Or detach all rules of these keys, and attach those that you need.")));
 	}
-	if (!any_waits)
-		none_wait_at = changes;
+	if (lost == NIL)
+		none_lost_at = changes;
 }
 
 /* ---- rules that have followed ---- */

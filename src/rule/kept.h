@@ -25,8 +25,11 @@ typedef struct MlcNamesake
 	bool		waits;			/* the rule is only a kept definition */
 } MlcNamesake;
 
-/* All of them, by the age of their rules.  Locks no table of a user. */
-extern List *mlc_kept_namesakes(void);
+/*
+ * All of them, by the age of their rules.  With only_lost, it lists the removed rules that do not
+ * delete instead, even if no table has their name.  Locks no table of a user.
+ */
+extern List *mlc_kept_namesakes(bool only_lost);
 
 /* Keeps the definition of a rule that is about to be removed, under the names that its table has left. */
 extern void mlc_kept_store(const MlcRule *rule);
@@ -37,7 +40,7 @@ extern void mlc_kept_store(const MlcRule *rule);
  */
 extern MlcRule *mlc_kept_read(int32 id, uint32 *confirmed);
 
-/* Raises 55000 if this rule would load the keys only because an older one does not fit its new table. */
+/* Raises 55000 if this rule would load the keys only because an older one was dropped, or does not fit its new table. */
 extern void mlc_kept_check_reader(const MlcRule *rule);
 
 /* The ids of the rules that have only followed, and that no attach, deploy or restore has named since. */

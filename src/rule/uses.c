@@ -55,6 +55,7 @@
 #include "utils/regproc.h"
 #include "utils/rls.h"
 #include "utils/syscache.h"
+#include "utils/timestamp.h"
 #include "utils/varlena.h"
 
 #define WHOLE_ROW (0 - FirstLowInvalidHeapAttributeNumber)
@@ -72,6 +73,7 @@ typedef struct UseScope
 	bool		in_loader;		/* in its own text, which means the owner */
 	bool		policies;		/* are followed */
 	bool		any_params;		/* parameters are judged when it runs */
+	bool		has_zone;		/* a function around sets the time zone */
 	struct BodyTraits *body;	/* of the string body around, or NULL */
 	const char *immutable;		/* the IMMUTABLE function around, or NULL */
 	const char *path;
@@ -664,7 +666,7 @@ use_mentioned_word(UseScope *scope, const char *word)
 	else if (mlc_glob_match_any("current_date current_time current_timestamp localtime localtimestamp", word))
 	{
 		scope->uses->clock = word;
-		scope->uses->zone |= strcmp(word, "current_timestamp") != 0;
+		scope->uses->zone |= !scope->has_zone && strcmp(word, "current_timestamp") != 0;
 	}
 }
 
@@ -815,6 +817,7 @@ enter_function(UseScope scope, HeapTuple tuple)
 	(void) walk_stored(&scope, PROCOID, tuple, Anum_pg_proc_proargdefaults);
 	scope.definer = scope.reader = form->prosecdef ? form->proowner : scope.definer;
 	scope.path = path ? defGetString(path) : scope.path;
+	scope.has_zone |= listed_option(PROCOID, tuple, Anum_pg_proc_proconfig, "TimeZone") != NULL;
 	scope.bound = true;
 	scope.in_loader = scope.any_params = false;
 	if (form->prokind == PROKIND_AGGREGATE)
@@ -881,7 +884,6 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 		note_seen(scope, mlc_opaque_sees(NameStr(form->proname)));
 		note_opaque(scope, tuple);
 		note_locale(scope->uses, form);
-		scope->uses->zone |= needs_zone(form);
 		if (!scope->in_text && mlc_uses_needs_today(form))
 			scope->uses->clock = "the zone of a time without a date";
 	}
@@ -902,6 +904,32 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 }
 
 /* ---- trees ---- */
+
+/* Does this argument spare a function the time zone?  'epoch' does, and an interval without days or months. */
+static bool
+spares_zone(Node *node)
+{
+	Const	   *value = (Const *) node;
+
+	if (!IsA(node, Const) || value->constisnull)
+		return false;
+	if (value->consttype == INTERVALOID)
+		return DatumGetIntervalP(value->constvalue)->month == 0 && DatumGetIntervalP(value->constvalue)->day == 0;
+	return value->consttype == TEXTOID && pg_strcasecmp(TextDatumGetCString(value->constvalue), "epoch") == 0;
+}
+
+static bool
+computes_in_zone(Oid function, void *call)
+{
+	HeapTuple	tuple = function < FirstNormalObjectId ? SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function)) : NULL;
+	List	   *arguments = IsA(call, FuncExpr) ? ((FuncExpr *) call)->args : IsA(call, OpExpr) ? ((OpExpr *) call)->args : NIL;
+
+	if (function == F_DATE_TRUNC_TEXT_TIMESTAMPTZ_TEXT || function == F_MAKE_TIMESTAMPTZ_INT4_INT4_INT4_INT4_INT4_FLOAT8_TEXT)
+		return false;
+	if (arguments != NIL && (spares_zone(linitial(arguments)) || spares_zone(llast(arguments))))
+		return false;
+	return tuple && needs_zone((Form_pg_proc) GETSTRUCT(tuple));
+}
 
 static bool
 use_called(Oid function, void *scope)
@@ -948,7 +976,7 @@ use_value(UseScope *scope, SQLValueFunctionOp op)
 	else
 	{
 		scope->uses->clock = op == SVFOP_CURRENT_DATE ? "current_date" : "the current time";
-		scope->uses->zone |= op != SVFOP_CURRENT_TIMESTAMP && op != SVFOP_CURRENT_TIMESTAMP_N;
+		scope->uses->zone |= !scope->has_zone && op != SVFOP_CURRENT_TIMESTAMP && op != SVFOP_CURRENT_TIMESTAMP_N;
 	}
 }
 
@@ -1027,6 +1055,7 @@ checks_of(Node *node)
 static bool
 use_node(UseScope *scope, Node *node)
 {
+	scope->uses->has_instant |= (IsA(node, Const) || IsA(node, CoerceViaIO)) && exprType(node) == TIMESTAMPTZOID;
 	if (IsA(node, SQLValueFunction))
 		use_value(scope, ((SQLValueFunction *) node)->op);
 	else if (IsA(node, TableSampleClause))
@@ -1099,7 +1128,10 @@ walk(Node *node, void *arg)
 
 	/* Nobody needs a right on the input and output functions of a type. */
 	if (!use_node(scope, node) && !IsA(node, CoerceViaIO))
+	{
 		(void) check_functions_in_node(node, use_called, scope);
+		scope->uses->zone |= !scope->has_zone && check_functions_in_node(node, computes_in_zone, node);
+	}
 	return expression_tree_walker(node, walk, scope);
 }
 

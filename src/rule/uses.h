@@ -50,7 +50,9 @@ typedef struct MlcUses
 	List	   *scope;			/* names of all settings that it reads; ""
 								 * stands for one whose name is computed */
 	bool		fetches;		/* a body has FETCH or MOVE */
-	bool		zone;			/* it computes in the session's time zone */
+	bool		zone;			/* it computes in the session's time zone; in
+								 * a string body, only keywords count */
+	bool		has_instant;	/* it makes a timestamptz of a text */
 	const char *clock;			/* how it reads the clock, or NULL */
 	bool		is_volatile;	/* it calls a volatile function that has no
 								 * body, such as random() */

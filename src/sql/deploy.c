@@ -18,6 +18,7 @@
 
 #include "access/xact.h"
 #include "audit/health/takeover.h"
+#include "base/commit.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_proc.h"
@@ -176,6 +177,10 @@ take_step(void *arg)
 		call(is_query ? "detach_query" : "detach", arguments_of(step));
 	else if (step->change == MLC_DEPLOY_ALTER)
 		alter(step, is_query);
+
+	/* The plan has judged who inherits the keys. */
+	if (step->change == MLC_DEPLOY_DETACH)
+		mlc_ended_xact_event(false);
 	if (step->has_former_names)
 		forget_former_names(step);
 }
@@ -407,6 +412,8 @@ deploy_group(Deploy *deploy, List *group)
 	}
 	foreach_ptr(MlcDeployStep, step, one_by_one)
 	{
+		mlc_commit_has_work = true;
+		mlc_ended_is_planned = step != linitial(group) && step == linitial(one_by_one);
 		take_planned_steps(list_make1(step));
 		commit_steps(deploy, list_make1(step));
 	}

@@ -32,8 +32,8 @@ BEGIN
 		BEGIN
 			PERFORM mlcache.get(replace(rule.key, '{id}', $1::text));
 		EXCEPTION WHEN OTHERS THEN
-			-- Only the read of a rule that has just been detached may fail.
-			IF EXISTS (SELECT FROM mlcache.rules r WHERE r.id = rule.id) THEN
+			-- Only the read of a rule that has just been detached may fail, or of a key that another role has given up.
+			IF SQLERRM !~ 'lost the rule' AND EXISTS (SELECT FROM mlcache.rules r WHERE r.id = rule.id) THEN
 				RAISE;
 			END IF;
 		END;
@@ -125,11 +125,12 @@ sub rules_of
 	return by_name(decode_json($t->sql("SET ROLE $role; SELECT mlcache.export_rules()")));
 }
 
-# The table whose rows the shared key shows, or '' while it has no rule.
+# The table whose rows the shared key shows, or '' while it has no rule that may load it.
 sub shown_table
 {
 	return '' if !$judge->run("SELECT count(*) FROM mlcache.rules WHERE key = 'shared:{id}'");
 	$t->apply("SELECT mlcache.invalidate('fence')");
+	return '' if $judge->error_of("SELECT mlcache.get('shared:1')") =~ /lost the rule/;
 	return $judge->run("SELECT mlcache.get('shared:1')::json ->> 'origin'");
 }
 
@@ -163,6 +164,12 @@ for (1 .. (MlcTest::LONG ? 100 : 6))
 {
 	my @files = map { random_file(0.8, 'a', 'b') } @deploys;
 
+	# One table alone would inherit the shared key from the other, which is refused.
+	for my $file (grep { 1 == grep { $_->{key} =~ /^shared/ } @$_ } @files)
+	{
+		@$file = grep { $_->{key} !~ /^shared/ } @$file;
+	}
+
 	# A file whose entries conflict would be refused.
 	delete $_->{consistency} for grep { $_->{key} =~ /^shared/ } map { @$_ } @files;
 	$deploys[$_]->submit(random_call($files[$_], 'true')) for 0, 1;
@@ -184,26 +191,23 @@ my %seen;
 # Checks what a deploy that was not refused has left.
 sub check_outcome
 {
-	my ($role, $call, $file, $before, $said) = @_;
+	my ($role, $call, $file, $before) = @_;
 	my $prunes = $call =~ /prune => true/;
 	my $rules = rules_of($role);
 	my %expected = ($prunes ? () : %{ $before->{$role} }, %{ by_name($file) });
 	my ($first) = map { $_->{relation} =~ s/public\.//r } grep { $_->{key} =~ /^shared/ } @$file;
 	my $shown = shown_table();
+	my $is_blocked = $before->{shown} eq '' && grep { /^shared/ } map { keys %{ $before->{$_} } } keys %tables;
 
-	if ($said =~ /replaces the rule 'shared/)
-	{
-		$seen{'a replaced rule'}++;
-		delete @expected{ grep { /^shared/ && !$rules->{$_} && !by_name($file)->{$_} } keys %expected };
-	}
-	is_deeply($rules, \%expected, '...the role has the rules of the file, and loses others only by prune or with a warning');
+	is_deeply($rules, \%expected, '...the role has the rules of the file, and loses others only by prune');
+	return if $is_blocked;
 	if ($before->{shown} ne '' && $owner{ $before->{shown} } ne $role || !$first && !$prunes)
 	{
 		is($shown, $before->{shown}, '...the shared key shows the same table');
 	}
 	elsif (!$first)
 	{
-		is($said =~ /WARNING:  another role's rule/ ? 'warned' : '', $shown ? 'warned' : '', '...a key that is given up changes hands only with a warning');
+		is($shown, '', '...a key that is given up does not change hands');
 	}
 	elsif ($prunes || $call =~ /^CALL/)
 	{
@@ -231,21 +235,21 @@ for my $turn (1 .. (MlcTest::LONG ? 400 : 50))
 	if ($said =~ /ERROR:  (.*)/)
 	{
 		my $error = $1;
-		my @causes = ('same keys', $call =~ /prune => false/ ? 'not in the file' : (), $owner{ $before->{shown} } eq $role ? "another role's rule" : ());
+		my @causes = ('same keys', $call =~ /prune => false/ ? 'not in the file' : (), 'would show the rows');
 
-		$seen{"a key kept from the other role"}++ if $error =~ /another role's rule/;
+		$seen{"a key kept from the other role"}++ if $error =~ /would show the rows of "(\w)"/ && $owner{$1} ne $role;
 		ok($error =~ /'shared:/ && (any { $error =~ /$_/ } @causes), '...it is refused only over the shared key') or diag($error);
 		is_deeply([ rules_of($role), shown_table() ], [ @$before{ $role, 'shown' } ], '...and then changes nothing');
 	}
 	else
 	{
-		check_outcome($role, $call, $file, $before, $said);
+		check_outcome($role, $call, $file, $before);
 	}
 	is(stale_keys(), '', '...no key is stale');
 }
 if (!defined $ENV{MLC_SEED})
 {
-	ok($seen{$_}, "the files have brought about $_") for 'a replaced rule', 'a key that has moved', 'a key kept from the other role';
+	ok($seen{$_}, "the files have brought about $_") for 'a key that has moved', 'a key kept from the other role';
 }
 cmp_ok($compared, '>', 20, 'keys were cached');
 $load->signal('TERM');

@@ -416,16 +416,16 @@ for ([ "another table's loader", [$loading], $from_c ],
 	[ 'a table that its query does not read', [$from_b], $join ],
 	[ 'another table with a shorter template', [ +{ %$from_a, key => 'm:{name}' } ], { %$from_c, key => 'm:v2-{id}' } ],
 	[ 'an older table with other columns', [ $from_a, $from_c ], $from_c ],
+	[ 'an older copy', [ $from_a, $from_b ], $from_b ],
 	[ 'an older copy with a loader', [ $loading, $from_b ], $from_b ],
 	[ 'a table that invalidates its loader', [ $loading, $from_c ], { %$loading, consistency => 'strong' } ])
 {
 	my ($what, $before, $entry) = @$_;
 
-	$app->run(deploy($before, 'prune'));
+	$app->run(deploy($_, 'prune')) for [], $before;
 	like($app->error_of(deploy([$entry])), qr/not in the file/, "an entry takes no key from $what");
 }
-for ([ 'a copy that had the key too', [ $from_a, $from_b ], [$from_b], 'b' ],
-	[ 'a table that is listed first', [$from_a], [ $from_c, $from_a ], 'c a' ],
+for ([ 'a table that is listed first', [$from_a], [ $from_c, $from_a ], 'c a' ],
 	[ 'the rules of its tables', [$join], [ $loading, $from_c ], 'a c' ],
 	[ 'a strong rule', [ $from_a, $from_c ], [ +{ %$from_a, consistency => 'strong' } ], 'a' ],
 	[ 'a rule that updates', [ $from_a, $from_c ], [ +{ %$from_a, action => 'update' } ], 'a' ],
@@ -435,7 +435,7 @@ for ([ 'a copy that had the key too', [ $from_a, $from_b ], [$from_b], 'b' ],
 {
 	my ($what, $before, $after, $expected) = @$_;
 
-	$app->run(deploy($before, 'prune'));
+	$app->run(deploy($_, 'prune')) for [], $before;
 	is($app->error_of(deploy($after)) . $t->sql($tables), $expected, "a key goes to $what");
 }
 $app->run("UPDATE a SET name = 'y' WHERE id = 3");
@@ -499,8 +499,8 @@ $app->run('DROP TABLE heir');
 my ($seller, $buyer) = map { MlcJob->new($t) } 1, 2;
 my ($item, $item_page, $cost) = map { +{ relation => $_, key => 'item:{id}' } } qw(item item_page cost);
 my $new_item = "CREATE TABLE item (id int PRIMARY KEY, name text); INSERT INTO item VALUES (1, 'chair')";
-my $handed_over = qr/another role's rule on "cost" would supply the values of 'item:/;
-my $only_warns = qr/WARNING:  another role's rule on "cost" supplies the values of 'item:\{id\}'(?!.*ERROR)/s;
+my $handed_over = qr/the keys 'item:\{id\}' would show the rows of "cost"/;
+my $unread = qr/have lost the rule that loads them/;
 
 $app->run($_) for deploy([], 'prune'),
   'CREATE ROLE seller; CREATE ROLE buyer; GRANT CREATE ON SCHEMA public TO seller, buyer; GRANT USAGE ON FOREIGN SERVER redis TO seller, buyer';
@@ -510,26 +510,28 @@ unlike($t->messages("SET ROLE buyer;\n" . deploy([$cost])), qr/WARNING|ERROR/, "
 $seller->run(deploy([ $item, $item_page ]));
 like($seller->error_of($_->[0]), $handed_over, "a key is not handed to the other role by $_->[1]")
   for [ deploy([ $item_page, $item ]), 'a new first entry' ],
-  [ deploy([$item_page]), 'an entry that replaces its rule' ],
   [ deploy([$item_page], 'prune'), 'prune' ],
   [ deploy([ +{ %$item, key => 'item:{name}' } ], 'prune'), 'another column' ],
   [ "SELECT mlcache.apply_rules('" . encode_json([ $item_page, $item ]) . "')", 'apply_rules' ];
+like($seller->error_of(deploy([$item_page])), qr/not in the file/, '...or by an entry that replaces its rule');
 like(read_key('item:1'), qr/chair/, '...and still shows its table');
 is($seller->error_of(deploy([ +{ %$item, ttl => 9 } ], 'prune')), '', 'its rule may be altered, and a later one pruned');
 is($buyer->error_of(deploy([], 'prune')) . $seller->error_of(deploy([ $item_page, $item ])) . $buyer->error_of(deploy([$cost])),
 	'', 'the key moves while the other rule is detached');
-like($t->messages("SET ROLE seller;\n" . deploy([], 'prune')), $only_warns, 'a file that gives the key up gets a warning');
+is($seller->error_of(deploy([], 'prune')), '', "another role's rule cannot keep a file from giving the key up");
+like($t->messages("SELECT mlcache.get('item:1')"), $unread, '...and does not inherit it');
 $buyer->run(deploy([], 'prune'));
 $seller->run(deploy([$item]));
 $buyer->run(deploy([$cost]));
 $seller->run('DROP TABLE item');
 $t->sql('UPDATE mlcache.attached_table SET definition = NULL');
-$seller->run($new_item);
-like($t->messages("SET ROLE seller;\n" . deploy([$item])), $only_warns, '...and so does one whose rule an older release dropped with its table');
-like($t->messages("SET ROLE buyer; SELECT mlcache.detach('cost')"), qr/WARNING:  the keys 'item:\{id\}' show the rows of "item"/,
-	'detach warns if it hands a key to another table');
+$seller->run($_) for $new_item, deploy([$item]);
+like($t->messages("SELECT mlcache.get('item:1')"), $unread, '...nor from a rule that an older release dropped with its table');
+$buyer->run(deploy([], 'prune'));
+$seller->run($_) for deploy([], 'prune'), deploy([$item]);
 $buyer->run(deploy([$cost]));
-unlike($t->messages("SET ROLE buyer; SELECT mlcache.detach('cost')"), qr/WARNING|ERROR/, '...but not if its rule only invalidated the key');
+like(read_key('item:1'), qr/chair/, 'the rules can be attached anew');
+unlike($t->messages("SET ROLE buyer; SELECT mlcache.detach('cost')"), qr/WARNING|ERROR/, 'a rule that only invalidates the key may go');
 $app->run(deploy([], 'prune'));
 
 $seller->run("SELECT mlcache.attach('item', 'both:{id}', action => 'delete')");

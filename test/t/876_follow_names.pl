@@ -134,7 +134,7 @@ for my $end ("SELECT mlcache.detach('m.t')", q{SELECT mlcache.apply_rules('[{"re
 }
 
 start($storing, table('m.extra', 9), q{SELECT mlcache.attach('m.extra', 't:{id}')}, 'ALTER TABLE m.new RENAME id TO sku', $swap);
-like($t->messages("SELECT mlcache.get('t:1')"), qr/ERROR:  cache rule 't:\{id\}' does not fit/, 'a rule that shares the key does not load it meanwhile');
+like($t->messages("SELECT mlcache.get('t:1')"), qr/ERROR:  the keys 't:\{id\}' have lost the rule/, 'a rule that shares the key does not load it meanwhile');
 $t->sql('ALTER TABLE m.t RENAME sku TO id');
 is(price(), 2, '...nor afterwards');
 
