@@ -25,7 +25,7 @@ FROM (VALUES ('row', NULL, NULL), ('view', 'TABLE above', NULL), ('call', 'SELEC
 	('filter', NULL, 'id = inside()')) r(name, loader, filter);
 CREATE VIEW purged AS
 	SELECT coalesce(string_agg(split_part(key, ':', 1), ' ' ORDER BY id), 'none')
-	FROM events() JOIN mlcache.rules ON id = (event::json->>'rule')::int;
+	FROM mlcache.rules WHERE id IN (SELECT (event::json->>'rule')::int FROM events());
 SELECT armed(), listen() \gset
 SELECT mlcache.get('view:1'), mlcache.get('call:1');
 UPDATE t SET v = 'b';
@@ -66,6 +66,38 @@ CREATE CAST (size AS json) WITH FUNCTION shown;
 TABLE purged;
 DROP CAST (size AS json);
 TABLE purged;
+
+-- any body that is a string may use these, and no other rule is purged
+SELECT count(*) FROM mlcache.attach_query('query:{id}', 'SELECT outside() FROM t WHERE id = {id}');
+SELECT listen() \gset
+SELECT command, 'TABLE purged' FROM unnest(ARRAY[
+	'CREATE DOMAIN whole AS int', 'ALTER DOMAIN whole ADD CHECK (VALUE > 0)', 'CREATE TYPE lone AS (a int)', 'DROP TYPE lone',
+	'CREATE COLLATION bytes FROM "C"', 'CREATE OPERATOR ### (FUNCTION = int4um, RIGHTARG = int)',
+	'CREATE TEXT SEARCH CONFIGURATION words (COPY = simple)', 'GRANT USAGE ON SCHEMA app TO PUBLIC']) command \gexec
+-- a body names a table only as a type, or has lost a function
+CREATE SCHEMA away;
+CREATE TABLE shape (a int);
+CREATE FUNCTION inside(text) RETURNS int LANGUAGE sql AS 'SELECT 3';
+CREATE OR REPLACE FUNCTION outside() RETURNS int STABLE LANGUAGE plpgsql AS 'DECLARE s shape; BEGIN RETURN INSIDE(); END';
+SELECT listen() \gset
+SELECT command, 'TABLE purged' FROM unnest(ARRAY[
+	'ALTER TABLE shape ADD b int', 'ALTER TABLE shape RENAME TO form', 'CREATE TABLE shape (c int)', 'ALTER TABLE shape SET SCHEMA away',
+	'ALTER TABLE form RENAME TO shape', 'DROP TABLE shape, away.shape', 'ALTER FUNCTION inside(text) SET SCHEMA away']) command \gexec
+DROP SCHEMA away CASCADE;
+SELECT listen() \gset
+-- but not these
+CREATE TEMP TABLE scratch (id serial PRIMARY KEY, v text);
+DROP TABLE scratch;
+CREATE TABLE other (id int PRIMARY KEY);
+VACUUM FULL other;
+ALTER TABLE other ALTER id TYPE bigint;
+GRANT SELECT ON other TO PUBLIC;
+DROP TABLE other;
+CREATE COLLATION IF NOT EXISTS bytes FROM "C";
+TABLE purged;
+SELECT mlcache.detach_query('query:{id}');
+CREATE OR REPLACE FUNCTION outside() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN INSIDE(); END';
+SELECT listen() \gset
 
 -- what changes no document
 ALTER TABLE t ALTER v SET STATISTICS 10, ALTER v SET STORAGE MAIN, ALTER v SET DEFAULT '';

@@ -63,7 +63,7 @@ SELECT loaded('root', 'both:1');
 SELECT by('root', $$CREATE FUNCTION shown(int) RETURNS text IMMUTABLE LANGUAGE plpgsql AS
 	'DECLARE v text; BEGIN EXECUTE ''SELECT quote_'' || ''literal(1::int2)'' INTO v; RETURN v; END'$$);
 SELECT by('root', $$SELECT count(*) FROM mlcache.attach_query('shown:{id}',
-	'SELECT to_json(s), shown(id) FROM stock s WHERE id = {id}')$$);
+	'SELECT to_json(s), shown(id) FROM stock s WHERE id = {id}', reads => '{}')$$);
 SELECT loaded('root', 'shown:1');
 SELECT by('app', $$CREATE FUNCTION quote_literal(int2) RETURNS text LANGUAGE sql RETURN tell('mine')$$);
 SELECT loaded('root', 'shown:1');

@@ -103,7 +103,7 @@ SELECT quiesce();
 TABLE reads;
 SELECT count(mlcache.detach_query(key)) FROM mlcache.documents;
 
--- A view that is not among the sources, and a temporary table in front of the real one.
+-- A view that reads cannot hide, and a temporary table in front of the real one.
 SET ROLE regress_app;
 CREATE FUNCTION undeclared() RETURNS bigint STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM owners_view); END';
 CREATE FUNCTION own_path() RETURNS bigint STABLE LANGUAGE sql SET search_path = shop AS 'SELECT count(*) FROM owners_view';
@@ -116,7 +116,7 @@ REVOKE SELECT ON owners_view FROM regress_clerk;
 SELECT by('clerk', 'CREATE TEMP TABLE owners_view ()');
 TABLE reads;
 DISCARD TEMP;
-SELECT mlcache.detach('project'), mlcache.detach_query('hidden:{id}');
+SELECT mlcache.detach('project');
 
 -- What looks at the session is not shared between its users.
 SET ROLE regress_app;
@@ -138,7 +138,7 @@ SELECT key FROM mlcache.attach('project', key => 'loader:{id}', loader => 'SELEC
 SELECT count(mlcache.attach('project', key => name || ':{id}', loader => 'SELECT ' || value))
 FROM (VALUES ('pinned', $$current_setting('TimeZone')$$), ('computed', $$current_setting('shop.' || 'user', true)$$),
 	('built in', $$current_setting('role')$$)) l (name, value);
-SELECT count(*) FROM mlcache.attach_query('document:{id}', 'SELECT by_call() FROM project WHERE id = {id}');
+SELECT count(*) FROM mlcache.attach_query('document:{id}', 'SELECT by_call() FROM project WHERE id = {id}', reads => '{}');
 RESET ROLE;
 CREATE VIEW mlctest.fetches AS
 SELECT value, twice('clerk', format('SELECT mlcache.fetch(''k'', %L)', 'SELECT ' || value || ' AS u'))

@@ -121,6 +121,9 @@ mlc_carrier_after_trigger(const CreateEventTrigStmt * stmt)
 		return;
 	(void) mlc_carrier_restore();
 	delete_stray_parts();
+
+	/* The dump's release may have found fewer tables in a function's body. */
+	(void) mlc_spi_run("SELECT mlcache.repair_rules() WHERE EXISTS (SELECT FROM mlcache.document WHERE late_bound)");
 }
 
 /* ---- from rows to carriers ---- */

@@ -5,17 +5,20 @@
  *
  * Before the commit, pg_depend is followed from each changed object to all that
  * uses it, until it leads to the holder of a loader or filter, or to a column of
- * a table with rules.  PostgreSQL does not know what a function uses whose body
- * is a string.  Such a function counts as using every object whose name is a word
- * of that string, which may purge more than is needed.  Nor does it know which
- * objects the values of a column such as regclass name, so there any object of
- * that kind counts.
+ * a table with rules.  PostgreSQL does not know which objects the values of a column
+ * such as regclass name, so there any object of that kind counts.
+ *
+ * Nor does it know what a function uses whose body is a string.  rule/uses.c finds the
+ * relations and functions that such a body names.  A change of any other kind of object
+ * purges every rule that calls such a function.
+ *
+ * Locks: those rules may be another tenant's, whose migration is purging ours.  So a purge
+ * locks no table or view and writes no row, and a rule's table may be dropped meanwhile.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/transam.h"
 #include "access/xact.h"
 #include "base/catalog.h"
 #include "base/commit.h"
@@ -25,7 +28,6 @@
 #include "catalog/pg_authid.h"
 #include "catalog/pg_cast.h"
 #include "catalog/pg_database.h"
-#include "catalog/pg_language.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_operator.h"
 #include "catalog/pg_policy.h"
@@ -33,19 +35,17 @@
 #include "catalog/pg_rewrite.h"
 #include "catalog/pg_ts_config.h"
 #include "catalog/pg_type.h"
-#include "commands/extension.h"
 #include "ddl/depend.h"
 #include "ddl/open_writers.h"
 #include "ddl/purge.h"
 #include "miscadmin.h"
 #include "rule/bound.h"
-#include "rule/mention.h"
+#include "rule/disguise.h"
 #include "rule/succession.h"
 #include "rule/types.h"
 #include "rule/uses.h"
 #include "utils/builtins.h"
-#include "utils/fmgroids.h"
-#include "utils/formatting.h"
+#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -53,26 +53,17 @@
 
 typedef struct ChangedObject
 {
-	Oid			classid;
+	Oid			classid;		/* InvalidOid: any body may use it */
 	Oid			objectid;
 	SubTransactionId subxact;
-	bool		by_name;		/* look for its name in function bodies */
-	char	   *old_name;		/* if that is all that has changed */
+	bool		lost_name;		/* that is all that has changed */
 } ChangedObject;
-
-/* A function whose body is a string. */
-typedef struct StringBody
-{
-	Oid			function;
-	char	   *text;			/* in lower case */
-} StringBody;
 
 typedef struct DependWalk
 {
 	HTAB	   *seen;			/* of class and object */
-	List	   *bodies;
+	List	   *changed;		/* their Oids; with InvalidOid, all bodies */
 	List	   *outdated;		/* rules */
-	const ChangedObject *origin;
 } DependWalk;
 
 /* Both are in TopTransactionContext. */
@@ -120,70 +111,6 @@ find_subject(Oid *classid, Oid *objectid)
 	*objectid = *classid == RewriteRelationId ? ((Form_pg_rewrite) form)->ev_class : ((Form_pg_policy) form)->polrelid;
 	*classid = RelationRelationId;
 	return true;
-}
-
-/* ---- bodies that are strings ---- */
-
-static List *
-read_bodies(void)
-{
-	Oid			ours = get_namespace_oid("mlcache", true);
-	List	   *bodies = NIL;
-	ScanKeyData key;
-	SysScanDesc scan;
-	HeapTuple	tuple;
-
-	ScanKeyInit(&key, Anum_pg_proc_oid, BTGreaterEqualStrategyNumber, F_OIDGE,
-				ObjectIdGetDatum(FirstNormalObjectId));
-	scan = mlc_catalog_begin_keys(ProcedureRelationId, ProcedureOidIndexId, NULL, 1, &key);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
-	{
-		Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
-		StringBody *body;
-
-		if (form->prolang == ClanguageId || form->prolang == INTERNALlanguageId ||
-			form->pronamespace == ours || form->prorettype == TRIGGEROID)
-			continue;
-		body = palloc(sizeof(StringBody));
-		body->function = form->oid;
-		body->text = mlc_catalog_text(scan, tuple, Anum_pg_proc_prosrc);
-		for (char *c = body->text; *c; c++)
-			*c = pg_ascii_tolower(*c);
-		bodies = lappend(bodies, body);
-	}
-	mlc_catalog_end(scan);
-	return bodies;
-}
-
-/* The name in lower case; NULL if it is gone, temporary or one of ours. */
-static char *
-name_of(Oid classid, Oid objectid)
-{
-	int			cache = get_object_catcache_oid(classid);
-	HeapTuple	tuple = SearchSysCacheCopy1(cache, ObjectIdGetDatum(objectid));
-	bool		isnull;
-	Oid			nsp = InvalidOid;
-	Name		name;
-
-	if (!HeapTupleIsValid(tuple))
-		return NULL;
-	if (get_object_attnum_namespace(classid) != InvalidAttrNumber)
-		nsp = DatumGetObjectId(SysCacheGetAttr(cache, tuple,
-											   get_object_attnum_namespace(classid), &isnull));
-	if (isTempNamespace(nsp) || nsp == get_namespace_oid("mlcache", true))
-		return NULL;
-	name = DatumGetName(SysCacheGetAttr(cache, tuple, get_object_attnum_name(classid), &isnull));
-	return asc_tolower(NameStr(*name), strlen(NameStr(*name)));
-}
-
-static void
-visit_bodies(DependWalk *walk, const char *name)
-{
-	foreach_ptr(StringBody, body, name ? walk->bodies : NIL)
-	{
-		if (mlc_mention_has_lower(body->text, name))
-			visit(walk, ProcedureRelationId, body->function);
-	}
 }
 
 /* ---- the walk ---- */
@@ -263,17 +190,59 @@ visit(DependWalk *walk, Oid classid, Oid objectid)
 
 	check_stack_depth();
 	CHECK_FOR_INTERRUPTS();
+	if (classid == CastRelationId)
+		walk->changed = lappend_oid(walk->changed, InvalidOid);
 	if (!find_subject(&key[0], &key[1]) || !OidIsValid(key[1]))
 		return;
 	(void) hash_search(walk->seen, key, HASH_ENTER, &seen);
 	if (seen)
 		return;
+	walk->changed = lappend_oid(walk->changed, key[1]);
 	foreach(lc, mlc_depend_on(key[0], key[1]))
 		visit_dependent(walk, key[0], lfirst(lc));
 	if (key[0] == RelationRelationId)
 		visit(walk, TypeRelationId, get_rel_type_id(key[1]));
-	if (walk->origin->by_name && key[0] != OperatorRelationId)
-		visit_bodies(walk, name_of(key[0], key[1]));
+}
+
+/* ---- bodies that are strings ---- */
+
+/* Does the document, loader or filter call a body that is a string, and may that body use a changed object? */
+static bool
+calls_changed_body(const MlcRule *rule, MlcBoundKind kind, const List *changed)
+{
+	Oid			holder = mlc_bound_function(rule, kind);
+	MlcUses    *uses;
+	List	   *named;
+
+	if (!rule->document && !OidIsValid(holder))
+		return false;
+	uses = rule->document ? mlc_uses_of_rule(rule) : mlc_uses_of_function(holder, mlc_disguise_path(rule->relid));
+	named = lappend_oid(uses->row_types, InvalidOid);
+	foreach_ptr(MlcUse, use, uses->all)
+	{
+		if (use->in_text)
+			named = lappend_oid(named, use->object);
+	}
+	return uses->has_string_body && list_length(list_difference_oid(named, changed)) < list_length(named);
+}
+
+/* Returns the rules of which that is true.  The writers of such a filter's table will purge too. */
+static List *
+find_callers_of_bodies(const List *changed, bool with_documents)
+{
+	List	   *rules = list_concat(mlc_rule_with_code(), with_documents ? mlc_rule_documents() : NIL);
+	List	   *callers = NIL;
+
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		bool		in_filter = rule->filter && calls_changed_body(rule, MLC_BOUND_FILTER, changed);
+
+		if (in_filter)
+			mlc_open_writers_note(rule);
+		if (in_filter || calls_changed_body(rule, MLC_BOUND_LOADER, changed))
+			callers = lappend(callers, rule);
+	}
+	return callers;
 }
 
 /* ---- columns that show names ---- */
@@ -340,6 +309,8 @@ static void
 rule_outdated(MlcRule *rule)
 {
 	mlc_bound_close_gate(rule);
+	if (!SearchSysCacheExists1(RELOID, ObjectIdGetDatum(rule->relid)))
+		return;
 	mlc_ddl_purge(rule);
 
 	/* Its readers are judged by what the loader reads now. */
@@ -352,23 +323,29 @@ purge_dependents(void)
 {
 	DependWalk	walk = {0};
 	List	   *renamed = NIL;	/* Oids of catalogs */
+	bool		all_bodies;
 	ListCell   *lc;
 
 	if (!mlc_rule_any())
 		return;
-	walk.bodies = mlc_rule_any_with_code() ? read_bodies() : NIL;
 	walk.seen = mlc_hash_create(CurrentMemoryContext, "mlcache dependents", 64, 2 * sizeof(Oid), 2 * sizeof(Oid));
-	foreach(lc, changes)
+	foreach_ptr(ChangedObject, change, changes)
 	{
-		walk.origin = lfirst(lc);
-		if (walk.origin->old_name == NULL)
-		{
-			visit(&walk, walk.origin->classid, walk.origin->objectid);
-			continue;
-		}
-		renamed = list_append_unique_oid(renamed, walk.origin->classid);
-		visit_bodies(&walk, walk.origin->by_name ? walk.origin->old_name : NULL);
+		if (!OidIsValid(change->classid))
+			walk.changed = lappend_oid(walk.changed, InvalidOid);
+		else if (change->lost_name)
+			renamed = list_append_unique_oid(renamed, change->classid);
+		else
+			visit(&walk, change->classid, change->objectid);
 	}
+
+	/* ddl/document_ddl.c has seen to the documents that name an object. */
+	all_bodies = list_member_oid(walk.changed, InvalidOid);
+	walk.outdated = list_concat(walk.outdated, find_callers_of_bodies(walk.changed, all_bodies));
+
+	/* Plans would outlast a collation, so all sessions must plan anew. */
+	if (all_bodies && walk.outdated != NIL)
+		CacheInvalidateCatalog(OperatorRelationId);
 	if (renamed != NIL)
 	{
 		foreach(lc, mlc_rule_every())
@@ -398,9 +375,6 @@ mlc_depend_changed(Oid classid, Oid objectid)
 	change->classid = classid;
 	change->objectid = objectid;
 	change->subxact = GetCurrentSubTransactionId();
-
-	/* The thousand names of an extension would match something by chance. */
-	change->by_name = !creating_extension;
 	changes = lappend(changes, change);
 	MemoryContextSwitchTo(old);
 }
@@ -412,20 +386,46 @@ mlc_depend_dropping(Oid classid, Oid objectid)
 		mlc_depend_changed(classid, objectid);
 }
 
+/* False if the object is gone, temporary or one of ours. */
+static bool
+has_lasting_name(Oid classid, Oid objectid)
+{
+	int			cache = get_object_catcache_oid(classid);
+	HeapTuple	tuple = SearchSysCacheCopy1(cache, ObjectIdGetDatum(objectid));
+	bool		isnull;
+	Oid			nsp = InvalidOid;
+
+	if (!HeapTupleIsValid(tuple))
+		return false;
+	if (get_object_attnum_namespace(classid) != InvalidAttrNumber)
+		nsp = DatumGetObjectId(SysCacheGetAttr(cache, tuple,
+											   get_object_attnum_namespace(classid), &isnull));
+	return !isTempNamespace(nsp) && nsp != get_namespace_oid("mlcache", true);
+}
+
 void
-mlc_depend_name_going(Oid classid, Oid objectid)
+mlc_depend_name_going(Oid classid, Oid objectid, bool search_bodies)
 {
 	char		kind = classid == RelationRelationId ? get_rel_relkind(objectid) : '\0';
-	char	   *name;
+	Form_pg_class relation = classid == TypeRelationId ? mlc_catalog_cached_form(RELOID, get_typ_typrelid(objectid)) : NULL;
 
 	/* These come and go with any rewrite of a table. */
 	if (kind == RELKIND_INDEX || kind == RELKIND_TOASTVALUE)
 		return;
-	name = mlc_type_prints_names_of(classid) ? name_of(classid, objectid) : NULL;
-	if (name == NULL)
+	if (!mlc_type_prints_names_of(classid) || !has_lasting_name(classid, objectid))
 		return;
 	mlc_depend_changed(classid, objectid);
-	((ChangedObject *) llast(changes))->old_name = MemoryContextStrdup(TopTransactionContext, name);
+	((ChangedObject *) llast(changes))->lost_name = true;
+
+	/* A row type is dropped before its relation, and so stands for it. */
+	if (relation && !relation->relispartition && !OidIsValid(relation->relrewrite))
+		objectid = relation->oid;
+	else if (classid != ProcedureRelationId)
+		return;
+
+	/* At the commit its name will no longer lead to it. */
+	if (search_bodies && find_callers_of_bodies(list_make1_oid(objectid), true) != NIL)
+		mlc_depend_changed(InvalidOid, InvalidOid);
 }
 
 void

@@ -17,7 +17,7 @@
 /* What pg_depend lists as depending on an object, as ObjectAddresses. */
 extern List *mlc_depend_on(Oid classid, Oid objectid);
 
-/* Notes that an object has changed; its rules are purged with the commit. */
+/* Notes that an object has changed; its rules are purged with the commit.  InvalidOid: any that a body may use. */
 extern void mlc_depend_changed(Oid classid, Oid objectid);
 
 /* Closes the rule's gate (rule/bound.h) only at the commit, so that loads go on until then. */
@@ -26,8 +26,8 @@ extern void mlc_depend_close_gate(const MlcRule *rule);
 /* The same for a cast or a policy that is about to be dropped. */
 extern void mlc_depend_dropping(Oid classid, Oid objectid);
 
-/* Notes that an object is about to lose its name, by a rename or by being dropped. */
-extern void mlc_depend_name_going(Oid classid, Oid objectid);
+/* Notes that an object is about to be renamed or dropped.  search_bodies is false if all their callers will be purged anyway. */
+extern void mlc_depend_name_going(Oid classid, Oid objectid, bool search_bodies);
 
 /* Warns if the values of a new or altered rule can print the name of a role or database. */
 extern void mlc_depend_warn_of_shared_names(const MlcRule *rule);

@@ -45,9 +45,11 @@
 #include "ddl/rule_ddl.h"
 #include "ddl/table_ddl.h"
 #include "miscadmin.h"
+#include "model/glob.h"
 #include "rule/ended.h"
 #include "rule/rule.h"
 #include "rule/written.h"
+#include "tcop/utility.h"
 #include "utils/lsyscache.h"
 
 /* ---- before the statement ---- */
@@ -227,13 +229,25 @@ matters(const Node *node, Oid classid, Oid objectid)
 	}
 }
 
+/* Is the statement about objects that a body can use, other than relations and functions? */
+static bool
+concerns_all_bodies(Node *node)
+{
+	const char *tag = GetCommandTagName(CreateCommandTag(node));
+
+	if (IsA(node, GrantStmt))
+		return ((GrantStmt *) node)->objtype == OBJECT_SCHEMA;
+	return mlc_glob_match_any("*TYPE *DOMAIN *COLLATION *CONVERSION *OPERATOR* *CAST *SEARCH* "
+							  "*EXTENSION ALTER?SCHEMA DROP?SCHEMA *OWNED", tag);
+}
+
 void
 mlc_rule_ddl_object(MlcStatement *statement, ObjectAccessType access, Oid classid, Oid objectid, int subid)
 {
 	if (access == OAT_POST_ALTER && classid == RelationRelationId && subid > 0)
 		note_oid(statement, &statement->in_column, objectid);
 	if (subid == 0 && (access == OAT_DROP || (access == OAT_POST_ALTER && is_renaming(statement->node))))
-		mlc_depend_name_going(classid, objectid);
+		mlc_depend_name_going(classid, objectid, !concerns_all_bodies(statement->node));
 	if (access == OAT_POST_CREATE && classid == RelationRelationId && !IsA(statement->node, IndexStmt))
 		statement->made_relation = true;
 	if (access == OAT_POST_CREATE && classid == ProcedureRelationId &&
@@ -385,6 +399,10 @@ mlc_rule_ddl_after(const MlcStatement *statement, bool toplevel, bool outermost)
 		mlc_carrier_after_trigger((CreateEventTrigStmt *) node);
 	if (IsBinaryUpgrade)
 		return;
+
+	/* The command counter moves only after a write. */
+	if (statement->start != GetCurrentCommandId(false) && concerns_all_bodies(node))
+		mlc_depend_changed(InvalidOid, InvalidOid);
 	follow_triggers(statement);
 	mlc_follow_note(false);
 	if (OidIsValid(statement->renamed))

@@ -5,8 +5,9 @@
  *
  * Most built-in STABLE functions (json_agg, to_char, concat) depend only on
  * formats, which are pinned while a document is loaded.  The others are told by
- * rule/opaque.c, and the clock by rule/uses.c.  A user's function is read where it
- * is SQL, believed where it is IMMUTABLE, and otherwise needs its tables named.
+ * rule/opaque.c, and the clock by rule/uses.c.  A user's function is parsed where it
+ * is one SELECT.  Any other body is searched for tables, and needs "reads" besides if the
+ * search may miss some.  IMMUTABLE is believed only of a compiled function.
  *
  *-------------------------------------------------------------------------
  */
@@ -53,7 +54,8 @@ need_reads(MlcFunctionCheck *check, const char *what)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot tell which tables function %s reads", what),
-				 errdetail("mlcache can analyze only SQL and PL/pgSQL functions that use no dynamic SQL, do not write, and do not depend on the session."),
+				 errdetail("mlcache can analyze only SQL and PL/pgSQL functions that use no dynamic SQL, do not write, and do not depend on the session. "
+						   "A function that reads a table must not be declared IMMUTABLE."),
 				 errhint("List its tables with reads => '{table, ...}', or pass reads => '{}' if it reads none.")));
 }
 
@@ -190,8 +192,8 @@ open_users(MlcFunctionCheck *check, HeapTuple tuple, FuncExpr *call)
 	if (body != NULL && is_text)
 		mlc_function_check_clock(check, body);
 	check->late_bound |= !is_compiled(form) && (is_text || body == NULL);
-	if (body != NULL || form->provolatile == PROVOLATILE_IMMUTABLE ||
-		(!check->has_reads && mlc_uses_tell_reads(form->oid, &check->reads)))
+	if (body != NULL || (is_compiled(form) && form->provolatile == PROVOLATILE_IMMUTABLE) ||
+		mlc_uses_tell_reads(form->oid, &check->reads))
 		return body;
 	need_reads(check, format_procedure(form->oid));
 	if (form->provolatile == PROVOLATILE_VOLATILE)

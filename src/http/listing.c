@@ -41,6 +41,7 @@
 #include "rule/payload.h"
 #include "rule/roster.h"
 #include "storage/bufmgr.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -456,7 +457,12 @@ review(Listing *listing, const MlcRule *rule)
 	bool		others_stay = listings->only_removes && listings->removed_at == GetCurrentCommandId(false);
 
 	if (rule && (!others_stay || rule->loader || rule->filter))
+	{
+		/* Whoever has locked the table may be waiting for one of ours. */
+		if (rule->document == 0 && (!ConditionalLockRelationOid(rule->relid, AccessShareLock) || get_rel_name(rule->relid) == NULL))
+			give_up(listing, "Another transaction has locked the table.");
 		read_table(listing, rule, rule->relid);
+	}
 	listing->reviewed = true;
 	warn(listing);
 }

@@ -54,6 +54,7 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/plancache.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
 
@@ -481,7 +482,8 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 		/* The key has been read by now, with the formats that all rules have. */
 		if (rule->document)
 		{
-			loader->valid &= !mlc_access_parses_clock(rule);
+			if (mlc_access_plans_go_stale(rule))
+				ResetPlanCache();
 			mlc_access_apply_settings(rule);
 		}
 		mlc_caught_begin(&caught);

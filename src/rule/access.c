@@ -410,11 +410,11 @@ mlc_access_apply_settings(const MlcRule *rule)
 }
 
 bool
-mlc_access_parses_clock(const MlcRule *rule)
+mlc_access_plans_go_stale(const MlcRule *rule)
 {
-	const char *clock = look_up(rule)->uses->clock;
+	const MlcUses *uses = look_up(rule)->uses;
 
-	return clock && strcmp(clock, MLC_CLOCK_LITERAL) == 0;
+	return uses->misdeclared || (uses->clock && strcmp(uses->clock, MLC_CLOCK_LITERAL) == 0);
 }
 
 bool
@@ -504,8 +504,10 @@ mlc_access_obstacle(const MlcRule *rule)
 	{
 		obstacle.detail = psprintf("After a change of the schema its query could not be analyzed, so %s.",
 								   rule->template->verbatim ? "it notices changes only in the tables that it read before" : "reads in SQL do not cache it");
-		obstacle.advice = psprintf("Fix the objects that the query uses, and run SELECT mlcache.repair_rules(); or %s",
-								   mlc_hint_detach_if_unused(rule));
+		obstacle.advice = psprintf("Fix the objects that the query uses. If a function hides its tables, list them as in "
+								   "mlcache.alter_query(%s, reads => '{table, ...}'). To try again and see the reason, "
+								   "run SELECT mlcache.repair_rules(); or %s",
+								   quote_literal_cstr(rule->key), mlc_hint_detach_if_unused(rule));
 	}
 	return obstacle;
 }

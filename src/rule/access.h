@@ -51,8 +51,8 @@ extern void mlc_access_require_query(const MlcRule *rule);
 /* Sets the document's own settings, until the current GUC nest level ends. */
 extern void mlc_access_apply_settings(const MlcRule *rule);
 
-/* May a plan of it have frozen a literal such as 'now' in the body of a function? */
-extern bool mlc_access_parses_clock(const MlcRule *rule);
+/* May a plan of it have frozen a literal such as 'now' in a body, or what an IMMUTABLE function has read? */
+extern bool mlc_access_plans_go_stale(const MlcRule *rule);
 
 /* Is it a document with a ttl whose result can change although no row does? */
 extern bool mlc_access_changes_by_itself(const MlcRule *rule);

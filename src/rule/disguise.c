@@ -133,9 +133,11 @@ look_up(Oid relid, char **path)
 char *
 mlc_disguise_path(Oid relid)
 {
-	char	   *path;
+	char	   *path = pstrdup("pg_catalog");
 
-	(void) look_up(relid, &path);
+	/* Its callers hold no lock, so the relation may have been dropped. */
+	if (SearchSysCacheExists1(RELOID, ObjectIdGetDatum(relid)))
+		(void) look_up(relid, &path);
 	return path;
 }
 

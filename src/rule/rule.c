@@ -700,14 +700,6 @@ mlc_rule_any(void)
 	return choose(&choice) != NIL;
 }
 
-bool
-mlc_rule_any_with_code(void)
-{
-	RuleChoice	choice = {.has_code = true,.first_only = true};
-
-	return choose(&choice) != NIL;
-}
-
 List *
 mlc_rule_with_code(void)
 {

@@ -129,9 +129,8 @@ extern List *mlc_rule_orphans(void);
  * afford them beside thousands of rules.
  */
 
-/* Is mlc_rule_every() not empty?  Has one of them a loader or a filter, or is it a document? */
+/* Is mlc_rule_every() not empty? */
 extern bool mlc_rule_any(void);
-extern bool mlc_rule_any_with_code(void);
 
 /* The rules of tables that have a loader or a filter. */
 extern List *mlc_rule_with_code(void);

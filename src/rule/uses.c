@@ -112,6 +112,7 @@ note_obstacle(UseScope *scope, MlcReasonCode why, const char *name)
 static void
 note_mutable(UseScope *scope)
 {
+	scope->uses->misdeclared |= scope->immutable != NULL;
 	if (scope->immutable)
 		note_obstacle(scope, MLC_WHY_IMMUTABLE_READS,
 					  scope->immutable);
@@ -507,9 +508,11 @@ use_mentioned_relation(UseScope *scope, const MlcMention *mention)
 static bool
 holds_text(Oid type)
 {
-	Oid			base = getBaseType(OidIsValid(get_element_type(type)) ? get_element_type(type) : type);
+	Form_pg_type form = mlc_catalog_cached_form(TYPEOID, type);
 
-	return TypeCategory(base) == TYPCATEGORY_STRING || base == JSONOID || base == JSONBOID || IsPolymorphicType(base);
+	if (form && (form->typtype == TYPTYPE_DOMAIN || IsTrueArrayType(form)))
+		return holds_text(form->typtype == TYPTYPE_DOMAIN ? form->typbasetype : form->typelem);
+	return form && (form->typcategory == TYPCATEGORY_STRING || type == JSONOID || type == JSONBOID || IsPolymorphicType(type));
 }
 
 /* The name may be that of a type, or of a table before %ROWTYPE or before a column and %TYPE. */
@@ -686,10 +689,11 @@ enter_text(UseScope *scope, const char *body, bool is_sql, BodyTraits *traits)
 		if (mention->schema == NULL && (strcmp(mention->name, "fetch") == 0 || strcmp(mention->name, "move") == 0))
 			scope->uses->fetches = true;
 	}
+	scope->uses->is_dynamic |= dynamic;
 	if (dynamic)
 		note_seen(scope, MLC_SEES_UNKNOWN);
 	scope->bound = false;
-	scope->in_text = true;
+	scope->in_text = scope->uses->has_string_body = true;
 	scope->body = traits;
 	scope->schemas = schemas_of_path(scope);
 	foreach_ptr(MlcClockString, string, mlc_mention_clock_strings(body))
@@ -1282,8 +1286,10 @@ mlc_uses_tell_reads(Oid function, List **relids)
 {
 	MlcUses    *uses = mlc_uses_of_function(function, namespace_search_path);
 
-	if (uses->sees != 0 || uses->settings != NIL || uses->scope != NIL || uses->fetches || uses->obstacle)
-		return false;
 	*relids = mlc_uses_add_relations(*relids, uses);
-	return true;
+
+	/* An IMMUTABLE body may wrap a STABLE function in C, such as unaccent(). */
+	if (!uses->is_dynamic && func_volatile(function) == PROVOLATILE_IMMUTABLE)
+		uses->sees &= ~MLC_SEES_UNKNOWN;
+	return uses->sees == 0 && uses->settings == NIL && uses->scope == NIL && !uses->fetches && uses->obstacle == NULL;
 }

@@ -43,12 +43,15 @@ typedef struct MlcUses
 	List	   *naming;			/* as in MlcTypeParts, of all its values */
 	List	   *row_types;		/* Oids of relations that it uses as types */
 	bool		acts;			/* it takes an advisory lock, or notifies */
+	bool		is_dynamic;		/* it runs SQL that cannot be seen beforehand */
 	uint64		digest;			/* of the definitions of all of them */
 
 	/* for keys and for advice; a load is judged by what it runs */
 	bool		has_body;		/* it calls a function that has one */
+	bool		has_string_body;	/* such a body is a string */
 	List	   *scope;			/* names of all settings that it reads; ""
 								 * stands for one whose name is computed */
+	bool		misdeclared;	/* it calls an IMMUTABLE function that is not */
 	bool		fetches;		/* a body has FETCH or MOVE */
 	bool		zone;			/* it computes in the session's time zone; in
 								 * a string body, only keywords count */
@@ -73,8 +76,8 @@ extern MlcUses *mlc_uses_of_query(Node *query, const char *path);
 extern MlcUses *mlc_uses_of_function(Oid function, const char *path);
 
 /*
- * If a function's result depends on nothing but the clock and the relations that its
- * bodies name, adds their Oids to the list and returns true.
+ * Adds the Oids of the relations that a function's bodies name to the list.  Returns true
+ * if its result depends on nothing but these and the clock.
  */
 extern bool mlc_uses_tell_reads(Oid function, List **relids);
 
