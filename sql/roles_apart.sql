@@ -60,7 +60,7 @@ BEGIN;
 TABLE findings;
 ROLLBACK;
 SELECT by('root', 'ALTER TABLE store.film DROP year');
-SELECT by('lib', $$CREATE OR REPLACE FUNCTION loud(text) RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN $1 || ''!''; END'$$);
+SELECT by('lib', $$CREATE OR REPLACE FUNCTION loud(text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 || ''!''; END'$$);
 TABLE findings;
 :repair
 TABLE findings;

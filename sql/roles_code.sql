@@ -110,13 +110,16 @@ SELECT by('app', $$SELECT count(*) FROM mlcache.attach_query('named', 'SELECT 1 
 DROP FUNCTION mlcache.unnest;
 SELECT mlcache.detach_query('named');
 
--- A loader runs the functions that it names, and none that the owner of another table adds.
+-- A superuser's loader runs as the author of the functions that it names, and runs none that the owner of another table adds.
 SELECT by('root', $$SELECT key FROM mlcache.attach('stock', key => 'joined:{id}',
 	loader => 'SELECT to_json(loud(title)) FROM film WHERE id = $1')$$);
+SELECT loaded('root', 'joined:1');
+GRANT SELECT ON film TO regress_lib;
 SELECT loaded('root', 'joined:1');
 SELECT by('app', $$CREATE INDEX planned ON film (id) WHERE title <> tell('x')$$);
 SELECT loaded('root', 'joined:1');
 DROP INDEX planned;
+REVOKE SELECT ON film FROM regress_lib;
 SELECT by('app', 'CREATE TABLE secret AS SELECT 1 AS id; GRANT SELECT ON secret TO regress_lib');
 SELECT by('lib', 'CREATE TABLE shelf (id int PRIMARY KEY)');
 SELECT by('lib', $$SELECT key FROM mlcache.attach('shelf', key => 'shelf:{id}',

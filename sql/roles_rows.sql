@@ -27,19 +27,20 @@ BEGIN
 END $$;
 GRANT SELECT ON project, owners_view, invokers_view, my_notes TO regress_clerk;
 SELECT count(mlcache.attach('project', key => name || ':{id}', loader => 'SELECT ' || query))
-FROM (VALUES ('direct', 'count(body) FROM "Note"'), ('view', 'count(body) FROM owners_view'),
-	('invoker', 'count(body) FROM invokers_view'), ('mine', 'min(body) FROM my_notes'),
+FROM (VALUES ('direct', 'count(body) FROM "Note" WHERE project = $1'), ('view', 'count(body) FROM owners_view WHERE project = $1'),
+	('invoker', 'count(body) FROM invokers_view WHERE project = $1'), ('mine', 'min(body) FROM my_notes'),
 	('text', 'in_text()'), ('tree', 'in_tree()'), ('plpgsql', 'in_plpgsql()'), ('dynamic', 'in_dynamic()'),
 	('definer', 'as_definer()'), ('innocent', 'innocent()'), ('role', 'current_user')) l (name, query);
+SELECT count(mlcache.attach('"Note"', name || ':{project}')) FROM unnest('{direct, view, invoker}'::text[]) name;
 RESET ROLE;
 CREATE VIEW mlctest.reads AS
 SELECT name, regexp_replace(twice('clerk', format('SELECT mlcache.get(%L)', name || ':1')), 'permission.*\| ', '') AS outcome
-FROM (SELECT split_part(key, ':', 1) AS name FROM mlcache.rules ORDER BY id) r;
+FROM (SELECT split_part(key, ':', 1) AS name FROM mlcache.rules WHERE key NOT LIKE '%{project}' ORDER BY id) r;
 SELECT armed();
 
 -- The reader needs the rights that the loader needs.
 TABLE reads;
-GRANT SELECT (body) ON "Note" TO regress_clerk;
+GRANT SELECT (project, body) ON "Note" TO regress_clerk;
 SELECT * FROM reads WHERE name IN ('direct', 'tree', 'text');
 GRANT SELECT ON "Note" TO regress_clerk;
 TABLE reads;
@@ -47,7 +48,8 @@ REVOKE EXECUTE ON FUNCTION in_text, in_tree FROM PUBLIC;
 SELECT * FROM reads WHERE outcome ~ '^42501';
 GRANT EXECUTE ON FUNCTION in_text, in_tree TO PUBLIC;
 
--- Row security comes later.  Where it holds for the owner, nothing is cached.
+-- Row security comes later, which leaves the table without rules.
+SELECT mlcache.detach('"Note"');
 ALTER TABLE "Note" ENABLE ROW LEVEL SECURITY;
 SELECT armed();
 TABLE reads;

@@ -73,6 +73,7 @@ ALTER TABLE desk ADD PRIMARY KEY (id);
 GRANT SELECT ON desk TO mlctest_forum;
 CREATE FUNCTION note(int) RETURNS text LANGUAGE sql STABLE RETURN (SELECT pay::text FROM pay WHERE id = $1);
 SELECT FROM mlcache.attach('desk', 'desk:{id}', loader => 'SELECT to_json(note($1))');
+SELECT FROM mlcache.attach('employee', 'desk:{id}');
 SELECT armed();
 SELECT mlcache.get('desk:1');
 SELECT FROM mlcache.pause('redis');
@@ -84,6 +85,7 @@ SELECT mlcache.get('desk:1');
 RESET ROLE;
 SELECT redis('GET desk:1');
 SELECT FROM mlcache.resume('redis');
+SELECT mlcache.detach('employee', 'desk:{id}');
 DROP TABLE desk;
 DROP VIEW pay;
 

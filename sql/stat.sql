@@ -125,7 +125,7 @@ BEGIN
 END
 $$;
 SELECT (mlcache.attach('account', key => 'late:{id}', consistency => 'strong',
-	loader => 'SELECT public.forget_lease(''late:'' || $1)')).id > 0 AS attached;
+	filter => 'public.forget_lease(''late:'' || id) IS NOT NULL')).id > 0 AS attached;
 SELECT quiesce();
 SELECT mlcache.get('late:1');
 SELECT mlcache.get('late:1');

@@ -32,6 +32,7 @@
 #include "optimizer/optimizer.h"
 #include "parser/parse_coerce.h"
 #include "rewrite/rewriteManip.h"
+#include "rule/access.h"
 #include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/uses.h"
@@ -341,6 +342,7 @@ plan_as_owner(void *arg)
 	MlcDisguise disguise;
 
 	mlc_disguise_put_on(&disguise, setup->rule->relid);
+	mlc_access_guard_filter(setup->rule);
 	plan_condition(setup);
 	mlc_disguise_take_off(&disguise);
 }

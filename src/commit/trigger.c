@@ -23,6 +23,7 @@
 #include "commit/xact.h"
 #include "fmgr.h"
 #include "miscadmin.h"
+#include "rule/access.h"
 #include "rule/disguise.h"
 #include "rule/payload.h"
 #include "rule/render.h"
@@ -192,6 +193,7 @@ capture_disguised(MlcRelationRules *rules, MlcBinding *binding,
 		return;
 	}
 	mlc_disguise_put_on(&disguise, binding->rule->relid);
+	mlc_access_guard_filter(binding->rule);
 	capture(binding, trigdata, key);
 	mlc_disguise_take_off(&disguise);
 }

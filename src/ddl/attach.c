@@ -41,6 +41,7 @@
 #include "ddl/purge.h"
 #include "ddl/ready.h"
 #include "delivery/decode/consumers.h"
+#include "document/loader.h"
 #include "funcapi.h"
 #include "http/listing.h"
 #include "redis/lineage.h"
@@ -562,6 +563,7 @@ attach_rule(void *arg)
 	mlc_xact_wake_at_commit();
 	mlc_capacity_warn();
 	mlc_depend_warn_of_shared_names(rule);
+	(void) mlc_loader_warn(mlc_rule_read(rule->id));
 	if (rule->consistency == MLC_STRONG)
 		mlc_subscription_warn_strong(attach->relid);
 }

@@ -283,7 +283,7 @@ void
 mlc_depend_warn_of_shared_names(const MlcRule *rule)
 {
 	List	   *shared = list_make2_oid(AuthIdRelationId, DatabaseRelationId);
-	List	   *types = rule->loader ? mlc_uses_of_rule(rule)->naming : NIL;
+	List	   *types = NIL;
 	FormData_pg_attribute column;
 	ListCell   *lc;
 

@@ -41,6 +41,7 @@
 #include "ddl/open_writers.h"
 #include "ddl/ready.h"
 #include "ddl/rebind.h"
+#include "document/loader.h"
 #include "document/view.h"
 #include "http/listing.h"
 #include "miscadmin.h"
@@ -948,7 +949,7 @@ mlc_document_attach(const MlcDeclaration *declaration, int how)
 	mlc_capacity_warn();
 	mlc_formats_check_zone(rule);
 	mlc_formats_warn(rule, draft->query);
-	mlc_depend_warn_of_shared_names(rule);
+	(void) mlc_loader_warn(mlc_rule_read(rule->id));
 	return sources;
 }
 
@@ -1051,7 +1052,7 @@ mlc_document_alter(const MlcDeclaration *declaration, int how)
 		mlc_formats_check_zone(rule);
 	if (draft)
 		mlc_formats_warn(rule, draft->query);
-	mlc_depend_warn_of_shared_names(rule);
+	(void) mlc_loader_warn(mlc_rule_read(rule->id));
 	return sources;
 }
 

@@ -240,7 +240,7 @@ read_sublink(SubLink *link, Scope *scope, Node **test)
 static List *
 read_function(MlcTree *tree, Oid function, FuncExpr *call)
 {
-	Query	   *body = mlc_function_open(&tree->functions, function, call);
+	Query	   *body = tree->of_loader && function < FirstNormalObjectId ? NULL : mlc_function_open(&tree->functions, function, call);
 	Scope		scope = {.tree = tree,.in_function = true};
 	List	   *branches;
 	ListCell   *lc;
@@ -249,6 +249,8 @@ read_function(MlcTree *tree, Oid function, FuncExpr *call)
 		(void) resolve(mlc_function_defaults(call), &scope);
 	foreach(lc, function >= FirstNormalObjectId ? mlc_catalog_aggregate(function) : NIL)
 		(void) new_root(tree, read_function(tree, lfirst_oid(lc), NULL));
+	if (body == NULL && function >= FirstNormalObjectId)
+		tree->unopened = list_append_unique_oid(tree->unopened, function);
 	if (body == NULL)
 		return NIL;
 	scope.arguments = call ? call->args : NIL;
@@ -289,7 +291,7 @@ resolve(Node *node, void *arg)
 		return ((SubLink *) node)->subLinkType == EXPR_SUBLINK ?
 			column_of(root->item, 1, node) : mlc_tree_unknown(node);
 	}
-	if (IsA(node, SQLValueFunction))
+	if (IsA(node, SQLValueFunction) && !scope->tree->of_loader)
 		mlc_function_check_keyword((SQLValueFunction *) node);
 
 	copy = expression_tree_mutator(node, resolve, scope);

@@ -55,6 +55,9 @@ typedef struct MlcTree
 	List	   *items;			/* MlcItem, numbered from 1 */
 	List	   *roots;			/* MlcJoin of each query that is in no FROM */
 	List	   *relations;		/* Oids of all tables and views */
+	List	   *unopened;		/* Oids of users' functions that were not read */
+	bool		of_loader;		/* set by the caller, who judges built-in
+								 * functions and keywords itself */
 	bool		has_stand_in;	/* a view is what pg_dump puts in its place */
 	Size		memory_limit;	/* see mlc_tree_step() */
 } MlcTree;

@@ -47,6 +47,7 @@
 #include "read/free.h"
 #include "read/get.h"
 #include "read/lease.h"
+#include "read/load.h"
 #include "read/publisher.h"
 #include "read/respell.h"
 #include "read/rewrite.h"
@@ -56,7 +57,6 @@
 #include "rule/disabled.h"
 #include "rule/match.h"
 #include "rule/succession.h"
-#include "rule/trust.h"
 #include "shm/delivery.h"
 #include "shm/stats.h"
 #include "utils/guc.h"
@@ -263,7 +263,7 @@ look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
 	memset(&read->lease, 0, sizeof(read->lease));
 	read->pttl = -1;
 	read->state = MLC_READ_ROW;
-	if (!cached || mlc_disabled_rule(read->rule->id) || !mlc_access_is_shared(read->rule))
+	if (!cached || mlc_disabled_rule(read->rule->id) || !mlc_access_is_shared(read->rule) || mlc_load_is_never_stored(read->rule))
 		return;
 
 	/* A lease would remove what somebody else keeps under the key. */
@@ -271,8 +271,7 @@ look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
 		!mlc_key_gives(read->rule->template, read->key, read->keylen))
 		return;
 	read->link = mlc_link_find(read->rule, read->key, read->keylen);
-	if (read->link && !mlc_succession_is_pending(read->rule, read->link->serverid) &&
-		mlc_trust_may_hold_rule(read->link->serverid, read->rule) && mlc_link_open(read->link))
+	if (read->link && !mlc_succession_is_pending(read->rule, read->link->serverid) && mlc_link_open(read->link))
 	{
 		if (l1_is_safe())
 			mlc_l1_begin(read->key, read->keylen, &read->ticket);

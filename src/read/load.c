@@ -36,20 +36,19 @@
 #include "base/subxact.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
+#include "document/loader.h"
 #include "document/view.h"
 #include "executor/spi.h"
-#include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "read/load.h"
-#include "redis/server.h"
 #include "rule/access.h"
 #include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/equal.h"
+#include "rule/inval.h"
 #include "rule/kept.h"
 #include "rule/match.h"
 #include "rule/rule.h"
-#include "rule/trust.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
@@ -73,6 +72,8 @@ typedef struct Loader
 	bool		unguarded;		/* strong, but commits quarantine nothing */
 	List	   *recorded;		/* see mlc_extras_recorded_tables(), */
 	uint64		rule_changes;	/* which was asked at this count */
+	bool		is_followed;	/* mlc_loader_judge() has found no obstacle, */
+	uint64		judged_at;		/* at this count of mlc_inval_changes */
 	Oid			types[MLC_KEY_MAX_COLUMNS];
 	int32		typmods[MLC_KEY_MAX_COLUMNS];
 	Oid			ioparams[MLC_KEY_MAX_COLUMNS];
@@ -434,6 +435,32 @@ run(Loader *loader, MlcRule *rule, const char *key, uint32 keylen,
 	return result;
 }
 
+/* Will the key be invalidated whenever the result of its loader or query changes? */
+static bool
+is_followed(Loader *loader, MlcRule *rule)
+{
+	uint64		changes = mlc_inval_changes;
+	MlcObstacle obstacle;
+
+	if (rule->loader == NULL || MLC_FAULT_SKIP("loader-rows"))
+		return true;
+	if (loader->judged_at == changes)
+		return loader->is_followed;
+	if (IsInParallelMode() || !mlc_loader_judge(rule, &obstacle))
+		return false;
+	loader->judged_at = changes;
+	loader->is_followed = obstacle.detail == NULL;
+	return loader->is_followed;
+}
+
+bool
+mlc_load_is_never_stored(const MlcRule *rule)
+{
+	const Loader *loader = rule->loader && loaders ? hash_search(loaders, &rule->id, HASH_FIND, NULL) : NULL;
+
+	return loader && loader->judged_at == mlc_inval_changes && !loader->is_followed;
+}
+
 static MlcLoad
 load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *intent,
 	 char **payload, uint32 *payloadlen, bool *own)
@@ -492,7 +519,7 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 		row_says &= !mlc_caught_end(&caught);
 		if (recording && !mlc_extras_end_recording(recording, tables, rule, key, keylen, intent))
 			row_says = false;
-		*own = (canonical && row_says && !loader->unguarded && mlc_access_is_shared(rule)) ||
+		*own = (canonical && row_says && !loader->unguarded && mlc_access_is_shared(rule) && is_followed(loader, rule)) ||
 			MLC_FAULT_SKIP("load-canonical");
 	}
 	if (rule->loader && loader->source->is_detached)
@@ -506,22 +533,6 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 	return result;
 }
 
-/* May each server of a rule have what the loader of this or another rule gives? */
-static bool
-all_may_hold(const MlcRule *rule, const MlcRule *loading)
-{
-	List	   *servers = mlc_access_policy_tables(loading) != NIL ? mlc_server_all() : NIL;
-	ListCell   *lc;
-
-	foreach(lc, servers)
-	{
-		if (!mlc_trust_may_hold_rule(lfirst_oid(lc), loading) &&
-			mlc_rule_names(rule->servers, rule->nservers, GetForeignServer(lfirst_oid(lc))->servername))
-			return false;
-	}
-	return true;
-}
-
 MlcLoad
 mlc_load_key(MlcRule *rule, const char *key, uint32 keylen, MlcFillIntent *intent,
 			 char **payload, uint32 *payloadlen)
@@ -529,10 +540,6 @@ mlc_load_key(MlcRule *rule, const char *key, uint32 keylen, MlcFillIntent *inten
 	bool		own;
 	MlcRule    *oldest = mlc_match_key(key, keylen);
 	MlcLoad		result;
-
-	/* The caller fills all servers with one load. */
-	if (!all_may_hold(rule, oldest ? oldest : rule))
-		return MLC_LOAD_FOREIGN;
 
 	/* Readers are checked against the oldest rule, so only that one may load. */
 	if (oldest)

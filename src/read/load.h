@@ -56,4 +56,7 @@ extern bool mlc_load_render(MlcRule *rule, char **texts, StringInfo key,
 /* A relation has changed, or with InvalidOid any. */
 extern void mlc_load_invalidated(Oid relid);
 
+/* Has a load of this session found that mlcache cannot follow the rule's loader or query? */
+extern bool mlc_load_is_never_stored(const MlcRule *rule);
+
 #endif							/* MLC_READ_LOAD_H */

@@ -36,7 +36,6 @@
 #include "rule/disguise.h"
 #include "rule/hint.h"
 #include "rule/match.h"
-#include "rule/trust.h"
 #include "shm/delivery.h"
 #include "shm/progress.h"
 #include "shm/uncached.h"
@@ -325,8 +324,7 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 		if (rule->relid != relid || rule->tag || mlc_rule_is_indirect(rule))
 			continue;
 		nrules++;
-		if (vain || !mlc_match_check(rule->id) || rule->template->verbatim ||
-			!mlc_trust_may_hold_rule(mlc_link_rule_server(rule), rule))
+		if (vain || !mlc_match_check(rule->id) || rule->template->verbatim)
 			continue;
 		mlc_progress_begin("warm", relid,
 						   limit >= 0 && (total == 0 || limit < total) ? limit : total);

@@ -4,7 +4,7 @@
  *	  As whom a loader or document runs, and who may see its result.
  *
  * A loader runs as the owner of its table, and so does a document whose view
- * belongs to the owner of one of its tables.  Any other document, and any of a
+ * belongs to the owner of one of its tables.  Any other document, and any rule of a
  * superuser, was attached by somebody with more rights than the authors of its
  * code.  It runs as the author whose rights all the other authors have, so that
  * nobody gains by changing a view or function.  This is decided when it runs,
@@ -25,6 +25,7 @@
 #include "commands/tablecmds.h"
 #include "miscadmin.h"
 #include "rule/access.h"
+#include "rule/bound.h"
 #include "rule/hint.h"
 #include "rule/inval.h"
 #include "rule/settings.h"
@@ -45,7 +46,6 @@ typedef struct RuleAccess
 	MemoryContext context;		/* of uses and tables */
 	MlcUses    *uses;
 	List	   *tables;			/* Oids of a document's sources */
-	List	   *policy_tables;	/* those uses that have row security */
 	Oid			owner;
 	Oid			runner;
 	const MlcUse *rival;		/* code whose owner lacks the runner's rights */
@@ -64,7 +64,7 @@ choose_runner(RuleAccess *access)
 {
 	ListCell   *lc;
 
-	/* It is being attached, and is looked at again once it has sources. */
+	/* A loader has no sources, and a new document gets them later. */
 	if (access->tables == NIL && !superuser_arg(access->owner))
 		return;
 	foreach(lc, superuser_arg(access->owner) ? NIL : access->tables)
@@ -95,20 +95,16 @@ find_out(RuleAccess *access, const MlcRule *rule)
 	{
 		foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
 			access->tables = list_append_unique_oid(access->tables, source->relid);
-		choose_runner(access);
 	}
+	choose_runner(access);
 	access->personal = (access->uses->sees & (MLC_SEES_LOGIN | MLC_SEES_SETTING |
 											  MLC_SEES_SESSION | MLC_SEES_TEMPORARY)) != 0;
 
 	mlc_access_varies |= access->uses->settings != NIL;
 
-	/* A policy may look at the session, too. */
+	/* A policy may see the session, or hide rows from a server's owner. */
 	foreach_ptr(MlcUse, use, access->uses->all)
-	{
-		access->personal |= mlc_use_has_row_security(use, access->runner);
-		if (use->class == RelationRelationId && check_enable_rls(use->object, access->runner, true) != RLS_NONE)
-			access->policy_tables = lappend(access->policy_tables, use);
-	}
+		access->personal |= use->class == RelationRelationId && check_enable_rls(use->object, access->runner, true) != RLS_NONE;
 }
 
 /* The result is good until the next call for the same rule. */
@@ -285,12 +281,6 @@ mlc_access_is_shared(const MlcRule *rule)
 	return access == NULL || !(access->personal || access->unfollowed || has_own_value(access->uses->settings));
 }
 
-List *
-mlc_access_policy_tables(const MlcRule *rule)
-{
-	return rule->loader ? look_up(rule)->policy_tables : NIL;
-}
-
 bool
 mlc_access_has_own_locale(const MlcRule *rule)
 {
@@ -443,6 +433,33 @@ rival_obstacle(const RuleAccess *access)
 }
 
 void
+mlc_access_guard_filter(const MlcRule *rule)
+{
+	if (rule->filter && !rule->document && superuser())
+		mlc_disguise_narrow(GetUserId(), MLC_GUARD_FOREIGN);
+}
+
+/* The function of a lesser role that mlc_access_guard_filter() keeps the filter from calling. */
+static MlcObstacle
+filter_obstacle(const MlcRule *rule)
+{
+	Oid			holder = mlc_bound_function(rule, MLC_BOUND_FILTER);
+	MlcObstacle obstacle = {NULL, NULL};
+
+	if (!OidIsValid(holder) || rule->template->verbatim || !superuser_arg(mlc_catalog_owner(rule->relid)))
+		return obstacle;
+	foreach_ptr(MlcUse, use, mlc_uses_of_function(holder, mlc_disguise_path(rule->relid))->all)
+	{
+		if (use->class != ProcedureRelationId || !use->is_code || superuser_arg(use->owner))
+			continue;
+		obstacle.detail = psprintf("Its filter is not run, since role \"%s\" can change %s, which would run as a superuser.",
+								   GetUserNameFromId(use->owner, false), describe(use));
+		obstacle.advice = pstrdup("Give the table and the function the same owner, or make the function SECURITY DEFINER.");
+	}
+	return obstacle;
+}
+
+void
 mlc_access_put_on(MlcDisguise *disguise, const MlcRule *rule)
 {
 	const RuleAccess *access = rule->loader ? look_up(rule) : NULL;
@@ -450,6 +467,7 @@ mlc_access_put_on(MlcDisguise *disguise, const MlcRule *rule)
 	if (access && access->rival)
 		refuse(rule, rival_obstacle(access).detail, rival_obstacle(access).advice);
 	mlc_disguise_put_on(disguise, rule->relid);
+	mlc_access_guard_filter(rule);
 	if (access && access->guarded)
 		mlc_disguise_narrow(access->runner, MLC_GUARD_FOREIGN);
 	foreach_ptr(MlcUse, use, access ? access->uses->all : NIL)
@@ -481,10 +499,10 @@ missing_grant(const RuleAccess *access, Oid role)
 MlcObstacle
 mlc_access_missing_right(const MlcRule *rule)
 {
-	const RuleAccess *access = rule->document == rule->id ? look_up(rule) : NULL;
+	const RuleAccess *access = rule->loader && !mlc_rule_is_source(rule) ? look_up(rule) : NULL;
 	MlcObstacle obstacle = {NULL, NULL};
 
-	if (access == NULL)
+	if (access == NULL || !(rule->document || access->guarded))
 		return obstacle;
 	if (access->rival)
 		return rival_obstacle(access);
@@ -500,6 +518,8 @@ mlc_access_obstacle(const MlcRule *rule)
 {
 	MlcObstacle obstacle = mlc_access_missing_right(rule);
 
+	if (obstacle.detail == NULL && rule->filter && !rule->document)
+		obstacle = filter_obstacle(rule);
 	if (obstacle.detail == NULL && rule->document == rule->id && mlc_spi_is_unfollowed(rule->id))
 	{
 		obstacle.detail = psprintf("After a change of the schema its query could not be analyzed, so %s.",

@@ -26,17 +26,17 @@ extern bool mlc_access_is_shared(const MlcRule *rule);
 /* Set once a rule has been checked for which that differs between sessions. */
 extern bool mlc_access_varies;
 
-/* The loader's MlcUses of tables with row security.  Good until the next call here for this rule. */
-extern List *mlc_access_policy_tables(const MlcRule *rule);
-
 /* Does the loader follow a locale setting in which this session differs from the database? */
 extern bool mlc_access_has_own_locale(const MlcRule *rule);
 
 /*
  * As mlc_disguise_put_on(), with the role that the rule's loader runs as.  Raises
- * 42501 for a document that no role may run.
+ * 42501 for a loader or document that no role may run.
  */
 extern void mlc_access_put_on(MlcDisguise *disguise, const MlcRule *rule);
+
+/* Within a disguise: the rule's filter raises 42501 rather than run a lesser role's code as a superuser. */
+extern void mlc_access_guard_filter(const MlcRule *rule);
 
 /*
  * Locks the rule's relation for a load, and with the view of a document all that its query and
@@ -57,14 +57,14 @@ extern bool mlc_access_plans_go_stale(const MlcRule *rule);
 /* Is it a document with a ttl whose result can change although no row does? */
 extern bool mlc_access_changes_by_itself(const MlcRule *rule);
 
-/* What is wrong with a document, and the line that mends it. */
+/* What is wrong with a rule, and the line that mends it. */
 typedef struct MlcObstacle
 {
 	char	   *detail;			/* sentences; NULL if nothing is wrong */
 	char	   *advice;
 } MlcObstacle;
 
-/* What keeps a document from being loaded or cached, in the current context. */
+/* What keeps a rule from being loaded, or a document from being analyzed, in the current context. */
 extern MlcObstacle mlc_access_obstacle(const MlcRule *rule);
 
 /* The same, but only for the obstacles that are due to owners and privileges. */

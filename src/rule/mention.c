@@ -34,6 +34,8 @@ typedef struct MentionScan
 	bool		in_strings;
 	bool		expects_relation;
 	bool		in_message;		/* after RAISE, which adds nothing to a result */
+	bool		at_statement;	/* this token may begin a statement */
+	bool		before_statement;	/* the next one may */
 	int			depth;
 	bool		in_from[DEPTH_MAX]; /* a comma begins another relation */
 	const char *operand;		/* a FROM here is that of IS DISTINCT FROM */
@@ -202,6 +204,7 @@ follow_sign(MentionScan *scan)
 	char		sign = *scan->at;
 
 	scan->at = sign == '\'' && !scan->in_strings ? skip_string(scan->at, false) : scan->at + 1;
+	scan->before_statement = sign == ';';
 	if (sign == '(')
 	{
 		scan->depth++;
@@ -272,6 +275,8 @@ read_mention(MentionScan *scan, char before)
 		mention->name = read_name(scan);
 	}
 	quoted |= mention->schema != NULL;
+	mention->is_command = scan->at_statement && !quoted && begins_name(*scan->at);
+	scan->before_statement = !quoted && is_one_of(mention->name, " begin then else loop ");
 	if (!quoted && (is_value_from(scan, mention->name, start) || follow_keyword(scan, mention->name)))
 		return NULL;
 	mention->kind = *scan->at == '(' ? MLC_MENTION_FUNCTION :
@@ -296,7 +301,7 @@ read_mention(MentionScan *scan, char before)
 List *
 mlc_mention_all(const char *text, bool in_strings)
 {
-	MentionScan scan = {.at = text,.in_strings = in_strings};
+	MentionScan scan = {.at = text,.in_strings = in_strings,.before_statement = true};
 	List	   *mentions = NIL;
 
 	for (skip_blanks(&scan); *scan.at; skip_blanks(&scan))
@@ -304,6 +309,8 @@ mlc_mention_all(const char *text, bool in_strings)
 		MlcMention *mention;
 
 		CHECK_FOR_INTERRUPTS();
+		scan.at_statement = scan.before_statement;
+		scan.before_statement = false;
 		if (in_strings && scan.expects_relation && !scan.in_message && strchr("%'$", *scan.at))
 		{
 			mention = palloc0(sizeof(MlcMention));

@@ -32,6 +32,8 @@ typedef struct MlcMention
 	char	   *name;
 	char	   *argument;		/* a call's first, if that is a plain string;
 								 * or a STRING as it is spelled */
+	bool		is_command;		/* a word that begins a statement, and that a
+								 * name follows */
 } MlcMention;
 
 /*

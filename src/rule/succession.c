@@ -18,6 +18,7 @@
 #include "base/atomic.h"
 #include "base/commit.h"
 #include "base/fault.h"
+#include "rule/bound.h"
 #include "rule/succession.h"
 #include "utils/memutils.h"
 
@@ -66,8 +67,15 @@ mlc_succession_before_commit(void)
 			continue;
 		foreach(lc, mlc_rule_near(lfirst(gone)))
 		{
-			if (mlc_key_overlap(template, ((MlcRule *) lfirst(lc))->template))
-				mlc_succession_rule_stored(lfirst(lc));
+			MlcRule    *heir = lfirst(lc);
+
+			if (!mlc_key_overlap(template, heir->template))
+				continue;
+			mlc_succession_rule_stored(heir);
+
+			/* Its loader may have relied on the rule that is gone. */
+			if (heir->loader)
+				mlc_bound_close_gate(heir);
 		}
 	}
 }

@@ -16,7 +16,6 @@
 #include "catalog/pg_foreign_server.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
-#include "rule/access.h"
 #include "rule/bound.h"
 #include "rule/trust.h"
 #include "utils/acl.h"
@@ -155,13 +154,4 @@ mlc_trust_may_hold(Oid serverid, const MlcUses *uses)
 		(!(uses->sees & (MLC_SEES_ROLE | MLC_SEES_LOGIN | MLC_SEES_UNKNOWN)) &&
 		 missing_for_uses(uses->all, server->owner) == NULL &&
 		 missing_for_policies(uses->all, server->owner) == NULL);
-}
-
-bool
-mlc_trust_may_hold_rule(Oid serverid, const MlcRule *rule)
-{
-	List	   *tables = mlc_access_policy_tables(rule);
-	ForeignServer *server = tables != NIL ? find_ordinary(serverid) : NULL;
-
-	return server == NULL || missing_for_policies(tables, server->owner) == NULL;
 }

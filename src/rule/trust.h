@@ -30,9 +30,6 @@ extern void mlc_trust_check_creator(void);
 /* May the server have the current role's result of a query that uses this? */
 extern bool mlc_trust_may_hold(Oid serverid, const MlcUses *uses);
 
-/* May it have the values of this rule?  Not if row security hides from its owner what the loader reads. */
-extern bool mlc_trust_may_hold_rule(Oid serverid, const MlcRule *rule);
-
 /* A row of this system cache has changed, which may have to do with rights. */
 extern void mlc_trust_invalidated(int cache);
 

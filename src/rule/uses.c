@@ -60,6 +60,7 @@
 
 #define WHOLE_ROW (0 - FirstLowInvalidHeapAttributeNumber)
 #define RUNS_QUERY (MLC_SEES_UNKNOWN | MLC_SEES_ANY_TABLE)
+#define COMMANDS_WITH_EFFECT "notify listen unlisten lock set reset insert update delete merge truncate copy create alter drop"
 
 /* Where in the query the walk stands. */
 typedef struct UseScope
@@ -130,6 +131,7 @@ note_set(UseScope *scope)
 {
 	note_mutable(scope);
 	scope->uses->sees |= MLC_SEES_SETTING;
+	scope->uses->has_effect = true;
 }
 
 static void
@@ -137,6 +139,7 @@ note_seen(UseScope *scope, int sees)
 {
 	if (sees & (MLC_SEES_ROLE | MLC_SEES_LOGIN | MLC_SEES_ANY_TABLE))
 		note_mutable(scope);
+	scope->uses->is_dynamic |= (sees & MLC_SEES_ANY_TABLE) != 0;
 	if (OidIsValid(scope->definer))
 		sees &= ~MLC_SEES_ANY_TABLE;
 
@@ -219,6 +222,7 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 			break;
 		default:
 			scope->uses->acts |= kind == MLC_OPAQUE_ACTS;
+			scope->uses->has_effect |= kind == MLC_OPAQUE_ACTS || kind == MLC_OPAQUE_SEQUENCE;
 			scope->uses->is_volatile |= kind == MLC_OPAQUE_VOLATILE;
 			note_obstacle(scope, mlc_uses_obstacle(kind), name);
 	}
@@ -688,6 +692,7 @@ enter_text(UseScope *scope, const char *body, bool is_sql, BodyTraits *traits)
 		dynamic |= strcmp(mention->name, "execute") == 0;
 		if (mention->schema == NULL && (strcmp(mention->name, "fetch") == 0 || strcmp(mention->name, "move") == 0))
 			scope->uses->fetches = true;
+		scope->uses->has_effect |= mention->is_command && mlc_glob_match_any(COMMANDS_WITH_EFFECT, mention->name);
 	}
 	scope->uses->is_dynamic |= dynamic;
 	if (dynamic)
@@ -1091,6 +1096,7 @@ walk(Node *node, void *arg)
 	switch (nodeTag(node))
 	{
 		case T_Query:
+			scope->uses->has_effect |= ((Query *) node)->commandType != CMD_SELECT;
 			foreach_ptr(RangeTblEntry, rte, ((Query *) node)->rtable)
 			{
 				/* Up to PostgreSQL 15 a view's query lists the view itself. */

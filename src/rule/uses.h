@@ -43,6 +43,8 @@ typedef struct MlcUses
 	List	   *naming;			/* as in MlcTypeParts, of all its values */
 	List	   *row_types;		/* Oids of relations that it uses as types */
 	bool		acts;			/* it takes an advisory lock, or notifies */
+	bool		has_effect;		/* that, or it writes, or runs a command such
+								 * as SET */
 	bool		is_dynamic;		/* it runs SQL that cannot be seen beforehand */
 	uint64		digest;			/* of the definitions of all of them */
 

@@ -12,6 +12,19 @@ SECONDS = 3 if QUICK else 8
 ZIPF = 1.05
 MEMCACHED = os.environ.get('MLC_MEMCACHED_SOCKET')
 
+PAGE = """
+    SELECT json_build_object('id', p.id, 'name', p.name, 'price', p.price, 'words', p.words,
+        'category', c.name, 'supplier', json_build_object('name', s.name, 'country', s.country),
+        'stock', (SELECT json_object_agg(warehouse, amount ORDER BY warehouse)
+                  FROM public.stock WHERE product_id = p.id),
+        'stars', (SELECT json_build_object('mean', round(avg(stars), 2), 'count', count(*))
+                  FROM public.review WHERE product_id = p.id),
+        'reviews', (SELECT json_agg(json_build_object('stars', stars, 'words', words))
+                    FROM (SELECT stars, words FROM public.review WHERE product_id = p.id
+                          ORDER BY id DESC LIMIT 5) r))
+    FROM public.product p JOIN public.category c ON c.id = p.category_id
+        JOIN public.supplier s ON s.id = p.supplier_id
+    WHERE p.id = {id}"""
 TABLES = """
     CREATE TABLE category (id int PRIMARY KEY, name text NOT NULL);
     CREATE TABLE supplier (id int PRIMARY KEY, name text NOT NULL, country text NOT NULL);
@@ -33,18 +46,7 @@ TABLES = """
 
     CREATE FUNCTION page(wanted int) RETURNS json LANGUAGE plpgsql STABLE AS $$
     BEGIN
-        RETURN (SELECT json_build_object('id', p.id, 'name', p.name, 'price', p.price, 'words', p.words,
-                'category', c.name, 'supplier', json_build_object('name', s.name, 'country', s.country),
-                'stock', (SELECT json_object_agg(warehouse, amount ORDER BY warehouse)
-                          FROM public.stock WHERE product_id = p.id),
-                'stars', (SELECT json_build_object('mean', round(avg(stars), 2), 'count', count(*))
-                          FROM public.review WHERE product_id = p.id),
-                'reviews', (SELECT json_agg(json_build_object('stars', stars, 'words', words))
-                            FROM (SELECT stars, words FROM public.review WHERE product_id = p.id
-                                  ORDER BY id DESC LIMIT 5) r))
-            FROM public.product p JOIN public.category c ON c.id = p.category_id
-                JOIN public.supplier s ON s.id = p.supplier_id
-            WHERE p.id = wanted);
+        RETURN (""" + PAGE.format(id='wanted') + """);
     END $$;
 """
 
@@ -66,16 +68,14 @@ ROWS = {'page': '', 'product': 'id', 'stock': 'product_id', 'review': 'product_i
 
 
 def attach(db, consistency):
-    for table, column in list(ROWS.items())[1:]:
-        db.run("SELECT mlcache.attach(%s, key => %s, loader => 'SELECT public.page($1)', "
-               "consistency => %s)", table, 'page:{' + column + '}', consistency)
+    db.run("SELECT mlcache.attach_query('page:{id}', %s, shape => 'value', consistency => %s)",
+           PAGE, consistency)
     wait_for(lambda: db.state() == 'armed')
     db.wait_applied()
 
 
 def detach(db):
-    for table in list(ROWS)[1:]:
-        db.run("SELECT mlcache.detach(%s)", table)
+    db.run("SELECT mlcache.detach_query('page:{id}')")
     # with the last rule goes what it has cached, and the relay
     wait_for(lambda: db.relay_pid() is None)
 

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # test/release/check-1.11.sh
-#	  Rows of mlcache.held_rule that hold nothing back, and a stored rule with a broad template.
+#	  Rows of mlcache.held_rule that hold nothing back, a stored rule with a broad template,
+#	  and a loader that is no longer cached.
 
 prepare_1_11()
 {
@@ -28,6 +29,14 @@ check_1_11()					# N WHEN
 
 	change_deletes "UPDATE crew SET n = -$1" product:crew_ann "$2: the broad rule deletes its key"
 	change_deletes "ALTER TABLE crew ADD n$1 int" product:crew_bob "$2: and a migration purges it"
+
+	if [ "$2" = restarted ]; then
+		redis redis SET product:stray:1 old >/dev/null
+	elif [ "$2" = updated ]; then
+		is "$(sed -n 's/^WARNING:  the keys of cache rule \(.*\) are not cached/\1/p' <<<"${update_said?}")" "'product:stray:{id}'" \
+			"the update names the loader that loses its hits"
+		is "$(redis redis EXISTS product:stray:1)" 0 "and has purged its entries"
+	fi
 }
 
 conclude_1_11()					# WHEN

@@ -19,3 +19,6 @@ SELECT mlcache.attach('crew', 'product:crew_{name}', action => 'delete');
 
 \! for word in emma austen poems; do "$MLC_REDIS_CLI" -s "$MLC_REDIS_SOCKET" SET product:search/$word old; done
 SELECT mlcache.attach_query('product:search/{rest}', 'SELECT {rest}::text FROM crew', 'delete');
+
+-- A loader that reads a table without a rule for its key.
+SELECT FROM mlcache.attach('buoy', 'product:stray:{id}', loader => 'SELECT count(*) FROM crew');

@@ -10,7 +10,7 @@ my $t = MlcTest->new('refresh', cold => 10);
 my @keys = map { "d:$_" } 1 .. 200;
 
 $t->sql(<<'SQL');
-CREATE TABLE d (id int PRIMARY KEY, n int);
+CREATE TABLE d (id int PRIMARY KEY, n int, pace float8 DEFAULT 0);
 INSERT INTO d SELECT g, 0 FROM generate_series(1, 200) g;
 CREATE FUNCTION slowly(int) RETURNS text STABLE LANGUAGE sql AS $$ SELECT 'document' FROM pg_sleep(0.01) $$;
 SELECT mlcache.attach('d', key => 'd:{id}', action => 'refresh', loader => 'SELECT public.slowly($1)');
@@ -75,18 +75,19 @@ $hot->quit;
 
 # A few are loaded under leases that were asked for together.  Those behind a slow one
 # are given back, and asked for again.
-$t->sql('CREATE TABLE pace (s float8); INSERT INTO pace VALUES (0)');
 $t->sql(<<'SQL');
 CREATE OR REPLACE FUNCTION slowly(int) RETURNS text STABLE LANGUAGE sql AS
-	$$ SELECT 'document' FROM public.pace, pg_sleep(CASE WHEN $1 <= 10 THEN s ELSE 0 END) $$;
+	$$ SELECT 'document' FROM public.d, pg_sleep(pace) WHERE id = $1 $$;
 SQL
 $t->sql('UPDATE d SET n = n + 1');
 $t->wait_applied;
 $t->wait_for('all documents', sub { documents() == @keys });
-$t->sql('UPDATE pace SET s = 0.11; UPDATE d SET n = n + 1 WHERE id <= 64');
+$t->sql('UPDATE d SET pace = 0.11 WHERE id <= 10; UPDATE d SET n = n + 1 WHERE id <= 64');
 $t->wait_applied;
 $t->is_soon(sub { scalar documents() }, scalar @keys, 'documents are loaded, however long the others take');
-$t->sql('UPDATE pace SET s = 0');
+$t->sql('UPDATE d SET pace = 0 WHERE id <= 10');
+$t->quiesce;
+$t->wait_for('all documents', sub { documents() == @keys });
 
 # A document that could not be loaded is left to its readers, who need not wait for
 # the lease.  Once the next one is there, that round is over.

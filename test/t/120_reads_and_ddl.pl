@@ -7,7 +7,8 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('ddl', no_tables => 1);
+# The switch caches a loader that reads a table without a rule, so that its result can change unnoticed.
+my $t = MlcTest->new('ddl', no_tables => 1, conf => "mlcache.fault_points = 'loader-rows=skip'");
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);

@@ -163,8 +163,8 @@ SQL
 $t->apply('INSERT INTO page VALUES (1)');
 is($t->sql($finding), '', 'a loader of such rows does not bar the server');
 is($t->sql("SELECT mlcache.get('note:2'); SELECT source FROM mlcache.last_read()"), "secret\nrow", 'it is read uncached');
-$t->is_soon(sub { $t->sql("SELECT mlcache.warm('page')"); $t->redis->command('EXISTS', 'elsewhere:1', 'stem:1') },
-	2, 'and cached on another server');
+$t->is_soon(sub { $t->sql("SELECT mlcache.warm('page')"); $t->redis->command('EXISTS', 'stem:1') }, 1, 'another loader is cached');
+is($t->redis->command('EXISTS', 'elsewhere:1'), 0, 'but no server gets those rows');
 is($own->command('EXISTS', 'note:1', 'note:2'), 0, 'nothing of it is stored there');
 
 for ([ "'german'", 'row' ], [ "current_setting('default_text_search_config')", 'load' ])

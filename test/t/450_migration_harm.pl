@@ -307,7 +307,7 @@ DROP MATERIALIZED VIEW score; CREATE MATERIALIZED VIEW score AS SELECT 2 AS poin
 ALTER TABLE sale ATTACH PARTITION sale_old FOR VALUES FROM (0) TO (100)
 SQL
 is($t->sql(q{SELECT count(*) FROM mlcache.health() WHERE finding = 'rule not bound'}), 0, 'the loader is bound again');
-is_cached('item:7', 29, 'and reads the new views');
+is($t->sql(q{SELECT mlcache.get('item:7')}), 29, 'and reads the new views');
 is_cached($_, '{"id":1,"n":0}', "$_ is cached") for 'old:1', 'sale:1';
 is($t->sql(q{UPDATE sale_old SET n = 1; SELECT mlcache.get('old:1'), mlcache.get('sale:1')}), '{"id":1,"n":1}|{"id":1,"n":1}',
 	'the rules of the partition and of its root share a trigger');

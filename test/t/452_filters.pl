@@ -86,9 +86,9 @@ is($writer->error_of(q{SELECT mlcache.warm('offer'); SELECT mlcache.audit('offer
 is(join(' ', grep { $events{$_} } qw(k4 k7 k8 k10 k18 shared running)), 'k10', 'without the safeguards those events are lost');
 like(MlcJob->new($t)->error_of("SET mlcache.fault_points = 'filter-errors=skip'; $update"), qr/invalid input/, 'and the write fails');
 
-$t->sql(q{UPDATE offer SET n = 1; SELECT mlcache.alter_rule('shop', loader => 'SELECT sum(n) FROM offer WHERE id > 1')});
+$t->sql(q{UPDATE offer SET n = 1; SELECT mlcache.alter_rule('shop', loader => 'SELECT sum(n) FROM offer WHERE id = $1 AND id > 1')});
 $writer->run("BEGIN; $update");
-$t->sql(q{SELECT mlcache.alter_rule('shop', loader => 'SELECT sum(n) FROM offer')});
+$t->sql(q{SELECT mlcache.alter_rule('shop', loader => 'SELECT sum(n) FROM offer WHERE id = $1')});
 $t->is_soon(q{SELECT mlcache.get('shared:1'), (mlcache.last_read()).source ~ '^L[12]'}, '1|t', 'a loader begins to ignore the filter');
 $writer->run('COMMIT');
 $t->wait_applied;

@@ -8,7 +8,8 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('audit_claims', no_tables => 1);
+# The switch caches a loader that reads a table without a rule, so that its result can change unnoticed.
+my $t = MlcTest->new('audit_claims', no_tables => 1, conf => "mlcache.fault_points = 'loader-rows=skip'");
 my $redis = $t->redis;
 my $session = MlcSession->new($t);
 

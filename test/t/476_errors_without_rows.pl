@@ -25,7 +25,9 @@ SELECT mlcache.attach_query('team:{name}', 'SELECT m.id FROM team t JOIN member 
 SELECT mlcache.attach('item', 'item:{id}', loader => 'SELECT body::int FROM note WHERE $1 > 0');
 SQL
 $t->quiesce;
-$t->sql("SELECT mlcache.get('item:1') FROM generate_series(1, 2000)");
+
+# With the switch the entry outlasts a change that makes its loader fail.
+$t->sql("SET mlcache.fault_points = 'loader-rows=skip'; SELECT mlcache.get('item:1') FROM generate_series(1, 2000)");
 $t->sql("INSERT INTO member VALUES (1, $secret); UPDATE note SET body = $secret");
 $t->wait_log(qr/looking up the keys of attached query.*\n.*invalid input syntax.*22P02/);
 $t->set_conf('mlcache.audit_rate = 1000');

@@ -331,7 +331,9 @@ $t->wait_applied;
 is($t->sql("SELECT mlcache.get('busy_$_:101')::json ->> 'n' = n::text AND n > 0 FROM busy.item WHERE id = 101"), 't', "busy_$_ is right")
   for @kinds, sort keys %documents;
 
-$t->is_soon(q{SELECT string_agg(finding, ', ') FROM mlcache.health() WHERE finding ~ 'document|rule|trigger'}, '', 'all rules work in the end');
+# The loader reads a materialized view, so it is not cached.
+$t->is_soon(q{SELECT string_agg(finding, ', ') FROM mlcache.health() WHERE finding ~ 'document|rule|trigger'
+	AND NOT (finding = 'rule not cached' AND subject ~ 'loader')}, '', 'all rules work in the end');
 is($t->count_log(qr/terminated by signal|TRAP:|deadlock detected/, 0), 0, 'nothing has crashed or deadlocked');
 
 $t->stop;

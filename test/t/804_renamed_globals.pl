@@ -46,7 +46,7 @@ for ([ "attach('report', 'r:{id}')", 1 ],
 	my ($call, $warnings) = @$_;
 	my $said = $t->messages("BEGIN; SELECT mlcache.$call; ROLLBACK");
 
-	like($said, $warnings ? qr/WARNING:  .*'r:\{id\}' can hold the name of a role or database/ : qr/\A(?!.*(WARNING|ERROR))/s,
+	like($said, $warnings ? qr/WARNING:  .*'r:\{id\}'.* the name of a role or database/s : qr/\A(?!.*(WARNING|ERROR))/s,
 		$call . ($warnings ? ' warns' : ' does not warn'));
 }
 

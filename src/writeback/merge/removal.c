@@ -171,10 +171,11 @@ is_generated(Relation relation, AttrNumber attnum)
 const char *
 mlc_removal_generated_column(const MlcRule *rule)
 {
+	List	   *ancestors = get_rel_relispartition(rule->relid) ? get_partition_ancestors(rule->relid) : NIL;
 	const char *column = NULL;
 	ListCell   *lc;
 
-	foreach(lc, lcons_oid(rule->relid, get_rel_relispartition(rule->relid) ? get_partition_ancestors(rule->relid) : NIL))
+	foreach(lc, lcons_oid(rule->relid, ancestors))
 	{
 		Relation	relation = table_open(lfirst_oid(lc), AccessShareLock);
 

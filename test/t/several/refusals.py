@@ -20,7 +20,8 @@ CREATE TABLE item (id int PRIMARY KEY, n int NOT NULL DEFAULT 0, handle int UNIQ
     place int UNIQUE DEFERRABLE, low int DEFAULT 0, high int DEFAULT 9, tags text[],
     CONSTRAINT span CHECK (low <= high));
 INSERT INTO item (id, handle, place) SELECT i, i, i FROM generate_series(0, {LASTING - 1}) i;
-SELECT mlcache.attach('item', key => 'item:{{id}}', merge => '{{"n": "sum", "tags": "union", "insert": true}}');
+SELECT mlcache.attach('item', key => 'item:{{id}}',
+    merge => '{{"n": "sum", "tags": "union", "insert": true}}');
 """
 ADDITIONS = [
     "UPDATE item SET n = n + {d} WHERE id = {lasting}",

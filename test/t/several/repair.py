@@ -233,7 +233,8 @@ def test_a_swap_in_a_partition():
         site("""CREATE TABLE berth (id int PRIMARY KEY, n int, place int) PARTITION BY RANGE (id);
             CREATE TABLE berth_low PARTITION OF berth FOR VALUES FROM (0) TO (9);
             CREATE TABLE berth_high PARTITION OF berth (UNIQUE (place)) DEFAULT;
-            SELECT mlcache.attach('berth', 'berth:{id}', merge => '{"n": "sum", "insert": true}')""")
+            SELECT mlcache.attach('berth', 'berth:{id}',
+                merge => '{"n": "sum", "insert": true}')""")
     fra("INSERT INTO berth VALUES (11, 0, 1), (12, 0, 2), (13, 0, 3)")
     settle(ALL)
     fra("UPDATE berth SET place = -place; UPDATE berth SET place = 14 - id WHERE id > 11;"

@@ -33,7 +33,8 @@ def test_types_names_and_settings():
                 twice int GENERATED ALWAYS AS (2 * n) STORED,
                 serial int GENERATED ALWAYS AS IDENTITY, PRIMARY KEY ("Who", day));
             SELECT mlcache.attach('"S x"."T""y"', key => 'odd:{day}:{Who}',
-                merge => '{"n": "sum", "spent": "sum", "paid": "sum", "f": "sum", "insert": true}')''')
+                merge => '{"n": "sum", "spent": "sum", "paid": "sum",
+                           "f": "sum", "insert": true}')''')
     table = '"S x"."T""y"'
     odd = ("SET LOCAL DateStyle = 'SQL, DMY'; SET LOCAL IntervalStyle = sql_standard;"
            "SET LOCAL extra_float_digits = -9;")

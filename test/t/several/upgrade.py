@@ -12,7 +12,8 @@ CREATE SCHEMA shop;
 CREATE TABLE item (id int PRIMARY KEY, n int DEFAULT 0, tags text[], label varchar(3));
 CREATE TABLE former (id int PRIMARY KEY);
 INSERT INTO item (id, label) SELECT generate_series(1, 4), 'a';
-SELECT mlcache.attach('item', key => 'item:{id}', merge => '{"n": "sum", "tags": "union", "insert": true}');
+SELECT mlcache.attach('item', key => 'item:{id}',
+    merge => '{"n": "sum", "tags": "union", "insert": true}');
 SELECT mlcache.attach('former', key => 'former:{id}', merge => '{}');
 """
 ams = Site("ams", SCHEMA)
