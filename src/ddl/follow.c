@@ -408,9 +408,15 @@ mlc_follow_forget(Oid relid, const char *name)
 
 	foreach_ptr(MlcNamesake, namesake, mlc_kept_namesakes(false))
 	{
+		uint32		confirmed;
+		MlcRule    *rule;
+
 		if (!namesake->waits || namesake->relid != relid || (name && strcmp(namesake->key, name) != 0))
 			continue;
+		rule = mlc_kept_read(namesake->rule, &confirmed);
+		rule->relid = relid;
 		mlc_ended_forget(namesake->rule);
+		mlc_ended_detached(list_make1(rule));
 		forgotten++;
 	}
 	return forgotten;

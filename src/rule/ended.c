@@ -344,12 +344,26 @@ mlc_ended_attached(const MlcRule *rule)
 
 	/*
 	 * Tables may share a template.  So a rule that has a predecessor by name
-	 * answers for that one alone, and no rule answers for a name in use.
+	 * answers for that one alone, and no rule answers for a name in use.  A
+	 * rule that would show its own rows is left to mlc_ended_replaced().
 	 */
 	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.attached_table WHERE rule IN (SELECT a.rule FROM mlcache.attached_table a" WITH_NAMESAKE
-								" WHERE a.key = %s AND " IS_GONE " GROUP BY a.rule HAVING count(c.oid) = 0)"
-								" AND NOT EXISTS (SELECT FROM " SUCCESSIONS " WHERE b.rule = %d)", key, rule->id));
+								" WHERE a.key = %s AND (a.deletes OR %d::bool) AND " IS_GONE " GROUP BY a.rule HAVING count(c.oid) = 0)"
+								" AND NOT EXISTS (SELECT FROM " SUCCESSIONS " WHERE b.rule = %d)", key, rule->loader != NULL, rule->id));
 	forget_succeeded(psprintf("b.rule = %d AND " IS_GONE, rule->id));
+}
+
+/* A rule that waited behind the last rule of its keys would load them when its table returns. */
+static void
+forget_waiting_heirs(const MlcRule *detached)
+{
+	if (detached->tag || mlc_match_sharers(detached->key, detached->template) != NIL)
+		return;
+	foreach_ptr(MlcNamesake, lost, mlc_kept_namesakes(true))
+	{
+		if (lost->rule > detached->id && !mlc_rule_exists(lost->rule) && have_same_literals(lost->key, detached->key))
+			mlc_ended_forget(lost->rule);
+	}
 }
 
 /* The caller could not detach an heir of another role.  That one gets a row instead, so that reads fail. */
@@ -367,6 +381,20 @@ note_heirs(const MlcRule *detached)
 		else if (heir->relid != detached->relid)
 			heirs = lappend_int(heirs, heir->id);
 		MemoryContextSwitchTo(old);
+	}
+}
+
+void
+mlc_ended_allow_heirs(const char *key)
+{
+	ListCell   *lc;
+
+	foreach(lc, heirs)
+	{
+		const MlcRule *heir = mlc_rule_read(lfirst_int(lc));
+
+		if (heir == NULL || have_same_literals(heir->key, key))
+			heirs = foreach_delete_current(heirs, lc);
 	}
 }
 
@@ -403,9 +431,11 @@ mlc_ended_detached(List *rules)
 		if (mlc_rule_exists(rule->id))
 			continue;
 		if (!rule->template->verbatim)
+		{
+			forget_waiting_heirs(rule);
 			note_heirs(rule);
-		if (!rule->template->verbatim)
 			continue;
+		}
 		forget_succeeded(psprintf("b.rule = %d", rule->id));
 		forget_rule(rule);
 	}

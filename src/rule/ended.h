@@ -62,6 +62,9 @@ extern void mlc_ended_replaced(Oid relid, const char *key);
 extern void mlc_ended_refuse_heir(const MlcRule *heir);
 extern void mlc_ended_xact_event(bool committing);
 
+/* The commit will not refuse the rules that inherit these keys. */
+extern void mlc_ended_allow_heirs(const char *key);
+
 /* In this transaction a deploy attaches a rule before it detaches the older ones. */
 extern bool mlc_ended_is_planned;
 

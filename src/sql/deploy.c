@@ -180,7 +180,7 @@ take_step(void *arg)
 
 	/* The plan has judged who inherits the keys. */
 	if (step->change == MLC_DEPLOY_DETACH)
-		mlc_ended_xact_event(false);
+		mlc_ended_allow_heirs(mlc_rule_file_name(step->entry));
 	if (step->has_former_names)
 		forget_former_names(step);
 }
