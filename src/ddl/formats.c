@@ -101,13 +101,18 @@ mlc_formats_warn(const MlcRule *rule, const Query *query)
 	}
 }
 
-/* A body in quotes has no types.  It counts if it names no zone, and has both something of the calendar and a timestamptz. */
+/*
+ * A body in quotes is judged by its words, and by the types of its arguments, its result and the
+ * columns that it names.  It counts if it names no zone, and has both a timestamptz and something
+ * of the calendar.
+ */
 #define BODIES_WITH_ZONE \
-	"WITH used AS (SELECT unnest(%s)::oid) SELECT FROM pg_proc p, concat(prosrc, ' ', oidvectortypes(proargtypes)) body" \
+	"WITH used AS (SELECT unnest(%s)::oid) SELECT FROM pg_proc p, LATERAL (SELECT string_agg(atttypid::regtype::text, ' ') FROM pg_attribute" \
+	"  WHERE attrelid IN (TABLE used) AND lower(attname) = ANY (regexp_split_to_array(lower(prosrc), '\\W+'))) named (types)," \
+	" concat_ws(' ', prosrc, oidvectortypes(proargtypes), prorettype::regtype, types) body" \
 	" WHERE p.oid IN (TABLE used) AND prosrc <> '' AND concat(prosrc, proconfig) !~* 'at\\s+time\\s+zone|timezone\\s*[(=]'" \
-	" AND body ~* '::\\s*time(stamp)?\\M(?! with )|\\m(date|date_trunc|date_part|to_char)\\M|\\mextract\\s*\\((?!\\s*epoch)|\\d\\s*(day|week|mon|year)'" \
-	" AND (body ~* 'timestamptz|with time zone|now\\s*\\(|current_timestamp' OR EXISTS (SELECT FROM pg_attribute WHERE attrelid IN (TABLE used)" \
-	"  AND atttypid = 'timestamptz'::regtype AND lower(attname) = ANY (regexp_split_to_array(lower(prosrc), '\\W+'))))"
+	" AND body ~* '::\\s*time\\M|\\mtimestamp\\M(?! with )|\\m(date|date_trunc|date_part|to_char)\\M|\\mextract\\s*\\((?!\\s*epoch)|\\d\\s*(day|week|mon|year)'" \
+	" AND body ~* 'timestamptz|with time zone|now\\s*\\(|current_timestamp'"
 
 #define LITERAL_WITHOUT_OFFSET "SELECT WHERE %s ~* '''(\\d{4}-\\d+-\\d+([ T][0-9:.]+)?|today|tomorrow|yesterday)'''"
 

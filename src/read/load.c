@@ -33,6 +33,7 @@
 #include "base/caught.h"
 #include "base/fault.h"
 #include "base/hash.h"
+#include "base/guc.h"
 #include "base/subxact.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
@@ -50,12 +51,14 @@
 #include "rule/match.h"
 #include "rule/rule.h"
 #include "utils/builtins.h"
+#include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/plancache.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
+#include "utils/timestamp.h"
 
 /* What is prepared for a rule. */
 typedef struct Loader
@@ -461,11 +464,27 @@ mlc_load_is_never_stored(const MlcRule *rule)
 	return loader && loader->judged_at == mlc_inval_changes && !loader->is_followed;
 }
 
+/* A key is read in UTC.  Refuses a time in it that would be another instant in the reader's own SQL. */
+static void
+require_offset(const MlcRule *rule, char *text, Datum in_utc, pg_tz *zone)
+{
+	int			nestlevel = NewGUCNestLevel();
+
+	mlc_guc_pin("TimeZone", pg_get_timezone_name(zone));
+	if (DatumGetTimestampTz(OidInputFunctionCall(F_TIMESTAMPTZ_IN, text, InvalidOid, -1)) != DatumGetTimestampTz(in_utc))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_DATETIME_FORMAT),
+				 errmsg("a time in a key of '%s' has no offset, and this session is not in UTC", rule->key),
+				 errhint("Write it as in 2030-03-05 00:00:00+01. Or cast the parameter to date, and begin the query with SET TimeZone.")));
+	AtEOXact_GUC(true, nestlevel);
+}
+
 static MlcLoad
 load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *intent,
 	 char **payload, uint32 *payloadlen, bool *own)
 {
 	MemoryContext caller = CurrentMemoryContext;
+	pg_tz	   *zone = session_timezone;
 	Relation	relation;
 	MlcDisguise disguise;
 	Loader	   *loader;
@@ -495,6 +514,8 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 	{
 		values[i] = InputFunctionCall(&loader->input[i], texts[i],
 									  loader->ioparams[i], loader->typmods[i]);
+		if (anyway && rule->document && loader->types[i] == TIMESTAMPTZOID && zone != session_timezone)
+			require_offset(rule, texts[i], values[i], zone);
 		texts[i] = OutputFunctionCall(&loader->output[i], values[i]);
 	}
 	canonical = renders_again(rule, texts, key, keylen) ||
