@@ -17,6 +17,7 @@
 #include "access/transam.h"
 #include "base/compat.h"
 #include "base/list.h"
+#include "catalog/pg_constraint.h"
 #include "catalog/pg_operator.h"
 #include "catalog/pg_type.h"
 #include "document/view.h"
@@ -258,6 +259,15 @@ is_parameter(WaySearch *search, Node *node, int index)
 	return true;
 }
 
+static bool
+is_primary_key(WaySearch *search, const Var *column)
+{
+	Oid			constraint;
+
+	return bms_equal(get_primary_key_attnos(mlc_tree_item(search->tree, column->varno)->relid, true, &constraint),
+					 bms_make_singleton(column->varattno - FirstLowInvalidHeapAttributeNumber));
+}
+
 /*
  * Does the value tell all keys that it equals?  Equal values of some types have several texts, and
  * mlcache stores any of them.  But an application's key has a usual spelling (model/spellings.h) of
@@ -275,7 +285,12 @@ spells_key(WaySearch *search, Node *value, int index)
 	speller = mlc_view_speller((Node *) search->spelling, index + 1);
 	if (speller == NULL || (type != BPCHAROID && !is_number(type)))
 		return false;
-	return equal(strip_implicit_coercions(value), speller) || (width >= 0 && width == mlc_view_width(speller));
+	if (width >= 0)
+		return width == mlc_view_width(speller);
+
+	/* In any other plain numeric, one row can have 7.5 and another 7.50. */
+	return IsA(speller, Var) && equal(strip_implicit_coercions(value), speller) &&
+		(type == BPCHAROID || is_primary_key(search, (Var *) speller));
 }
 
 /* Fills in the parameters that the conditions give.  True if one was new. */

@@ -91,6 +91,7 @@ for my $case ([ 'char(3)', '', '%20%20' ], [ 'amount', '', '.0', '.00' ])
 
 for my $case (
 	[ 'char(3)', 'char(5)', $twice, qr/has type character\(\d\), and can equal keys that are spelled differently/ ],
+	[ 'int', 'numeric', 'SELECT n FROM review WHERE book = {id}', qr/has type numeric, and can equal/ ],
 	[ 'float8', 'float8', $join, qr/has type double precision, and can equal/ ],
 	[ 'numeric', 'numeric', $grouped, qr/its column of type numeric, .* outside a subquery that groups/ ])
 {
