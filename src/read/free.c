@@ -20,7 +20,6 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
-#include "base/list.h"
 #include "base/process.h"
 #include "l1/l1.h"
 #include "lock/barrier.h"
@@ -78,18 +77,7 @@ mlc_free_is_readable(void)
 bool
 mlc_free_shows_key(const char *key)
 {
-	MlcRule    *rule = mlc_match_key(key, strlen(key));
-
-	if (rule != NULL)
-		return mlc_match_shows_keys(rule);
-
-	/* It may be a row's key that was cut, or the name of a lock below one. */
-	foreach_ptr(MlcRule, similar, mlc_match_rules(key))
-	{
-		if (!mlc_match_shows_keys(similar))
-			return false;
-	}
-	return mlc_free_is_readable();
+	return !mlc_match_hides_key(key) && (mlc_match_key(key, strlen(key)) != NULL || mlc_free_is_readable());
 }
 
 MlcLink *

@@ -361,6 +361,22 @@ mlc_match_shows_keys(const MlcRule *rule)
 	return true;
 }
 
+bool
+mlc_match_hides_key(const char *key)
+{
+	MlcRule    *rule = mlc_match_key(key, strlen(key));
+
+	/* It may be a row's key that was cut, or the name of a lock below one. */
+	List	   *rules = rule ? list_make1(rule) : mlc_match_rules(key);
+
+	foreach_ptr(MlcRule, similar, rules)
+	{
+		if (!mlc_match_shows_keys(similar))
+			return true;
+	}
+	return false;
+}
+
 static void
 check_rights(MlcRule *rule)
 {

@@ -50,6 +50,9 @@ extern bool mlc_match_reaches_rows(Oid relid, Oid role);
 /* May the current role read the rows whose values are in the rule's keys? */
 extern bool mlc_match_shows_keys(const MlcRule *rule);
 
+/* May this key or name of a lock hold values of rows that the current role may not read? */
+extern bool mlc_match_hides_key(const char *key);
+
 /*
  * For a caller that has found its rule gone.  A commit is visible a moment before
  * its invalidations arrive, so this has the next search read the catalog.

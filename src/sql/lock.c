@@ -24,6 +24,7 @@
 #include "miscadmin.h"
 #include "read/canonical.h"
 #include "read/free.h"
+#include "rule/match.h"
 #include "rule/spi.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
@@ -354,6 +355,7 @@ mlc_sql_lock_holders(PG_FUNCTION_ARGS)
 										element[3]->integer * 1000);
 		values[4] = BoolGetDatum(inside);
 		values[5] = Int32GetDatum(pid);
+		nulls[2] = strcmp(element[2]->str, name) != 0 && mlc_match_hides_key(element[2]->str);
 		nulls[5] = pid == 0;
 		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
 	}

@@ -11,8 +11,8 @@
 #include "funcapi.h"
 #include "l1/heat.h"
 #include "miscadmin.h"
-#include "read/free.h"
 #include "read/warm.h"
+#include "rule/match.h"
 #include "shm/segment.h"
 #include "sql/attach.h"
 #include "utils/builtins.h"
@@ -40,8 +40,11 @@ mlc_sql_hot_keys(PG_FUNCTION_ARGS)
 	{
 		Datum		values[2];
 		char	   *key = pnstrdup(keys[i].key, keys[i].keylen);
-		bool		nulls[2] = {!mlc_free_shows_key(key), false};
+		MlcRule    *rule = mlc_match_key(key, keys[i].keylen);
+		bool		nulls[2] = {0};
 
+		/* A key without a rule may have had one when it was read. */
+		nulls[0] = rule ? !mlc_match_shows_keys(rule) : !superuser();
 		values[0] = CStringGetTextDatum(key);
 		values[1] = Int64GetDatum((int64) keys[i].reads);
 		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);

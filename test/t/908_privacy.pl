@@ -55,8 +55,25 @@ for (
 {
 	is($t->sql("BEGIN; $_->[0]; $readable; COMMIT"), $_->[1], "after $_->[0]");
 }
+my $granter = MlcSession->new($t);
+
+$granter->ask('BEGIN; GRANT payroll TO host');
+is($t->sql('SET client_min_messages = error; VACUUM (SKIP_LOCKED) mlcache.merge_queue, mlcache.merge_stamp, mlcache.site_outbox'),
+	'', "an open GRANT does not hold up the flusher's VACUUM");
+$granter->quit;
 is($t->sql('SET ROLE clerk; DELETE FROM mlcache.rejected RETURNING changes'), '{"amount": "-81234"}',
 	'a writer of the table sees and clears its rejected changes');
+
+$t->is_soon($readable, 4, 'the owner may dump again when no change is left');
+$t->sql(<<'SQL');
+SELECT mlcache.attach('pay.salary', 'salary:{id}', merge => '{"amount": "last", "insert": false}');
+BEGIN; SELECT mlcache.merge('salary:7', '{"amount": 2}'); UPDATE pay.salary SET amount = 3; COMMIT;
+SELECT mlcache.detach('pay.salary');
+SQL
+$t->node->restart;
+$t->is_soon("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'mlcache flusher'", 1, 'the flusher looks after a conflict that is left');
+$t->sql('DELETE FROM mlcache.conflicts');
+$t->is_soon($readable, 4, '...and opens the tables when that is deleted');
 
 # ---------- keys and locks ----------
 
@@ -96,14 +113,15 @@ my $nothing = '- - -, - - - -, f, login:{token}';
 
 is(agent_sees(), $nothing, 'a monitor gets rows without keys');
 is($holder->ask('SELECT name FROM mlcache.locks WHERE name IS NOT NULL'), 'other login', '...except for its own locks');
+is($t->sql("SET ROLE agent; SELECT count(*) > 0, count(path) FROM mlcache.lock_holders('login')"), 't|0', 'a locker sees no keys below a name');
 $t->sql('GRANT SELECT (note) ON login TO agent');
 is(agent_sees(), $nothing, 'another column does not help');
 $t->sql('GRANT mlcache_reader TO agent');
-is(agent_sees(), 'free - -, job other login - -, f, login:{token}', 'a reader of free keys sees those');
+is(agent_sees(), '- - -, job other login - -, f, login:{token}', 'a reader of free keys sees such locks, but no hot key that may have lost its rule');
 $t->sql('GRANT SELECT ON login TO agent');
-is(agent_sees(), 'free login:secret -, job login:other:edit login:secret other login, t, login:secret', 'a reader of the table sees its keys');
+is(agent_sees(), 'login:secret - -, job login:other:edit login:secret other login, t, login:secret', 'a reader of the table sees its keys');
 $t->sql('GRANT SELECT ON visit TO agent');
-like(agent_sees(), qr/^free login:secret visits:secret,/, "a document's keys take all of its tables");
+like(agent_sees(), qr/^login:secret visits:secret -,/, "a document's keys take all of its tables");
 $t->sql(<<'SQL');
 SELECT mlcache.detach_query('visits:{token}'), mlcache.detach('login');
 SET mlcache.confirm_template = 'login:{token}';

@@ -111,7 +111,7 @@ find_work(void *arg)
 {
 	bool	   *found = arg;
 	const char *sql = "SELECT WHERE EXISTS (TABLE mlcache.merge_column) OR EXISTS (TABLE mlcache.merge_queue)"
-	" OR EXISTS (TABLE mlcache.merge_rejected)";
+	" OR EXISTS (TABLE mlcache.merge_rejected) OR EXISTS (TABLE mlcache.merge_conflict)";
 
 	/* Whoever is writing merge rules has asked for us before committing. */
 	*found = mlc_merge_tables() != NIL ||

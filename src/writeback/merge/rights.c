@@ -153,9 +153,15 @@ mlc_rights_fit(void)
 	if (misfits[0] == NULL)
 		return true;
 
-	/* Of two transactions that change the same privilege, one would fail. */
-	if (!ConditionalLockRelationOid(mlc_merge_relid("merge_id_seq"), ShareUpdateExclusiveLock))
-		return false;
+	/*
+	 * Of two transactions that change the same privilege, one would fail. The
+	 * flusher's VACUUM would wait for this one, but skips locked tables.
+	 */
+	foreach_ptr(char, name, list_make3("merge_queue", "merge_stamp", "site_outbox"))
+	{
+		if (!ConditionalLockRelationOid(mlc_merge_relid(name), ShareUpdateExclusiveLock))
+			return false;
+	}
 	(void) mlc_spi_run(psprintf(reads_all ? "GRANT SELECT ON %s TO pg_database_owner" :
 								"REVOKE ALL ON %s FROM pg_database_owner CASCADE", misfits[0]));
 	return true;
