@@ -22,6 +22,7 @@
 #define run(...) mlc_spi_run(psprintf(__VA_ARGS__))
 #define quoted(text) mlc_spi_text(text)
 #define SELECT_RECORDS "SELECT id, writer, place, slot, changes, state = 'open' FROM mlcache.buffer "
+#define IS_INHERITED "state = 'open' AND server = %s AND lineage <> %s"
 
 static MlcBufferRecord *
 record_of(char **row)
@@ -51,14 +52,30 @@ mlc_registry_lineage(void)
 }
 
 List *
-mlc_registry_all_open(bool inherited)
+mlc_registry_all_open(void)
 {
-	List	   *rows = run(SELECT_RECORDS "WHERE state = 'open' AND lineage %s %s ORDER BY slot DESC",
-						   inherited ? "<>" : "=", quoted(mlc_registry_lineage()));
+	List	   *rows = run(SELECT_RECORDS "WHERE state = 'open' AND lineage = %s ORDER BY slot DESC",
+						   quoted(mlc_registry_lineage()));
 	ListCell   *lc;
 
 	foreach(lc, rows)
 		lfirst(lc) = record_of(lfirst(lc));
+	return rows;
+}
+
+List *
+mlc_registry_inherited(const MlcServer *server)
+{
+	List	   *rows = run(SELECT_RECORDS "WHERE " IS_INHERITED " ORDER BY slot DESC", quoted(server->name), quoted(mlc_registry_lineage()));
+	ListCell   *lc;
+
+	foreach(lc, rows)
+	{
+		MlcBufferRecord *record = record_of(lfirst(lc));
+
+		record->place = server->place;
+		lfirst(lc) = record;
+	}
 	return rows;
 }
 
@@ -110,8 +127,7 @@ mlc_registry_close(const char *id, bool emptied)
 void
 mlc_registry_close_inherited(const MlcServer *server)
 {
-	run("UPDATE mlcache.buffer SET state = 'left' WHERE state = 'open' AND place = %lld AND lineage <> %s",
-		(long long) server->place, quoted(mlc_registry_lineage()));
+	run("UPDATE mlcache.buffer SET state = 'left' WHERE " IS_INHERITED, quoted(server->name), quoted(mlc_registry_lineage()));
 }
 
 void

@@ -29,8 +29,11 @@ typedef struct MlcBufferRecord
 /* Names this database and its standbys, but no copy that was made from a dump. */
 extern char *mlc_registry_lineage(void);
 
-/* The open records of this lineage, or those that came with a dump or pg_upgrade. */
-extern List *mlc_registry_all_open(bool inherited);
+/* The records of this lineage that are open. */
+extern List *mlc_registry_all_open(void);
+
+/* The open ones that came with a dump or pg_upgrade.  They go by the server's name, since its place may have changed. */
+extern List *mlc_registry_inherited(const MlcServer *server);
 
 /* The record with this id, or NULL. */
 extern MlcBufferRecord *mlc_registry_find(const char *id);

@@ -233,7 +233,7 @@ open_records(void)
 	while (registry != known && buffers != NIL)
 		forget(linitial(buffers));
 	known = registry;
-	return mlc_objects_are_current() ? mlc_registry_all_open(false) : NIL;
+	return mlc_objects_are_current() ? mlc_registry_all_open() : NIL;
 }
 
 static bool
@@ -270,20 +270,22 @@ survey(void)
 	List	   *servers = NIL;
 	List	   *columns = NIL;
 	List	   *records;
-	List	   *with_inherited;
+	List	   *inherited = NIL;
 	ListCell   *lc;
 	ListCell   *lc2;
 
 	mlc_transaction_begin();
 	records = open_records();
 	any_open = records != NIL;
-	with_inherited = list_concat_copy(records, mlc_objects_are_current() ? mlc_registry_all_open(true) : NIL);
 	foreach(lc, mlc_server_all())
 	{
 		MlcServer  *server = mlc_server_find(lfirst_oid(lc));
-		List	   *words = server && needs_buffers(server, with_inherited) ? mlc_describe_columns(server->name) : NIL;
+		List	   *words = server ? mlc_describe_columns(server->name) : NIL;
 
 		if (words == NIL)
+			continue;
+		inherited = list_concat(inherited, mlc_registry_inherited(server));
+		if (!needs_buffers(server, list_concat_copy(records, inherited)))
 			continue;
 		servers = lappend(servers, server);
 		columns = lappend(columns, words);
@@ -298,7 +300,7 @@ survey(void)
 		MlcServer  *server = lfirst(lc);
 
 		if (server->options.nseeds > 0)
-			want_cluster(server, lfirst(lc2), with_inherited);
+			want_cluster(server, lfirst(lc2), list_concat_copy(records, inherited));
 		else
 			want(server, -1, NULL, lfirst(lc2));
 	}

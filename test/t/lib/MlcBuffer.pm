@@ -138,7 +138,7 @@ sub is_applied
 		2 * keys %{ $self->{forgone} }, "$name: the count of those lost");
 }
 
-# Restarts without mlcache.buffer_keys while changes wait in Redis.  After a dump, the records have another lineage.
+# Restarts without mlcache.buffer_keys while changes wait in Redis.  After a dump, the records have another lineage and place.
 sub is_collected_without_buffer
 {
 	my ($self, $name) = @_;
@@ -150,7 +150,7 @@ sub is_collected_without_buffer
 	my $holder = $t->hold('buffer-watch');
 
 	$t->wait_held('buffer-watch');
-	$t->sql("UPDATE mlcache.buffer SET lineage = 'of a dump'");
+	$t->sql("UPDATE mlcache.buffer SET lineage = 'of a dump', place = 0");
 	$t->sql("ALTER SYSTEM SET mlcache.$_") for 'buffer_keys = 0', 'redelivery_window = 0', 'flush_interval = 100';
 	$t->node->restart;
 	$holder->quit;
