@@ -19,7 +19,7 @@
 #include "writeback/site/state.h"
 
 #define SAME_NUMBERS "Sites draw the same numbers for a unique column, so one row replaces another or is rejected. " \
-	"Each site needs its own last digits. Those in the fix come from this site's name, so check that no other site has them."
+	"Each site needs its own last digits. Those in the fix come from this site's name, so check that no other site has them, and keep them out of migrations that other sites run."
 
 /*
  * Gives the site's id, table, sequence and fix for each step that is too small.  It locks no user's table.
@@ -31,17 +31,18 @@ static const char *const plain_sequences_query =
 "WITH RECURSIVE family (shared, relid) AS (SELECT relation, relation::oid FROM mlcache.site_table UNION ALL"
 "  SELECT shared, c.oid FROM family JOIN pg_inherits ON inhparent = relid JOIN pg_class c ON c.oid = inhrelid AND relispartition)"
 " SELECT DISTINCT ON (shared, seqrelid) self.id, shared, seqrelid::regclass, format("
-"  'ALTER SEQUENCE %1$s INCREMENT %2$s; SELECT setval(%1$L, (%3$s / 100) * 100 + %4$s) FROM %1$s;', seqrelid::regclass, 100 * sign(seqincrement),"
+"  'ALTER SEQUENCE %1$s INCREMENT %2$s START %5$s; SELECT setval(%1$L, (%3$s / 100) * 100 + %4$s) FROM %1$s;', seqrelid::regclass, 100 * sign(seqincrement),"
 "  CASE WHEN seqincrement > 0 AND atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype)"
 "   THEN format('greatest(last_value, (SELECT max(%I) FROM %s))', attname, shared) ELSE 'last_value' END,"
-"  sign(seqincrement) * (SELECT 110 + sum(ascii(letter) * 31.0 ^ place::numeric) % 89"
-"   FROM string_to_table(split_part(self.id, '/', 1), NULL) WITH ORDINALITY name (letter, place))::int)"
-" FROM mlcache.site_self self, family JOIN pg_index ON indrelid = relid AND (indisunique OR indisexclusion)"
+"  sign(seqincrement) * digits, seqstart / 100 * 100 + sign(seqincrement)::int * digits)"
+" FROM mlcache.site_self self, LATERAL (SELECT (110 + sum(ascii(letter) * 31.0 ^ place::numeric) % 89)::int"
+"   FROM string_to_table(split_part(self.id, '/', 1), NULL) WITH ORDINALITY name (letter, place)) own (digits),"
+"  family JOIN pg_index ON indrelid = relid AND (indisunique OR indisexclusion)"
 "  JOIN pg_attribute ON attrelid = relid AND attnum > 0 AND (attnum = ANY (indkey[0:indnkeyatts - 1]) OR indexprs IS NOT NULL AND EXISTS ("
 "   SELECT FROM pg_depend WHERE (classid, objid, refobjid, refobjsubid) = ('pg_class'::regclass, indexrelid, relid, attnum))),"
 "  LATERAL (SELECT refobjid FROM pg_attrdef d JOIN pg_depend ON (classid, objid) = ('pg_attrdef'::regclass, d.oid) WHERE (adrelid, adnum) = (relid, attnum)"
 "   UNION ALL SELECT refobjid FROM pg_depend WHERE (classid, objid) = ('pg_type'::regclass, atttypid) AND NOT atthasdef"
-"   UNION ALL SELECT objid FROM pg_depend WHERE (refclassid, refobjid, refobjsubid, deptype) = ('pg_class'::regclass, relid, attnum, 'i'))"
+"   UNION ALL SELECT objid FROM pg_depend WHERE (refclassid, refobjid, refobjsubid) = ('pg_class'::regclass, relid, attnum) AND deptype IN ('a', 'i'))"
 "  source (seqrelid) JOIN pg_sequence USING (seqrelid)"
 " WHERE self.state = 'member' AND abs(seqincrement) < (SELECT greatest(2, count(*)) FROM mlcache.site_peer WHERE gone_at IS NULL)"
 " ORDER BY shared, seqrelid";
@@ -105,7 +106,7 @@ mlc_sequence_refuse_new(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the step of a sequence is too small for sharing %s", tables->data),
-				 errdetail(SAME_NUMBERS " Run the fix before the refused statement. If that statement creates the sequence, make the column unique in a later one."),
+				 errdetail(SAME_NUMBERS " Run the fix before the refused statement. If that statement creates the sequence, give it this INCREMENT and START there, or make the column unique in a later one."),
 				 errhint("%s", fixes->data)));
 	SPI_finish();
 	mlc_disguise_take_off(&disguise);
