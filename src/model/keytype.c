@@ -146,8 +146,8 @@ mlc_keytype_parse(const char *signature)
 	for (int i = 0; i < template->ncolumns; i++)
 		template->types[i] = (MlcKeyType) (strchr(letters, types[1 + i]) - letters);
 	template->verbatim = types[1 + template->ncolumns] == '!';
-	if (strchr(types, '?'))
-		template->nullable = strtoul(strchr(types, '?') + 1, NULL, 16) & ((1U << template->ncolumns) - 1);
+	for (int i = 0; i < template->ncolumns && strchr(types, '?'); i++)
+		template->nullable |= strtoul(strchr(types, '?') + 1, NULL, 16) & (1U << i);
 	return template;
 }
 
