@@ -21,6 +21,11 @@ CREATE FUNCTION ancestor(int) RETURNS int LANGUAGE sql
 CREATE FUNCTION stepwise(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT parent FROM post WHERE id = $1); END';
 CREATE FUNCTION pure(notify bool) RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN notify OR notify; END';
 CREATE FUNCTION dynamic(text) RETURNS text SECURITY DEFINER LANGUAGE plpgsql AS 'DECLARE v text; BEGIN EXECUTE $1 INTO v; RETURN v; END';
+CREATE FUNCTION named(copy int) RETURNS int LANGUAGE sql SET work_mem = 999 AS 'SELECT CASE WHEN true THEN copy ELSE 0 END';
+CREATE TYPE label AS (name text);
+CREATE FUNCTION label_of(int) RETURNS label LANGUAGE sql AS 'SELECT name FROM author WHERE id = $1';
+CREATE CAST (int AS label) WITH FUNCTION label_of;
+CREATE FUNCTION casts(int) RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN ($1::label).name; END';
 CREATE FUNCTION tell() RETURNS int LANGUAGE plpgsql AS 'BEGIN /* ; */ NOTIFY somebody; RETURN 1; END';
 CREATE FUNCTION mlctest.how(name text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
@@ -41,6 +46,9 @@ INSERT INTO example VALUES
 	('partition', 'SELECT count(*) FROM reply_0 WHERE post = $1', 'post', NULL),
 	('clock_ttl', 'SELECT now()', NULL, '1 h'),
 	('role_ttl', 'SELECT parent::regrole FROM post WHERE id = $1', NULL, '1 h'),
+	('column', 'SELECT named(author) FROM post WHERE id = $1', NULL, NULL),
+	('cast', 'SELECT casts(author) FROM post WHERE id = $1', NULL, NULL),
+	('catalog', $$SELECT has_schema_privilege('pg_monitor', 'public', 'USAGE')$$, NULL, NULL),
 	('no_rule', 'SELECT count FROM counted WHERE post = $1', NULL, '1 h'),
 	('other_column', 'SELECT quoted($1)', 'id', NULL),
 	('lookup', 'SELECT name FROM post p JOIN author a ON a.id = p.author WHERE p.id = $1', NULL, NULL),
@@ -100,5 +108,6 @@ DROP OWNED BY mlctest_lesser CASCADE;
 DROP ROLE mlctest_lesser;
 SET client_min_messages = error;
 DROP TABLE post, seat, reply, author, example CASCADE;
-DROP FUNCTION quoted, ancestor, stepwise, pure, dynamic, tell;
+DROP TYPE label CASCADE;
+DROP FUNCTION named, casts, quoted, ancestor, stepwise, pure, dynamic, tell;
 \i :end

@@ -17,6 +17,7 @@
 #include "access/transam.h"
 #include "base/catalog.h"
 #include "catalog/namespace.h"
+#include "catalog/dependency.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
@@ -32,9 +33,6 @@
 #include "utils/builtins.h"
 #include "utils/regproc.h"
 #include "utils/syscache.h"
-
-/* Built-in functions whose result changes with the server's state. */
-#define OF_SERVER "pg_* has_* txid_* to_reg* *_description format_type version inet_server_* mxid_age"
 
 static void
 need_ttl(MlcFunctionCheck *check, const char *what)
@@ -104,7 +102,7 @@ check_built_in(MlcFunctionCheck *check, HeapTuple tuple)
 		refuse_session(format_procedure(form->oid));
 	if (sees & MLC_SEES_ANY_TABLE)
 		need_reads(check, format_procedure(form->oid));
-	if (form->provolatile == PROVOLATILE_VOLATILE || mlc_glob_match_any(OF_SERVER, NameStr(form->proname)))
+	if (form->provolatile == PROVOLATILE_VOLATILE || mlc_glob_match_any(MLC_OPAQUE_OF_SERVER, NameStr(form->proname)))
 		need_ttl(check, format_procedure(form->oid));
 }
 
@@ -173,6 +171,25 @@ is_compiled(Form_pg_proc form)
 	return form->prolang == ClanguageId || form->prolang == INTERNALlanguageId;
 }
 
+/*
+ * Adds the tables that the function's bodies name.  True if it depends on nothing else.  An
+ * extension's table, such as spatial_ref_sys, is seldom the caller's, so "reads" decides about it.
+ */
+static bool
+find_reads(MlcFunctionCheck *check, Oid function)
+{
+	List	   *found = NIL;
+	bool		is_complete = mlc_uses_tell_reads(function, &found);
+	ListCell   *lc;
+
+	foreach(lc, found)
+	{
+		if (!check->has_reads || !OidIsValid(getExtensionOfObject(RelationRelationId, lfirst_oid(lc))))
+			check->reads = list_append_unique_oid(check->reads, lfirst_oid(lc));
+	}
+	return is_complete;
+}
+
 static Query *
 open_users(MlcFunctionCheck *check, HeapTuple tuple, FuncExpr *call)
 {
@@ -192,8 +209,7 @@ open_users(MlcFunctionCheck *check, HeapTuple tuple, FuncExpr *call)
 	if (body != NULL && is_text)
 		mlc_function_check_clock(check, body);
 	check->late_bound |= !is_compiled(form) && (is_text || body == NULL);
-	if (body != NULL || (is_compiled(form) && form->provolatile == PROVOLATILE_IMMUTABLE) ||
-		mlc_uses_tell_reads(form->oid, &check->reads))
+	if (body != NULL || (is_compiled(form) && form->provolatile == PROVOLATILE_IMMUTABLE) || find_reads(check, form->oid))
 		return body;
 	need_reads(check, format_procedure(form->oid));
 	if (form->provolatile == PROVOLATILE_VOLATILE)

@@ -72,7 +72,7 @@ find_unseen(const MlcRule *rule, const MlcUses *uses)
 		return not_cached(rule, "reads a setting",
 						  "Make the value a parameter of the key with mlcache.attach_query(), or read it with mlcache.query().");
 	if (!rule->document && !has_ttl && (uses->clock || uses->is_volatile))
-		return not_cached(rule, uses->clock ? "reads the clock and has no ttl" : "calls a volatile function and has no ttl",
+		return not_cached(rule, uses->clock ? "reads the clock and has no ttl" : "calls a volatile function or asks the server, and has no ttl",
 						  "Say how old a value may get, as in ttl => '1 min', in mlcache.alter_rule() or mlcache.attach_query().");
 	return NO_OBSTACLE;
 }

@@ -251,6 +251,13 @@ first_argument(const char *at)
 	return next == ')' || next == ',' ? pnstrdup(text, Min(end - text, 1000)) : NULL;
 }
 
+/* Is the next word one that follows a column, as in "THEN copy END"?  It reads a copy of the scan. */
+static bool
+continues_expression(MentionScan scan)
+{
+	return is_one_of(read_name(&scan), " end else when and or is isnull notnull not in between like ilike collate at ");
+}
+
 /* Reads a name with its qualifiers.  NULL if it says nothing. */
 static MlcMention *
 read_mention(MentionScan *scan, char before)
@@ -275,7 +282,7 @@ read_mention(MentionScan *scan, char before)
 		mention->name = read_name(scan);
 	}
 	quoted |= mention->schema != NULL;
-	mention->is_command = scan->at_statement && !quoted && begins_name(*scan->at);
+	mention->is_command = scan->at_statement && !quoted && begins_name(*scan->at) && !continues_expression(*scan);
 	scan->before_statement = !quoted && is_one_of(mention->name, " begin then else loop ");
 	if (!quoted && (is_value_from(scan, mention->name, start) || follow_keyword(scan, mention->name)))
 		return NULL;

@@ -75,4 +75,7 @@ extern const MlcReason *mlc_opaque_distrust_node(Node *node);
 /* The MLC_SEES_ bits of the built-in function, or the keyword, with this name. */
 extern int	mlc_opaque_sees(const char *name);
 
+/* Patterns of the built-in functions that tell of the catalogs or the server, which only a ttl can follow. */
+#define MLC_OPAQUE_OF_SERVER "pg_* has_* txid_* to_reg* *_description format_type version inet_server_* mxid_age"
+
 #endif							/* MLC_RULE_OPAQUE_H */

@@ -223,7 +223,7 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 		default:
 			scope->uses->acts |= kind == MLC_OPAQUE_ACTS;
 			scope->uses->has_effect |= kind == MLC_OPAQUE_ACTS || kind == MLC_OPAQUE_SEQUENCE;
-			scope->uses->is_volatile |= kind == MLC_OPAQUE_VOLATILE;
+			scope->uses->is_volatile |= kind == MLC_OPAQUE_VOLATILE || mlc_glob_match_any(MLC_OPAQUE_OF_SERVER, name);
 			note_obstacle(scope, mlc_uses_obstacle(kind), name);
 	}
 }
@@ -519,6 +519,27 @@ holds_text(Oid type)
 	return form && (form->typcategory == TYPCATEGORY_STRING || type == JSONOID || type == JSONBOID || IsPolymorphicType(type));
 }
 
+/* The words of a body do not tell from which type it casts. */
+static void
+use_casts_to(UseScope *scope, Oid type)
+{
+	SysScanDesc scan = mlc_catalog_begin(CastRelationId, InvalidOid, NULL, 0, InvalidOid);
+	List	   *functions = NIL;
+	HeapTuple	tuple;
+	ListCell   *lc;
+
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		Form_pg_cast cast = (Form_pg_cast) GETSTRUCT(tuple);
+
+		if (cast->casttarget == type && cast->castfunc >= FirstNormalObjectId)
+			functions = lappend_oid(functions, cast->castfunc);
+	}
+	mlc_catalog_end(scan);
+	foreach(lc, functions)
+		use_function(scope, lfirst_oid(lc), false);
+}
+
 /* The name may be that of a type, or of a table before %ROWTYPE or before a column and %TYPE. */
 static void
 use_mentioned_type(UseScope *scope, char *schema, const char *name)
@@ -535,6 +556,8 @@ use_mentioned_type(UseScope *scope, char *schema, const char *name)
 		scope->body->has_time |= note_type(scope, type);
 		if (enter(scope, ConstraintRelationId, type))
 			(void) walk((Node *) mlc_type_checks(type), scope);
+		if (type >= FirstNormalObjectId && enter(scope, CastRelationId, type))
+			use_casts_to(scope, type);
 
 		/* "name" is a type, but mostly a column. */
 		scope->body->has_text |= type != NAMEOID && holds_text(type);
@@ -1064,7 +1087,8 @@ checks_of(Node *node)
 static bool
 use_node(UseScope *scope, Node *node)
 {
-	scope->uses->has_instant |= (IsA(node, Const) || IsA(node, CoerceViaIO)) && exprType(node) == TIMESTAMPTZOID;
+	scope->uses->has_instant |= IsA(node, Const) && exprType(node) == TIMESTAMPTZOID;
+	scope->uses->zone |= IsA(node, CoerceViaIO) && exprType(node) == TIMESTAMPTZOID && !scope->has_zone;
 	if (IsA(node, SQLValueFunction))
 		use_value(scope, ((SQLValueFunction *) node)->op);
 	else if (IsA(node, TableSampleClause))

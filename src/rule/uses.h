@@ -57,10 +57,10 @@ typedef struct MlcUses
 	bool		fetches;		/* a body has FETCH or MOVE */
 	bool		zone;			/* it computes in the session's time zone; in
 								 * a string body, only keywords count */
-	bool		has_instant;	/* it makes a timestamptz of a text */
+	bool		has_instant;	/* it has a timestamptz literal */
 	const char *clock;			/* how it reads the clock, or NULL */
-	bool		is_volatile;	/* it calls a volatile function that has no
-								 * body, such as random() */
+	bool		is_volatile;	/* it calls a function without a body whose
+								 * result changes by itself, such as random() */
 	bool		parses_time;	/* it may make a date or time of an unknown
 								 * text, which may be "now" */
 	const MlcReason *obstacle;	/* what it does that no recording can follow,

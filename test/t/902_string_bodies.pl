@@ -129,5 +129,19 @@ $t->sql('CREATE DATABASE restored');
 like(warnings_of("\\i $dump", 'restored'), $warning, 'a restore names that query too');
 is($t->node->safe_psql('restored', $followed), 'gains:{id}', 'and gives the other its table');
 
+# ---------- the tables of extensions ----------
+
+$t->sql(<<'SQL');
+CREATE EXTENSION tcn;
+CREATE TABLE projection (n int);
+CREATE TABLE place (id int PRIMARY KEY);
+ALTER EXTENSION tcn ADD TABLE projection;
+CREATE FUNCTION project() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT n FROM projection); END';
+SQL
+my $sources = "BEGIN; SELECT count(*) FROM mlcache.attach_query('place:{id}', 'SELECT project() FROM place WHERE id = {id}', reads => %s); ROLLBACK";
+
+is($t->sql(sprintf $sources, 'NULL'), 2, "an extension's table is followed");
+is($t->sql(sprintf $sources, "'{}'"), 1, '...unless reads leaves it out');
+
 $t->stop;
 done_testing();
