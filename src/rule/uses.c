@@ -721,7 +721,7 @@ enter_text(UseScope *scope, const char *body, bool is_sql, BodyTraits *traits)
 	if (dynamic)
 		note_seen(scope, MLC_SEES_UNKNOWN);
 	scope->bound = false;
-	scope->in_text = scope->uses->has_string_body = true;
+	scope->in_text = true;
 	scope->body = traits;
 	scope->schemas = schemas_of_path(scope);
 	foreach_ptr(MlcClockString, string, mlc_mention_clock_strings(body))
@@ -819,6 +819,9 @@ enter_body(UseScope *scope, HeapTuple tuple, const char *body)
 		scope->immutable = NameStr(form->proname);
 	if (walk_stored(scope, PROCOID, tuple, Anum_pg_proc_prosqlbody))
 		return;
+
+	/* Each document calls mlcache.parameter(), whose body names nothing. */
+	scope->uses->has_string_body |= form->pronamespace != get_rel_namespace(mlc_rule_relid());
 	for (int i = get_func_arg_info(tuple, &types, &names, &modes) - 1; i >= 0; i--)
 	{
 		bool		has_time = note_type(scope, types[i]);

@@ -68,7 +68,15 @@ SQL
 is_cached('first:1', 'v10', 'a body sorts by a collation');
 $t->sql('DROP COLLATION shelf; ' . $order =~ s/'en'/'en-u-kn')/r);
 is_cached('first:1', 'v2', 'which is made anew');
-$t->sql(q{SELECT mlcache.detach_query('first:{id}')});
+$t->sql(<<'SQL');
+SELECT attach('plain', 'title');
+SELECT mlcache.attach('product', 'loaded:{id}', loader => 'SELECT title FROM product WHERE id = $1', filter => 'id > 0');
+SQL
+is_cached("$_:1", 'lamp', 'a rule calls no such body') for qw(plain loaded);
+$t->sql("CREATE TYPE mood AS ENUM ('calm')");
+$t->quiesce;
+is($t->present(qw(first:1 plain:1 loaded:1)), 'plain:1,loaded:1', 'and is not purged with those that do');
+$t->sql("SELECT mlcache.detach_query(key) FROM mlcache.documents; SELECT mlcache.detach('product')");
 
 # ---------- tenants ----------
 
