@@ -1,6 +1,6 @@
 """mark_broken.py DIRECTORY marks the examples of broken-examples.toml in a copy of a release.
 
-test/docs/page.py requires that a marked example fails.  An example of the clients instead takes
+test/docs/page.py requires that a marked example fails.  An entry with "upgraded" instead takes
 the changelog's step, and must then pass.  An entry is refused unless it names exactly one example
 that runs, and quotes the newest section of the changelog.
 """

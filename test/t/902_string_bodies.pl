@@ -75,7 +75,7 @@ SQL
 is_cached("$_:1", 'lamp', 'a rule calls no such body') for qw(plain loaded);
 $t->sql("CREATE TYPE mood AS ENUM ('calm')");
 $t->quiesce;
-is($t->present(qw(first:1 plain:1 loaded:1)), 'plain:1,loaded:1', 'and is not purged with those that do');
+is(join(' ', map { $t->redis->command('EXISTS', "$_:1") } qw(first plain loaded)), '0 1 1', 'and is not purged with those that do');
 $t->sql("SELECT mlcache.detach_query(key) FROM mlcache.documents; SELECT mlcache.detach('product')");
 
 # ---------- tenants ----------
