@@ -82,7 +82,8 @@ my $other = 'DROP TABLE IF EXISTS other; CREATE TABLE other (id int PRIMARY KEY)
 
 for ([ 'a document', $total, "SELECT mlcache.attach_query('item:{id}', 'SELECT total FROM item WHERE id = {id}', shape => 'row')" ],
 	[ "another table's loader", "mlcache.get('item:1')",
-		"$other; SELECT mlcache.attach('other', 'item:{id}', loader => 'SELECT total FROM item WHERE id = \$1')" ],
+		"$other; SELECT mlcache.attach('other', 'item:{id}', loader => 'SELECT total FROM item WHERE id = \$1');"
+		  . " SELECT mlcache.attach('item', 'item:{id}', columns => '{total}')" ],
 	[ 'a tag', "mlcache.fetch('sum', 'SELECT total FROM item', tags => '{item:1}')::json -> 0 ->> 'total'",
 		"SELECT mlcache.attach('item', tag => 'item:{id}')" ])
 {
