@@ -954,6 +954,12 @@ spares_zone(Node *node)
 }
 
 static bool
+prints_instant(Node *node)
+{
+	return IsA(node, CoerceViaIO) && exprType((Node *) ((CoerceViaIO *) node)->arg) == TIMESTAMPTZOID;
+}
+
+static bool
 computes_in_zone(Oid function, void *call)
 {
 	HeapTuple	tuple = function < FirstNormalObjectId ? SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function)) : NULL;
@@ -961,6 +967,13 @@ computes_in_zone(Oid function, void *call)
 
 	if (function == F_DATE_TRUNC_TEXT_TIMESTAMPTZ_TEXT || function == F_MAKE_TIMESTAMPTZ_INT4_INT4_INT4_INT4_INT4_FLOAT8_TEXT)
 		return false;
+
+	/*
+	 * A function of a time's text computes with it, unless it only joins
+	 * texts.
+	 */
+	if (arguments != NIL && prints_instant(linitial(arguments)))
+		return function != F_TEXTCAT && !OidIsValid(get_func_variadictype(function));
 	if (arguments != NIL && (spares_zone(linitial(arguments)) || spares_zone(llast(arguments))))
 		return false;
 	return tuple && needs_zone((Form_pg_proc) GETSTRUCT(tuple));
@@ -1091,7 +1104,8 @@ static bool
 use_node(UseScope *scope, Node *node)
 {
 	scope->uses->has_instant |= IsA(node, Const) && exprType(node) == TIMESTAMPTZOID;
-	scope->uses->zone |= IsA(node, CoerceViaIO) && exprType(node) == TIMESTAMPTZOID && !scope->has_zone;
+	scope->uses->zone |= IsA(node, CoerceViaIO) && !scope->has_zone &&
+		(exprType(node) == TIMESTAMPTZOID || prints_instant((Node *) ((CoerceViaIO *) node)->arg));
 	if (IsA(node, SQLValueFunction))
 		use_value(scope, ((SQLValueFunction *) node)->op);
 	else if (IsA(node, TableSampleClause))

@@ -41,12 +41,12 @@ $t->sql("SELECT mlcache.apply_rules('[]', prune => true)");
 
 for ('at::date', 'day::timestamptz', 'at > day', "date_trunc('day', at)", 'current_date', "at + interval '1 month'",
 	'(SELECT sold FROM sale_day v WHERE v.id = sale.id)', 'day_of(id)', 'hour_of(id)', 'as_day(id)', 'late(id)', 'since(day)',
-	'total::text::timestamptz')
+	'total::text::timestamptz', 'left(at::text, 10)', 'at::text::date')
 {
 	like(undone(query($_)) . undone(loader($_)), qr/$unnamed.*$unnamed/s, "refused: $_");
 }
 for ('at', "(at AT TIME ZONE 'UTC')::date", "date_trunc('day', at, 'UTC')", 'extract(epoch FROM at)', "at > now() - interval '2 h'",
-	'year_of(id)', 'shown(id)', 'named(id)', 'pinned(at)')
+	'year_of(id)', 'shown(id)', "at::text || '!'", 'concat(at::text)', 'named(id)', 'pinned(at)')
 {
 	unlike(undone(query($_), loader($_)), qr/ERROR/, "accepted: $_");
 }
