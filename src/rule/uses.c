@@ -1103,9 +1103,12 @@ checks_of(Node *node)
 static bool
 use_node(UseScope *scope, Node *node)
 {
-	scope->uses->has_instant |= IsA(node, Const) && exprType(node) == TIMESTAMPTZOID;
-	scope->uses->zone |= IsA(node, CoerceViaIO) && !scope->has_zone &&
-		(exprType(node) == TIMESTAMPTZOID || prints_instant((Node *) ((CoerceViaIO *) node)->arg));
+	Node	   *converted = IsA(node, CoerceViaIO) ? (Node *) ((CoerceViaIO *) node)->arg : NULL;
+
+	if (IsA(node, Const) || (converted && IsA(converted, Const)))
+		scope->uses->has_instant |= exprType(node) == TIMESTAMPTZOID;
+	else if (converted && !scope->has_zone)
+		scope->uses->zone |= exprType(node) == TIMESTAMPTZOID || prints_instant(converted);
 	if (IsA(node, SQLValueFunction))
 		use_value(scope, ((SQLValueFunction *) node)->op);
 	else if (IsA(node, TableSampleClause))
