@@ -413,7 +413,13 @@ mlc_follow_forget(Oid relid, const char *name)
 
 		if (!namesake->waits || namesake->relid != relid || (name && strcmp(namesake->key, name) != 0))
 			continue;
-		rule = mlc_kept_read(namesake->rule, &confirmed);
+
+		/*
+		 * A rule has a row for each of its names, and all went with the
+		 * first.
+		 */
+		if ((rule = mlc_kept_read(namesake->rule, &confirmed)) == NULL)
+			continue;
 		rule->relid = relid;
 		mlc_ended_forget(namesake->rule);
 		mlc_ended_detached(list_make1(rule));

@@ -111,7 +111,8 @@ find_work(void *arg)
 {
 	bool	   *found = arg;
 	const char *sql = "SELECT WHERE EXISTS (TABLE mlcache.merge_column) OR EXISTS (TABLE mlcache.merge_queue)"
-	" OR EXISTS (TABLE mlcache.merge_rejected) OR EXISTS (TABLE mlcache.merge_conflict)";
+	" OR EXISTS (TABLE mlcache.merge_rejected)"
+	" OR EXISTS (SELECT FROM mlcache.merge_conflict JOIN pg_class c ON c.oid = relation)";
 
 	/* Whoever is writing merge rules has asked for us before committing. */
 	*found = mlc_merge_tables() != NIL ||
