@@ -7,7 +7,8 @@ use MlcKeys;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcKeys->new('tools', conf => "mlcache.delete_delays = ''");
+# The monitor gives way to DROP EXTENSION after 100 ms, so this needs PostgreSQL's own deadlock_timeout.
+my $t = MlcKeys->new('tools', conf => "mlcache.delete_delays = ''\ndeadlock_timeout = 1s");
 my $node = $t->node;
 my $dump = $node->basedir . '/dump';
 my $attach = <<'SQL';
