@@ -129,6 +129,7 @@ mlc_keytype_parse(const char *signature)
 	char	   *text = mlc_keytype_text(signature);
 	const char *types = signature + strlen(text);
 	MlcTemplate *template = mlc_key_parse_any(text, &error);
+	unsigned long nullable;
 
 	pfree(text);
 	if (template == NULL)
@@ -146,8 +147,9 @@ mlc_keytype_parse(const char *signature)
 	for (int i = 0; i < template->ncolumns; i++)
 		template->types[i] = (MlcKeyType) (strchr(letters, types[1 + i]) - letters);
 	template->verbatim = types[1 + template->ncolumns] == '!';
-	for (int i = 0; i < template->ncolumns && strchr(types, '?'); i++)
-		template->nullable |= strtoul(strchr(types, '?') + 1, NULL, 16) & (1U << i);
+	nullable = strchr(types, '?') ? strtoul(strchr(types, '?') + 1, NULL, 16) : 0;
+	for (int i = 0; i < template->ncolumns; i++)
+		template->nullable |= nullable & (1U << i);
 	return template;
 }
 

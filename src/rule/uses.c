@@ -962,7 +962,7 @@ prints_instant(Node *node)
 static bool
 computes_in_zone(Oid function, void *call)
 {
-	HeapTuple	tuple = function < FirstNormalObjectId ? SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function)) : NULL;
+	HeapTuple	tuple;
 	List	   *arguments = IsA(call, FuncExpr) ? ((FuncExpr *) call)->args : IsA(call, OpExpr) ? ((OpExpr *) call)->args : NIL;
 
 	if (function == F_DATE_TRUNC_TEXT_TIMESTAMPTZ_TEXT || function == F_MAKE_TIMESTAMPTZ_INT4_INT4_INT4_INT4_INT4_FLOAT8_TEXT)
@@ -976,6 +976,7 @@ computes_in_zone(Oid function, void *call)
 		return function != F_TEXTCAT && !OidIsValid(get_func_variadictype(function));
 	if (arguments != NIL && (spares_zone(linitial(arguments)) || spares_zone(llast(arguments))))
 		return false;
+	tuple = function < FirstNormalObjectId ? SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function)) : NULL;
 	return tuple && needs_zone((Form_pg_proc) GETSTRUCT(tuple));
 }
 

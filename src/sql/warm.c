@@ -39,13 +39,12 @@ mlc_sql_hot_keys(PG_FUNCTION_ARGS)
 	for (int i = 0; i < n; i++)
 	{
 		Datum		values[2];
-		char	   *key = pnstrdup(keys[i].key, keys[i].keylen);
-		MlcRule    *rule = mlc_match_key(key, keys[i].keylen);
+		MlcRule    *rule = mlc_match_key(keys[i].key, keys[i].keylen);
 		bool		nulls[2] = {0};
 
 		/* A key without a rule may have had one when it was read. */
 		nulls[0] = rule ? !mlc_match_shows_keys(rule) : !superuser();
-		values[0] = CStringGetTextDatum(key);
+		values[0] = CStringGetTextDatum(keys[i].key);
 		values[1] = Int64GetDatum((int64) keys[i].reads);
 		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
 	}
