@@ -248,7 +248,7 @@ becomes("SELECT count(*) $flushers AND wait_event_type = 'Lock'", 1, '...also wh
 $committer->quit;
 $one->ask('SELECT');
 $load->merge('t:4', n => 1);
-becomes(n_of(4), 12, '...and then serves Redis');
+becomes(n_of(4), 13, '...and then serves Redis');
 $_->quit for $one, $other;
 $t->stop;
 done_testing();
