@@ -16,4 +16,7 @@
  */
 extern void mlc_dry_run(void (*work) (void *), void *arg);
 
+/* The same for a look that can be left out.  A busy lock ends it after 1 ms.  Returns its error, or NULL. */
+extern ErrorData *mlc_dry_run_look(void (*work) (void *), void *arg);
+
 #endif							/* MLC_BASE_DRY_RUN_H */

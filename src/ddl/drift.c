@@ -20,11 +20,10 @@
 #include "catalog/pg_type.h"
 #include "ddl/drift.h"
 #include "ddl/holder.h"
-#include "ddl/locks.h"
-#include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "parser/parsetree.h"
+#include "rule/access.h"
 #include "utils/lsyscache.h"
 
 typedef struct DriftCall
@@ -187,20 +186,12 @@ compare(void *arg)
 	Query	   *query;
 	Query	   *written;
 
-	mlc_locks_limit_waits(1);
+	if (call->kind == MLC_BOUND_LOADER)
+		mlc_access_lock_reads_now(rule);
 	query = mlc_bound_query(rule, call->kind);
 	call->has_renamed_table = call->kind == MLC_BOUND_LOADER && uses_renamed_table(query, source->text);
 	written = mlc_bound_parse(source);
 	call->differs = mlc_holder_is_missing(rule, call->kind) || !is_subsequence(uses_of(query), uses_of(written));
-
-	/* Our own timeout must not reach the user's statement. */
-	CHECK_FOR_INTERRUPTS();
-}
-
-static void
-compare_and_unlock(void *call)
-{
-	mlc_dry_run(compare, call);
 }
 
 MlcDrift
@@ -212,7 +203,7 @@ mlc_drift_of(const MlcRule *rule, MlcBoundKind kind)
 
 	if (rule->document || mlc_bound_text(rule, kind) == NULL)
 		return drift;
-	error = mlc_subxact_try(compare_and_unlock, &call);
+	error = mlc_dry_run_look(compare, &call);
 	if (error == NULL)
 		drift.differs = call.differs;
 	else if (!mlc_subxact_is_transient(error))

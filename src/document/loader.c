@@ -14,7 +14,6 @@
 #include "postgres.h"
 
 #include "base/dry_run.h"
-#include "base/guc.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "catalog/pg_authid.h"
@@ -22,7 +21,6 @@
 #include "document/demand.h"
 #include "document/loader.h"
 #include "document/way.h"
-#include "miscadmin.h"
 #include "model/keytype.h"
 #include "rule/bound.h"
 #include "rule/hint.h"
@@ -109,6 +107,8 @@ find_stray_rows(const MlcRule *rule)
 	List	   *unseen;
 	ListCell   *lc;
 
+	mlc_access_lock_reads_now(rule);
+
 	/* Names in the bodies of functions must mean what they mean to a load. */
 	mlc_access_put_on(&disguise, rule);
 	mlc_tree_add_query(&tree, mlc_bound_query(rule, MLC_BOUND_LOADER));
@@ -142,28 +142,18 @@ find_obstacle(void *arg)
 	LoaderCheck *check = arg;
 	const MlcRule *rule = check->rule;
 
-	mlc_guc_pin("lock_timeout", "1");
 	check->obstacle = mlc_access_obstacle(rule);
 	if (check->obstacle.detail == NULL && rule->loader && !rule->template->verbatim)
 		check->obstacle = find_unseen(rule, mlc_uses_of_rule(rule));
 	if (check->obstacle.detail == NULL && rule->loader && !rule->document)
 		check->obstacle = find_stray_rows(rule);
-
-	/* Our own timeout must not reach the user's statement. */
-	CHECK_FOR_INTERRUPTS();
-}
-
-static void
-find_and_unlock(void *check)
-{
-	mlc_dry_run(find_obstacle, check);
 }
 
 bool
 mlc_loader_judge(const MlcRule *rule, MlcObstacle *obstacle)
 {
 	LoaderCheck check = {.rule = rule};
-	ErrorData  *error = (rule->loader || rule->filter) && !mlc_rule_is_source(rule) ? mlc_subxact_try(find_and_unlock, &check) : NULL;
+	ErrorData  *error = (rule->loader || rule->filter) && !mlc_rule_is_source(rule) ? mlc_dry_run_look(find_obstacle, &check) : NULL;
 	bool		is_known = error == NULL || !mlc_subxact_is_transient(error);
 
 	*obstacle = is_known && error ? not_cached(rule, psprintf("cannot be analyzed (%s)", error->message), CURE) : check.obstacle;

@@ -384,6 +384,15 @@ mlc_access_lock(const MlcRule *rule, bool wait)
 }
 
 void
+mlc_access_lock_reads_now(const MlcRule *rule)
+{
+	Oid			busy = lock_if_free(relations_of_load(rule));
+
+	if (OidIsValid(busy))
+		ereport(ERROR, (errcode(ERRCODE_LOCK_NOT_AVAILABLE), errmsg("table \"%s\" is in use", get_rel_name(busy))));
+}
+
+void
 mlc_access_require_query(const MlcRule *rule)
 {
 	if (rule->document && look_up_all(rule)->broken)

@@ -45,6 +45,9 @@ extern void mlc_access_guard_filter(const MlcRule *rule);
  */
 extern bool mlc_access_lock(const MlcRule *rule, bool wait);
 
+/* Locks the rule's relation and all that its loader reads.  If one is busy it raises 55P03, and does not queue. */
+extern void mlc_access_lock_reads_now(const MlcRule *rule);
+
 /* Raises 55000 for a document whose query does not fit the schema. */
 extern void mlc_access_require_query(const MlcRule *rule);
 

@@ -107,7 +107,7 @@ sub locks_on
 		  . " AND relation = ANY ('{$tables}'::regclass[])");
 }
 
-# A statement that watches the monitor for two of its turns.
+# A statement that watches the monitor for two of its turns.  It does not pause, since a wait may last 1 ms.
 sub monitor_never_queues
 {
 	my ($table) = @_;
@@ -117,7 +117,6 @@ DO $$ BEGIN
 	WHILE (SELECT count(*) < 2 FROM mlcache.stat_history WHERE at > now()) LOOP
 		ASSERT NOT EXISTS (SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
 			WHERE NOT granted AND relation = 'TABLE'::regclass AND backend_type = 'mlcache monitor');
-		PERFORM pg_sleep(0.01);
 	END LOOP;
 END $$
 SQL
