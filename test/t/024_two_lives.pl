@@ -10,7 +10,7 @@ use MlcTest;
 use Test::More;
 
 # the slot reaches back however long this takes
-my $t = MlcTest->new('two_lives', no_tables => 1,
+my $t = MlcTest->new('two_lives', drops => 1, no_tables => 1,
 	conf => "mlcache.redelivery_window = '10min'\n");
 my $url = $t->redis->url;
 my $again = "BEGIN; DROP TABLE t; DROP EXTENSION mlcache CASCADE; CREATE EXTENSION mlcache;"

@@ -9,7 +9,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('drop_extension', bare => 1);
+my $t = MlcTest->new('drop_extension', drops => 1, bare => 1);
 
 for my $skip (0, 1)
 {

@@ -8,7 +8,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('health', no_tables => 1, redis => [ '--enable-debug-command', 'yes' ],
+my $t = MlcTest->new('health', drops => 1, no_tables => 1, redis => [ '--enable-debug-command', 'yes' ],
 	conf => <<'CONF');
 mlcache.l1_size = '1MB'
 mlcache.redelivery_window = '1h'

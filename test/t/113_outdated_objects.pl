@@ -8,7 +8,7 @@ use MlcKeys;
 use MlcTest;
 use Test::More;
 
-my $t = MlcKeys->new('outdated', bare => 1, conf => "mlcache.delete_delays = '1ms'");
+my $t = MlcKeys->new('outdated', drops => 1, bare => 1, conf => "mlcache.delete_delays = '1ms'");
 my ($node, $redis) = ($t->node, $t->redis);
 my $refused = qr/ERROR:  55000: [^\n]*run ALTER EXTENSION mlcache UPDATE\n/;
 my @logins = map { "session:$_" } 101 .. 105;

@@ -8,7 +8,7 @@ use MlcRedis;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('left', no_deadline => 1, bare => 1, conf => "mlcache.l1_size = 0\n");
+my $t = MlcTest->new('left', drops => 1, no_deadline => 1, bare => 1, conf => "mlcache.l1_size = 0\n");
 my $first = $t->redis;
 my $second = MlcRedis->new('second')->start;
 my $finding = "SELECT count(*) FROM mlcache.health() WHERE finding = 'old Redis not cleared'";

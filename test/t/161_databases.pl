@@ -8,7 +8,7 @@ use MlcTest;
 use Test::More;
 
 # Two launchers leave room for four workers.
-my $t = MlcTest->new('databases', bare => 1);
+my $t = MlcTest->new('databases', drops => 1, bare => 1);
 my ($node, $redis) = ($t->node, $t->redis);
 $t->set_conf("max_worker_processes = 6\nmax_replication_slots = 5");
 $node->restart;

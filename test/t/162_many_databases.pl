@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('many_databases', bare => 1, conf => "mlcache.relay_enabled = off");
+my $t = MlcTest->new('many_databases', drops => 1, bare => 1, conf => "mlcache.relay_enabled = off");
 my $node = $t->node;
 my $url = $t->redis->url;
 

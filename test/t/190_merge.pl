@@ -7,7 +7,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('merge', no_tables => 1,
+my $t = MlcTest->new('merge', drops => 1, no_tables => 1,
 	conf => "mlcache.alert_lag = 300\nmlcache.flush_interval = 20\nmax_prepared_transactions = 2");
 my $flushers = "FROM pg_stat_activity WHERE backend_type = 'mlcache flusher'";
 

@@ -11,7 +11,7 @@ use MlcTest;
 use Test::More;
 
 my ($first, $last) = split /-/, $ENV{MLC_DDL_SEEDS} // (MlcTest::LONG ? '1-2' : '1-1');
-my $t = MlcTest->new('random_ddl', no_tables => 1, conf => <<'CONF');
+my $t = MlcTest->new('random_ddl', drops => 1, no_tables => 1, conf => <<'CONF');
 jit = off
 client_min_messages = error
 search_path = 'app, public'

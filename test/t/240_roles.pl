@@ -9,7 +9,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('roles', bare => 1,
+my $t = MlcTest->new('roles', drops => 1, bare => 1,
 	conf => "shared_preload_libraries = 'mlcache, pg_stat_statements'\nmlcache.lease_wait = '60 s'");
 my $url = $t->redis->url;
 

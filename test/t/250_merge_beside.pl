@@ -8,7 +8,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('beside', no_tables => 1,
+my $t = MlcTest->new('beside', drops => 1, no_tables => 1,
 	buffer => 1, conf => "max_prepared_transactions = 1\ntimezone = 'Asia/Tokyo'");
 my $load = MlcBuffer->new($t);
 my ($one, $other) = map { MlcSession->new($t) } 1, 2;

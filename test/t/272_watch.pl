@@ -11,7 +11,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('watch', bare => 1);
+my $t = MlcTest->new('watch', drops => 1, bare => 1);
 my $node = $t->node;
 my $url = $t->redis->url;
 my $probes = slurp_file("$FindBin::RealBin/../../sql/include/watch.psql") =~ s/^\\.*//mgr;

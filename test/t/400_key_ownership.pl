@@ -7,7 +7,7 @@ use Test::More;
 
 use MlcKeys;
 
-my $t = MlcKeys->new('foreign');
+my $t = MlcKeys->new('foreign', drops => 1);
 my $redis = $t->redis;
 my @foreign = qw(user_session_9f8e user_042 user_ user_-0 user_4915112345678 user_1.5);
 my $survivors = join ',', @foreign, 'user_mail_queue';

@@ -6,7 +6,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('second_server', no_deadline => 1, no_tables => 1);
+my $t = MlcTest->new('second_server', drops => 1, no_deadline => 1, no_tables => 1);
 my $other = MlcRedis->new('second_server-other');
 
 sub holders

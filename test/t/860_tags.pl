@@ -13,7 +13,7 @@ use Test::More;
 use Time::HiRes qw(time);
 
 my $port = MlcRedis::free_port();
-my $t = MlcKeys->new('tags', redis => [ '--port', $port, '--bind', '127.0.0.1' ], bare => 1,
+my $t = MlcKeys->new('tags', drops => 1, redis => [ '--port', $port, '--bind', '127.0.0.1' ], bare => 1,
 	conf => "mlcache.delete_delays = ''");
 my $redis = $t->redis;
 my @apps = MlcTagged->of_each_kind($port);

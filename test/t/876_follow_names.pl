@@ -6,7 +6,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcKeys;
 use Test::More;
 
-my $t = MlcKeys->new('follow', conf => "mlcache.delete_delays = ''\nmax_prepared_transactions = 2");
+my $t = MlcKeys->new('follow', drops => 1, conf => "mlcache.delete_delays = ''\nmax_prepared_transactions = 2");
 my $columns = '(id int PRIMARY KEY, price int)';
 my $deleting = q{SELECT mlcache.attach('m.t', 'own:{id}', action => 'delete')};
 my $storing = q{SELECT mlcache.attach('m.t', 't:{id}')};

@@ -7,8 +7,7 @@ use MlcKeys;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-# The monitor gives way to DROP EXTENSION after 100 ms, so this needs PostgreSQL's own deadlock_timeout.
-my $t = MlcKeys->new('tools', conf => "mlcache.delete_delays = ''\ndeadlock_timeout = 1s");
+my $t = MlcKeys->new('tools', drops => 1, conf => "mlcache.delete_delays = ''");
 my $node = $t->node;
 my $dump = $node->basedir . '/dump';
 my $attach = <<'SQL';

@@ -14,7 +14,7 @@ my @foreign = ("search\0/a", "book:1\0lock");
 for my $options ([], [ cluster => {} ])
 {
 	my $name = @$options ? 'cluster' : 'single';
-	my $t = MlcKeys->new($name, conf => "mlcache.delete_delays = ''", @$options);
+	my $t = MlcKeys->new($name, drops => 1, conf => "mlcache.delete_delays = ''", @$options);
 	my $fill = sub {
 		$t->put(@values, @foreign);
 		$t->redis->command('SADD', $_, 1) for @cached_sets, @tag_sets;

@@ -39,13 +39,14 @@ my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
 # new(name, cold => N, redis => [args], tables => 0/1, conf => text, url => url, server => options,
 #	  cluster => {options of MlcCluster}, sentinel => MlcSentinel, terms => 1: their armings run out,
 #	  buffer => 1: Redis takes merged changes,
+#	  drops => 1: PostgreSQL's own deadlock_timeout, before which the workers give way to DROP EXTENSION,
 #	  no_deadline => 1: hits outlive a late relay, for tests of what is served while they hold it up,
 #	  no_refill => 1: no refill of replicated rows or evicted keys makes up for a loss,
 #	  strict => 1: wait_applied() asserts that the SQL function agrees with stat_servers)
 sub new
 {
 	my ($class, $name, %opt) = @_;
-	my $self = bless { cold => $opt{cold} // 500, name => $name, url => $opt{url}, %opt{qw(buffer no_deadline no_refill strict)} }, $class;
+	my $self = bless { cold => $opt{cold} // 500, name => $name, url => $opt{url}, %opt{qw(buffer drops no_deadline no_refill strict)} }, $class;
 
 	# Tests hold the relay for as long as they like, and expect hits meanwhile.
 	$opt{server} = join ', ', "arming_timeout '0'", $opt{server} // ()
@@ -102,7 +103,7 @@ restart_after_crash = on
 log_statement = none
 log_replication_commands = off
 CONF
-	$node->append_conf('postgresql.conf', 'deadlock_timeout = 50ms') unless $ENV{MLC_DEFAULTS};
+	$node->append_conf('postgresql.conf', 'deadlock_timeout = ' . (ref $self && $self->{drops} ? '1s' : '50ms')) unless $ENV{MLC_DEFAULTS};
 	$node->append_conf('postgresql.conf', 'mlcache.read_set_timeout = 0') if ref $self && $self->{no_deadline};
 	$node->append_conf('postgresql.conf', 'mlcache.buffer_keys = 100000') if ref $self && $self->{buffer};
 	$node->append_conf('postgresql.conf', "include_if_exists = 'fault.conf'");
