@@ -61,6 +61,9 @@ def test_sites_that_differ_say_so_after_a_restart() -> None:
     ams.subscribe(fra)
     batch = fra.sealed()
     until("the first batch", lambda: ams.has(*batch))
+    # PostgreSQL drops the slot of a first copy before its end is durable, and cannot go on then.
+    until("the copy's end", lambda: ams("SELECT every(srsubstate = 'r') FROM pg_subscription_rel"))
+    ams("CHECKPOINT")
     ams.server.stop()
     ams.close()
     ams.server.start()
