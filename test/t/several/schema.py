@@ -269,5 +269,6 @@ def test_names_of_sites():
 
 def test_the_extension_can_be_dropped():
     fra.unsubscribe(ams)
-    fra("DROP EXTENSION mlcache CASCADE")
+    same(refusal(fra, "DROP EXTENSION mlcache CASCADE"), "2BP01")
+    fra("DELETE FROM mlcache.rejected; DROP EXTENSION mlcache CASCADE")
     same(fra("CREATE TABLE free (); UPDATE parent SET n = 9 RETURNING n"), 9)
