@@ -10,6 +10,7 @@
 #include "access/table.h"
 #include "base/catalog.h"
 #include "base/compat.h"
+#include "commands/extension.h"
 #include "commands/trigger.h"
 #include "executor/executor.h"
 #include "writeback/merge/owner.h"
@@ -141,6 +142,24 @@ database_owner_reads_all(void)
 	return true;
 }
 
+/* In an extension's script, all privileges of the tables would become initial ones, which pg_dump leaves out. */
+static void
+run_outside_script(const char *statement)
+{
+	bool		in_script = creating_extension;
+
+	creating_extension = false;
+	PG_TRY();
+	{
+		(void) mlc_spi_run(statement);
+	}
+	PG_FINALLY();
+	{
+		creating_extension = in_script;
+	}
+	PG_END_TRY();
+}
+
 bool
 mlc_rights_fit(void)
 {
@@ -162,7 +181,7 @@ mlc_rights_fit(void)
 		if (!ConditionalLockRelationOid(mlc_merge_relid(name), ShareUpdateExclusiveLock))
 			return false;
 	}
-	(void) mlc_spi_run(psprintf(reads_all ? "GRANT SELECT ON %s TO pg_database_owner" :
+	run_outside_script(psprintf(reads_all ? "GRANT SELECT ON %s TO pg_database_owner" :
 								"REVOKE ALL ON %s FROM pg_database_owner CASCADE", misfits[0]));
 	return true;
 }
