@@ -63,7 +63,7 @@ class Examples(unittest.TestCase):
     def setUpClass(cls):
         sql("CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache "
             f"OPTIONS (url '{os.environ['MLC_REDIS_URL']}', {TIMEOUTS})")
-        for statement in (code("Install") + code("Merging", REFERENCE)).splitlines():
+        for statement in (code("Install") + code("Merging", REFERENCE)).strip().split(";\n"):
             sql(statement)
 
     def setUp(self):
